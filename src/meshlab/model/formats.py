@@ -23,6 +23,7 @@ VERSIONS = {
     "case": 1,
     "evidence": 1,
     "calibration": 1,
+    "snapshot": 1,
 }
 """The version that this release writes, by the name in the format's marker. See docs/compatibility.md."""
 

@@ -104,10 +104,10 @@ def _pod_health(data: Object) -> Health:
     if phase in ("Succeeded", "Failed"):
         return _explained_by(ready, "finished", text(status.get("reason")) or phase)
     containers = mappings(status.get("containerStatuses"))
-    if phase == "Running" and not ready and not containers:
+    if phase == "Running" and not ready and not any("ready" in one for one in containers):
         return Health("unknown", "Running, readiness not reported")
     # On an unreachable node the container statuses are stale, but the Ready condition is not.
-    containers_ready = all(one.get("ready") is True for one in containers)
+    containers_ready = all(one.get("ready", True) is True for one in containers)
     if phase == "Running" and containers_ready and _status_of(ready) in ("True", ""):
         return _explained_by(ready, "up", phase)
     health = _explained_by(ready or condition_of(data, "PodScheduled"), "down", _pod_failure(status))
@@ -125,8 +125,12 @@ def _pod_failure(status: Object) -> str:
 
 
 def _replica_health(data: Object, kind: str = "") -> Health:
-    if not mapping(data.get("status")):
+    status = mapping(data.get("status"))
+    if not status:
         return _NO_STATUS
+    # The API omits a count of zero. None marks a count that the source does not show.
+    if status.get("numberReady" if kind == "DaemonSet" else "readyReplicas", 0) is None:
+        return Health("unknown", "readiness not reported")
     ready, desired = replica_counts(kind, data)
     condition = condition_of(data, "ReplicaFailure") or condition_of(data, "Available")
     reason = f"{ready} of {desired} pods Ready"

@@ -104,7 +104,14 @@ class Record:
     @property
     def live(self) -> bool:
         """Whether the object comes from a running cluster rather than from a manifest."""
-        return bool(self.get("metadata", "uid") or self.get("status"))
+        if self.detail < Detail.FULL or self.kind in ("Event", "NodeMetrics", "PodMetrics"):
+            return True
+        if self.get("metadata", "uid"):
+            return True
+        if mapping(self.get("metadata")).get("creationTimestamp", "") is None:
+            # Generators such as `kubectl create --dry-run` write a null timestamp and a status of zero values.
+            return any(self.status.values())
+        return bool(self.get("status"))
 
     @cached_property
     def health(self) -> Health:

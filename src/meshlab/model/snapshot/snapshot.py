@@ -82,12 +82,22 @@ class Snapshot:
         return self._records.get((kind, namespace, name))
 
     def health(self, record: Record) -> Health:
-        """Return the state of an object. A pod that still reports Ready on a NotReady node is down."""
-        if record.kind == "Pod" and record.health.state in ("up", "unknown"):
+        """Return the state of an object. A pod that still reports Ready on a NotReady node is down.
+
+        If the record shows no state, as a manifest does, a superseded record of the object supplies it.
+        """
+        health = record.health
+        if health.state == "unknown":
+            health = self._superseded_health.get(record.key, health)
+        if record.kind == "Pod" and health.state in ("up", "unknown"):
             node = self.find("Node", "", record.node)
             if node is not None and node.health.state == "down":
                 return node.health._replace(reason="NodeNotReady")
-        return record.health
+        return health
+
+    @cached_property
+    def _superseded_health(self) -> dict[Key, Health]:
+        return {one.key: one.health for one in reversed(self.superseded) if one.health.state != "unknown"}
 
     def events(self, record: Record) -> list[Record]:
         """Return the Events of an object, without those of an earlier object of the same name."""
@@ -131,6 +141,14 @@ def _subject(event: Record) -> dict[str, object]:
     return mapping(event.get("involvedObject") or event.get("regarding"))
 
 
+def _described_object(record: Record) -> tuple[str, str]:
+    """Return the kind and name of the object that a record is about."""
+    if record.kind == "Event":
+        subject = _subject(record)
+        return text(subject.get("kind")), text(subject.get("name"))
+    return record.kind.removesuffix("Metrics"), record.name
+
+
 def _with_namespaces(records: list[Record]) -> Iterator[Record]:
     """Give a table row the namespace of the only other object of its name. `kubectl get` prints it only with -A."""
     namespaces: dict[tuple[str, str], set[str]] = {}
@@ -139,7 +157,7 @@ def _with_namespaces(records: list[Record]) -> Iterator[Record]:
             namespaces.setdefault((record.kind, record.name), set()).add(record.namespace)
     for record in records:
         if record.detail == Detail.TABLE and not record.get("metadata", "namespace"):
-            candidates = namespaces.get((record.kind, record.name), set())
+            candidates = namespaces.get(_described_object(record), set())
             if len(candidates) == 1:
                 metadata = {**mapping(record.get("metadata")), "namespace": next(iter(candidates))}
                 data = {**record.data, "metadata": metadata}

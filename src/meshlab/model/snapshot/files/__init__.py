@@ -1,0 +1,11 @@
+"""Fill a snapshot from files: kubectl output, dumps, support bundles and saved snapshots.
+
+`reader` walks the paths. `kubectl` and `bundle` parse files into an `export.Export`, and `inference` derives the coverage.
+"""
+
+from __future__ import annotations
+
+from meshlab.model.snapshot.files.inference import infer_coverage, snapshot_of
+from meshlab.model.snapshot.files.reader import is_snapshot_source, read_snapshot
+
+__all__ = ["infer_coverage", "is_snapshot_source", "read_snapshot", "snapshot_of"]

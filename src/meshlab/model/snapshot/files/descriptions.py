@@ -1,0 +1,322 @@
+"""Rebuild partial objects, and their Events, from the output of `kubectl describe`."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from collections.abc import Callable, Iterator
+from datetime import UTC
+from email.utils import parsedate_to_datetime
+from itertools import pairwise
+
+from meshlab.model.errors import InputError
+from meshlab.model.reading import JSON
+from meshlab.model.snapshot.files.export import Export
+from meshlab.model.snapshot.files.tables import (
+    Object,
+    Row,
+    key_values,
+    leading_count,
+    printed_value,
+    role_labels,
+    row_record,
+)
+from meshlab.model.snapshot.records import Detail, Record, kubernetes_record
+
+DESCRIPTION_START = re.compile(r"^Name:[ \t]+\S+ *\n(?=[A-Z]\w+:)", re.MULTILINE)
+_POD_REQUESTS = re.compile(r" +(\S+) +(\S+) +(\S+) \(\d+%\) +\S+ \(\d+%\) +(\S+) \(\d+%\)")
+_CONDITION_TABLE = re.compile(r"^ +(Type +Status\b.*)((?:\n +\S.*)*)", re.MULTILINE)
+_EVENT = re.compile(
+    r" +(Normal|Warning) +(\S+) +(\S+(?: \(x[^)]*\))?) {2,}+(?:([\w./-]+(?:, \S+)?)(?: {2,}|$))?(.*)"
+)
+_CONTROLLER_FIELDS = {
+    "StrategyType": "Deployment",
+    "Desired Number of Nodes Scheduled": "DaemonSet",
+    "Volume Claims": "StatefulSet",
+    "Replicas": "ReplicaSet",
+}
+"""The field that identifies each kind; the first match counts."""
+
+
+def read_descriptions(content: str, export: Export, offset: int = 0) -> None:
+    """Add every description in a text that starts after line `offset`."""
+    starts = [match.start() for match in DESCRIPTION_START.finditer(content)]
+    records: list[Record] = []
+    unsupported = []
+    clock = JSON.raised().clock(export.file)
+    line, position = offset + 1, 0
+    for start, end in pairwise([*starts, len(content)]):
+        line += content.count("\n", position, start)
+        position = start
+        try:
+            clock.check(line)
+        except InputError as error:
+            export.add_error(error, (record.kind for record in records))
+            break
+        described = described_records(content[start:end], export.file, line)
+        records += described
+        if not described:
+            unsupported.append(line)
+    if unsupported:
+        note = f"unsupported descriptions ({len(unsupported)}); export with `-o json`"
+        export.notes.append(f"{export.file}:{unsupported[0]}: {note}")
+    export.add_unlisted(records)
+
+
+def described_records(block: str, file: str, line: int = 1) -> list[Record]:
+    """Return the object of one description, followed by a node's pods and the Events; empty for other kinds."""
+    block = block.expandtabs()
+    subject = _described_object(block, file, line)
+    if subject is None:
+        return []
+    records = [subject]
+    heading = ""
+    for number, row in enumerate(block.split("\n"), line):
+        if row[:1].strip():
+            heading = row.partition(":")[0]
+        elif heading == "Non-terminated Pods" and (requests := _POD_REQUESTS.match(row)):
+            pod = _pod_on_node(requests, subject.name)
+            records.append(kubernetes_record("Pod", pod, file, number, Detail.REQUESTS))
+        elif heading == "Events" and (match := _EVENT.match(row)):
+            cells = dict(
+                zip(("TYPE", "REASON", "LAST SEEN", "SOURCE", "MESSAGE"), match.groups(""), strict=True)
+            )
+            cells["OBJECT"] = f"{subject.kind}/{subject.name}"
+            cells["NAMESPACE"] = subject.namespace or "default"
+            if event := row_record(cells, file, number):
+                records.append(event)
+    return records
+
+
+def _described_object(block: str, file: str, line: int) -> Record | None:
+    fields = _fields(block)
+    controller = next((kind for key, kind in _CONTROLLER_FIELDS.items() if key in fields), "")
+    if "\nData\n====" in block:  # The unindented content of a ConfigMap can look like any field.
+        return None
+    if "Roles" in fields or "System Info" in fields:
+        kind, data = "Node", _node(fields)
+    elif "Containers" in fields or {"Node", "Status"} <= fields.keys():
+        kind, data = "Pod", _pod(fields)
+    elif "Pod Template" in fields and controller:
+        kind, data = controller, _controller(controller, fields)
+    elif "Used By" in fields:
+        return row_record(fields, file, line, "PersistentVolumeClaim")
+    else:
+        return None
+    data["status"]["conditions"] = _conditions(block)
+    return kubernetes_record(kind, data, file, line, Detail.DESCRIBED)
+
+
+def _fields(block: str) -> Row:
+    """Split ``Key: value`` lines. Indented lines belong to the key above them."""
+    found: Row = {}
+    for entry in re.split(r"\n(?=\S)", block):
+        first, _, rest = entry.partition("\n")
+        key, _, value = first.partition(":")
+        found.setdefault(key, printed_value(f"{value.strip()}\n{textwrap.dedent(rest)}".strip()))
+    return found
+
+
+def _section(fields: Row, key: str) -> Row:
+    return _fields(fields[key]) if fields.get(key) else {}
+
+
+def _each(fields: Row, key: str, build: Callable[[str, Row], Object]) -> list[Object]:
+    return [build(name, _fields(block)) for name, block in _section(fields, key).items()]
+
+
+def _timestamp(printed: str) -> str | None:
+    """Convert an RFC 1123 time to RFC 3339. The year 1 means that it is not set."""
+    try:
+        time = parsedate_to_datetime(printed)
+        time = time.replace(tzinfo=time.tzinfo or UTC).astimezone(UTC)
+    except (ValueError, OverflowError):
+        return None
+    return None if " 0001 " in printed else time.strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def _conditions(block: str) -> list[Object]:
+    """Find the table by its columns, because an excerpt may lack the heading."""
+    table = _CONDITION_TABLE.search(block)
+    if table is None:
+        return []
+    names = [column[0].lower() + column[1:] for column in table[1].split()]
+    conditions = []
+    for row in table[2].splitlines():
+        cells = re.split(r" {2,}", row.strip(), maxsplit=len(names) - 1)
+        if len(cells) > 1 and cells[1] in ("True", "False", "Unknown"):
+            named = zip(names, cells, strict=False)
+            conditions.append(
+                {name: _timestamp(cell) if name.endswith("Time") else cell for name, cell in named}
+            )
+    return conditions
+
+
+def _metadata(fields: Row) -> Object:
+    kind, _, owner = fields.get("Controlled By", "").partition("/")
+    return {
+        "name": fields.get("Name"),
+        "namespace": fields.get("Namespace"),
+        "creationTimestamp": _timestamp(fields.get("CreationTimestamp", "")),
+        "labels": role_labels(fields.get("Roles", "")) | key_values(fields.get("Labels", "")),
+        "ownerReferences": [{"kind": kind, "name": owner}] if owner else [],
+    }
+
+
+def _taints(text: str) -> Iterator[Object]:
+    """Parse taints or tolerations: ``key=value:Effect op=Exists for 300s``."""
+    for line in text.splitlines():
+        pair, _, effect = line.replace("op=Exists", " ").partition(" ")[0].partition(":")
+        key, _, value = pair.partition("=")
+        yield {
+            "key": key,
+            "value": value,
+            "effect": effect,
+            "operator": "Exists" if "op=Exists" in line else "Equal",
+            "tolerationSeconds": leading_count(line.partition(" for ")[2]),
+        }
+
+
+def _node(fields: Row) -> Object:
+    info = _section(fields, "System Info")
+    addresses = re.findall(r"^(\w+): +(\S+)", fields.get("Addresses", ""), re.MULTILINE)
+    return {
+        "metadata": _metadata(fields),
+        "spec": {
+            "taints": list(_taints(fields.get("Taints", ""))),
+            "unschedulable": fields.get("Unschedulable") == "true",
+            "providerID": fields.get("ProviderID"),
+        },
+        "status": {
+            "capacity": _section(fields, "Capacity"),
+            "allocatable": _section(fields, "Allocatable"),
+            "addresses": [{"type": kind, "address": address} for kind, address in addresses],
+            "nodeInfo": {
+                "kubeletVersion": info.get("Kubelet Version"),
+                "osImage": info.get("OS Image"),
+                "systemUUID": info.get("System UUID"),
+                "bootID": info.get("Boot ID"),
+            },
+        },
+    }
+
+
+def _pod_on_node(row: re.Match[str], node: str) -> Object:
+    container = {"resources": {"requests": {"cpu": row[3], "memory": row[4]}}}
+    return {
+        "metadata": {"namespace": row[1], "name": row[2]},
+        "spec": {"nodeName": node, "containers": [container]},
+    }
+
+
+def _container(name: str, fields: Row) -> Object:
+    ports = re.findall(r"(\d{1,5})/(\w+)", fields.get("Host Port") or fields.get("Host Ports", ""))
+    # The restart policy is not printed, but only a sidecar is ready while it is still running.
+    keeps_running = fields.get("State", "").startswith("Running") and fields.get("Ready") == "True"
+    return {
+        "name": name,
+        "image": fields.get("Image"),
+        "command": fields.get("Command", "").splitlines(),
+        "args": fields.get("Args", "").splitlines(),
+        "resources": {"requests": _section(fields, "Requests"), "limits": _section(fields, "Limits")},
+        "ports": [{"hostPort": int(port), "protocol": protocol} for port, protocol in ports],
+        "restartPolicy": "Always" if keeps_running else None,
+    }
+
+
+def _container_statuses(pod: Row, key: str) -> list[Object]:
+    statuses = []
+    for name, block in _section(pod, key).items():
+        fields = _fields(block)
+        state = _container_state(fields.get("State", ""))
+        last_state = _container_state(fields.get("Last State", ""))
+        status: Object = {"name": name, "state": state, "lastState": last_state}
+        status["restartCount"] = leading_count(fields.get("Restart Count", "")) or 0
+        if "Ready" in fields or state.keys() - {"running"}:
+            status["ready"] = fields.get("Ready") == "True"
+        if state or last_state or "ready" in status:
+            statuses.append(status)
+    return statuses
+
+
+def _container_state(block: str) -> Object:
+    name, _, rest = block.partition("\n")
+    fields = _fields(rest)
+    state = {
+        "reason": fields.get("Reason"),
+        "message": fields.get("Message"),
+        "exitCode": leading_count(fields.get("Exit Code", "")),
+        "signal": leading_count(fields.get("Signal", "")),
+        "startedAt": _timestamp(fields.get("Started", "")),
+        "finishedAt": _timestamp(fields.get("Finished", "")),
+    }
+    return {name.lower(): {key: value for key, value in state.items() if value is not None}} if name else {}
+
+
+def _volume(name: str, fields: Row) -> Object:
+    return {"name": name, "persistentVolumeClaim": {"claimName": fields.get("ClaimName")}}
+
+
+def _pod_template(fields: Row) -> Object:
+    spec = {
+        "nodeName": fields.get("Node", "").partition("/")[0],
+        "priority": fields.get("Priority"),
+        "priorityClassName": fields.get("Priority Class Name"),
+        "runtimeClassName": fields.get("Runtime Class Name"),
+        "resources": {"requests": _section(_section(fields, "Resources"), "Requests")},
+        "containers": _each(fields, "Containers", _container),
+        "initContainers": _each(fields, "Init Containers", _container),
+        "volumes": _each(fields, "Volumes", _volume),
+        "nodeSelector": key_values(fields.get("Node-Selectors", "")),
+        "tolerations": list(_taints(fields.get("Tolerations", ""))),
+    }
+    return {"metadata": _metadata(fields), "spec": spec}
+
+
+def _pod(fields: Row) -> Object:
+    data = _pod_template(fields)
+    phase = fields.get("Status", "").partition(" ")[0]
+    if phase == "Terminating":  # kubectl prints this in place of the phase.
+        data["metadata"]["deletionTimestamp"] = "unknown"
+        phase = "Running"
+    data["status"] = {
+        "phase": phase,
+        "reason": fields.get("Reason"),
+        "message": fields.get("Message"),
+        "podIP": fields.get("IP"),
+        "startTime": _timestamp(fields.get("Start Time", "")),
+        "containerStatuses": _container_statuses(fields, "Containers"),
+        "initContainerStatuses": _container_statuses(fields, "Init Containers"),
+    }
+    return data
+
+
+def _controller(kind: str, fields: Row) -> Object:
+    counts = {name: int(count) for count, name in re.findall(r"(\d{1,12}) (\w+)", fields.get("Replicas", ""))}
+    claims = [
+        {
+            "metadata": {"name": claim["Name"]},
+            "spec": {
+                "storageClassName": claim.get("StorageClass") or None,
+                "resources": {"requests": {"storage": claim.get("Capacity")}},
+            },
+        }
+        for claim in map(_fields, re.split(r"\n(?=Name:)", fields.get("Volume Claims", "")))
+        if "Name" in claim
+    ]
+    spec = {
+        "replicas": counts.get("desired"),
+        "template": _pod_template(_section(fields, "Pod Template")),
+        "volumeClaimTemplates": claims,
+    }
+    if kind == "DaemonSet":
+        status = {
+            "desiredNumberScheduled": leading_count(fields["Desired Number of Nodes Scheduled"]),
+            "numberReady": leading_count(fields.get("Number of Nodes Scheduled with Available Pods", "")),
+        }
+    else:
+        # StatefulSets and ReplicaSets print only how many pods are Running, which says nothing about readiness
+        # unless there are none.
+        none_running = leading_count(fields.get("Pods Status", "")) == 0
+        status = {"readyReplicas": counts.get("available", 0 if none_running else None)}
+    return {"metadata": _metadata(fields), "spec": spec, "status": status}

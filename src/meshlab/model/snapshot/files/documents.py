@@ -1,0 +1,209 @@
+"""Read Kubernetes objects and lists from JSON and YAML documents."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import Any
+
+from meshlab.model.errors import InputError
+from meshlab.model.reading import JSON, Map, parse_json, parse_yaml, plain
+from meshlab.model.reading.problems import without_values
+from meshlab.model.reading.shapes import dig, mappings, text
+from meshlab.model.snapshot.coverage import Coverage, Outcome
+from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, Listing, kind_of_file, kind_of_resource
+from meshlab.model.snapshot.files.objects import DISCARDED_KINDS, kind_by_shape, object_record
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.model.snapshot.records import Record
+
+HELM_HINT = "render the chart with `helm template NAME CHART -n NAMESPACE -f VALUES` and import the output"
+JSON_START = re.compile(r'\s*(?:\[\s*)?\{\s*"')
+
+_JSON_BOUNDARY = re.compile(r"\}(?:(?<=\n\})(?=\s*\{)|(?=\s*^\{))", re.MULTILINE)
+_JSON_FIRST_ITEM = re.compile(r'"items": ?\[(\n[ \t]*\{)')
+_YAML_BOUNDARY = re.compile(r"^(?:---(?=\s|$)|apiVersion:|kind:|items:)", re.MULTILINE)
+_YAML_KIND = re.compile(r"""^kind: +["']?(\w+)""", re.MULTILINE)
+_ANY_KIND = re.compile(r'^(?:[ -]{0,2}kind|(?: {0,6}| {12})"kind"): +"?(\w+?)(?:List)?\b', re.MULTILINE)
+_LIVE_FIELD = re.compile(r'\b(?:uid|resourceVersion)"?:|^ {0,4}"?items"?:', re.MULTILINE)
+_TEMPLATE = re.compile(r"\{\{-?\s*(?:\.Values|\.Release|\.Chart|include|if|range|with|toYaml|template)\b")
+_SELF_LINK = re.compile(r"/(?:api|apis/[^/]+)/[^/]+(?:/namespaces/(?P<namespace>[^/]+))?/(?P<resource>\w+)")
+
+
+def read_documents(content: str, export: Export, offset: int = 0) -> None:
+    """Add the documents of a text that starts after line `offset`. A damaged one does not hide the others."""
+    is_json = bool(JSON_START.match(content))
+    unlisted: list[Record] = []
+    clock = JSON.raised().clock(export.file)
+    for piece in _json_pieces(content) if is_json else _yaml_pieces(content):
+        try:
+            clock.check(offset + 1)
+        except InputError as error:
+            export.add_error(error, _mentioned_kinds(content))
+            break
+        try:
+            document = (
+                parse_json(piece, export.file, EXPORT_HINT) if is_json else _parse_yaml(piece, export.file)
+            )
+        except InputError as error:
+            error = without_values(error, offset)
+            if is_json or _LIVE_FIELD.search(piece):
+                export.add_error(error, _mentioned_kinds(piece))
+            else:
+                export.errors.append(error)  # A manifest has no coverage to lose.
+        else:
+            unlisted += _read_document(document, piece, export, offset)
+        offset += piece.count("\n")
+    export.add_unlisted(unlisted)
+    export.records.sort(key=lambda record: record.line)
+
+
+def _mentioned_kinds(content: str) -> set[str]:
+    """Return the kinds of the objects and lists in a damaged text. The indentation excludes references."""
+    kinds = _ANY_KIND.findall(content) or re.findall(r'"kind": ?"(\w+?)(?:List)?"', content)
+    return KUBERNETES_KINDS.keys() & kinds
+
+
+def _json_pieces(content: str) -> Iterator[str]:
+    ends = [match.end() for match in _JSON_BOUNDARY.finditer(content)]
+    return (content[start:end] for start, end in pairwise([0, *ends, len(content)]))
+
+
+def _yaml_pieces(content: str) -> Iterator[str]:
+    """Split at ``---``, and where outputs were concatenated without it."""
+    start, seen = 0, set[str]()
+    for boundary in _YAML_BOUNDARY.finditer(content):
+        if boundary[0] == "---" or boundary[0] in seen:
+            yield content[start : boundary.start()]
+            start, seen = boundary.start(), set()
+        seen.add(boundary[0])
+    yield content[start:]
+
+
+def _parse_yaml(piece: str, file: str) -> Any:
+    kind = _YAML_KIND.search(piece)
+    if piece.startswith("%") or (kind and DISCARDED_KINDS.fullmatch(kind[1])):
+        return None
+    try:
+        # Charts often repeat a label, and kubectl accepts that.
+        return parse_yaml(piece, file, JSON, unique=False)
+    except InputError:
+        if template := _TEMPLATE.search(piece):
+            line = piece.count("\n", 0, template.start()) + 1
+            raise InputError.single(file, "is an unrendered Helm template", HELM_HINT, line) from None
+        raise
+
+
+def _read_document(document: Any, piece: str, export: Export, offset: int) -> list[Record]:
+    """Add the lists of a document to the export, and return the objects that are in no list."""
+    line = offset + piece.count("\n", 0, len(piece) - len(piece.lstrip())) + 1
+    if isinstance(document, list):
+        document = {"kind": "List", "items": document}
+    if not isinstance(document, dict):
+        return []
+    kind = text(document.get("kind"))
+    if _is_list(document):
+        _read_list(document, piece, export, offset, line)
+    elif "Items" in document:
+        message = "is a dump in the internal layout of an old kubectl, which is not supported"
+        export.add_error(InputError.single(export.file, message, "dump again with a current kubectl", line))
+    elif kind == "Status":
+        failed = kind_of_resource(text(dig(document, "details", "kind")))
+        outcome = Outcome.DENIED if document.get("code") in (401, 403) else Outcome.FAILED
+        detail = f"{export.file}:{line}: is an error response of the API server"
+        export.notes.append(detail)
+        if failed and not dig(document, "details", "name"):
+            export.reads.append(Coverage(failed, outcome, source=export.file, detail=detail))
+    elif kind and (record := _record(kind, document, export.file, offset, line)):
+        return [record]
+    return []
+
+
+def _is_list(document: dict[str, Any]) -> bool:
+    kind = text(document.get("kind"))
+    return "items" in document and (not kind or kind.endswith("List"))
+
+
+def _read_list(document: dict[str, Any], piece: str, export: Export, offset: int, line: int) -> None:
+    file = export.file
+    link = _SELF_LINK.fullmatch(text(dig(document, "metadata", "selfLink")))
+    item_kind = text(document.get("kind")).removesuffix("List")
+    named_kind = (
+        "" if "kind" in document else kind_of_resource(link["resource"]) if link else kind_of_file(file)
+    )
+    listing = Listing(file, scope=(link["namespace"] or "") if link else None, typed=bool(item_kind))
+    items = mappings(document["items"])
+    invalid = items != (document["items"] or [])
+    for item, item_line in zip(items, _item_lines(piece, len(items), offset, line), strict=True):
+        if item_kind and "apiVersion" in document:
+            item.setdefault("apiVersion", document["apiVersion"])
+        kind = text(item.get("kind")) or item_kind or kind_by_shape(item) or named_kind
+        if _is_list(item):
+            _read_list(item, "", export, offset, item_line)
+        elif not kind:
+            invalid = True
+        elif record := _record(kind, item, file, offset, item_line):
+            listing.records.append(record)
+            listing.kinds.add(record.kind)
+    export.records += listing.records
+    if not items and (kind := item_kind or named_kind):
+        # The API group tells Longhorn's NodeList from the built-in one.
+        if example := object_record(kind, {"apiVersion": document.get("apiVersion")}, file):
+            listing.kinds.add(example.kind)
+    elif not items:
+        export.notes.append(f"{file}:{line}: the list is empty and does not state its kind")
+
+    if invalid:
+        _fail(export, listing, f"{file}:{line}: the list has items that are not objects of a known kind")
+    elif dig(document, "metadata", "continue"):
+        _fail(export, listing, f"{file}:{line}: is only one page of a list (it has a continue token)")
+    elif isinstance(document, Map) and not document.keys() & {"kind", "metadata"}:
+        # These keys sort after `items`, and truncated YAML is usually still valid.
+        _fail(
+            export,
+            listing,
+            f"{file}:{line}: the list has no closing `kind` or `metadata`; it may be truncated",
+        )
+    else:
+        _add_listing(export, listing)
+
+
+def _fail(export: Export, listing: Listing, detail: str) -> None:
+    export.notes.append(detail)
+    for kind in sorted(listing.kinds):
+        export.reads.append(Coverage(kind, Outcome.FAILED, listing.scope or "", None, export.file, detail))
+
+
+def _add_listing(export: Export, listing: Listing) -> None:
+    """Join the typed lists of one namespace of a dump, so that an empty list has the scope of its neighbours."""
+    last = export.listings[-1] if export.listings else Listing(export.file)
+    joined = [*last.records, *listing.records] if last.typed and listing.typed else None
+    if (
+        joined is not None
+        and last.scope == listing.scope
+        and last.kinds.isdisjoint(listing.kinds)
+        and len({record.namespace for record in joined} - {""}) <= 1
+    ):
+        last.kinds |= listing.kinds
+        last.records = joined
+    else:
+        export.listings.append(listing)
+
+
+def _item_lines(piece: str, count: int, offset: int, list_line: int) -> list[int]:
+    """Return the line of each item of an indented JSON list. In other layouts it is the line of the list."""
+    lines = []
+    if first := _JSON_FIRST_ITEM.search(piece):
+        line, position = offset + 1, 0
+        for opening in re.compile(re.escape(first[1])).finditer(piece, first.start()):
+            line += piece.count("\n", position, opening.end())
+            position = opening.end()
+            lines.append(line)
+    return lines if len(lines) == count else [list_line] * count
+
+
+def _record(kind: str, data: dict[str, Any], file: str, offset: int, line: int) -> Record | None:
+    if isinstance(data, Map):
+        line = min((offset + key_line for key_line, _ in data.places.values()), default=line)
+        data = plain(data)  # Masking works in place, and YAML aliases share values.
+    return object_record(kind, data, file, line)

@@ -1,0 +1,208 @@
+"""Infer what files cover. Most exports do not record the command that wrote them.
+
+docs/reference/snapshot.md lists the rules.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import PurePath
+
+from meshlab.model.errors import InputError
+from meshlab.model.reading.shapes import text
+from meshlab.model.snapshot.coverage import Coverage, Outcome
+from meshlab.model.snapshot.files.export import BUNDLE_PODS, Export, Listing, kind_of_file
+from meshlab.model.snapshot.health import replica_counts
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS
+from meshlab.model.snapshot.records import Detail, Record
+from meshlab.model.snapshot.snapshot import Snapshot
+
+ASSUMED_ALL = "assuming that the export covers all namespaces"
+_DUMPED_BY_DEFAULT = {"kube-system", "default"}
+_WITHOUT_WORKLOADS = {"kube-public", "kube-node-lease"}
+_CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
+
+
+def snapshot_of(exports: Iterable[Export], name: str = "") -> Snapshot:
+    """Combine parsed files into a snapshot, with inferred coverage. Their errors become notes."""
+    exports = list(exports)
+    records = [record for export in exports for record in export.records]
+    notes = [str(note) for export in exports for note in (*export.errors, *export.notes)]
+    return Snapshot(records, _coverage(exports, records), name, dict.fromkeys(notes))
+
+
+def infer_coverage(records: Iterable[Record], damaged: Mapping[str, str] | None = None) -> list[Coverage]:
+    """Infer the coverage of records that were parsed elsewhere. `damaged` maps file names to their damage.
+
+    Prefer `snapshot_of`, which also knows about empty lists, saved errors and continue tokens.
+    """
+    records = list(records)
+    damaged = damaged or {}
+    by_file: dict[str, list[Record]] = {file: [] for file in damaged}
+    for record in records:
+        by_file.setdefault(record.file, []).append(record)
+    exports = []
+    for file, own in by_file.items():
+        export = Export(file)
+        export.add_unlisted(own)
+        if file in damaged:
+            export.add_error(InputError.single(file, damaged[file]), (record.kind for record in own))
+        exports.append(export)
+    return _coverage(exports, records)
+
+
+def _coverage(exports: Sequence[Export], records: Sequence[Record]) -> list[Coverage]:
+    live = [record for record in records if record.live]
+    listings = _with_folder_scopes([listing for export in exports for listing in export.listings])
+    inferred = [read for listing in listings for read in _listing_coverage(listing, listings)]
+    inferred += _complete_dumps(listings)
+    inferred += _all_listed_namespaces(inferred, live)
+    inferred = _without_contradictions(inferred, live)
+
+    stated = [read for export in exports for read in export.reads]
+    failed = {(read.kind, read.source) for read in stated if read.outcome == Outcome.FAILED}
+    reads = stated + [read for read in inferred if (read.kind, read.source) not in failed]
+    # A saved snapshot can lack a kind that another file supplies.
+    supplied = {(read.kind, read.scope) for read in inferred if read.complete}
+    reads = [
+        read for read in reads if read.outcome != Outcome.ABSENT or (read.kind, read.scope) not in supplied
+    ]
+    return [*dict.fromkeys(reads), *_absent_kinds(reads, records)]
+
+
+def _with_folder_scopes(listings: list[Listing]) -> list[Listing]:
+    """Take the namespace from the path: a dump has a folder for each, and a bundle lists only kube-system."""
+    roots = set()
+    for listing in listings:
+        path = PurePath(listing.file)
+        if listing.typed and path.stem == "nodes":
+            roots.add(path.parent)
+        elif listing.typed and path.parent.name in _DUMPED_BY_DEFAULT | _namespaces(listing.records):
+            roots.add(path.parent.parent)
+    scoped = []
+    for listing in listings:
+        path = PurePath(listing.file)
+        in_dump = (
+            listing.typed and path.parent.name and path.parent.parent in roots and kind_of_file(listing.file)
+        )
+        if path.name == BUNDLE_PODS:
+            listing = replace(listing, scope="kube-system")
+        elif in_dump and _namespaces(listing.records) <= {path.parent.name}:
+            listing = replace(listing, scope=path.parent.name)
+        scoped.append(listing)
+    return scoped
+
+
+def _namespaces(records: Iterable[Record]) -> set[str]:
+    return {text(record.get("metadata", "namespace")) for record in records} - {""}
+
+
+def _listing_coverage(listing: Listing, listings: Sequence[Listing]) -> Iterator[Coverage]:
+    live = [record for record in listing.records if record.live]
+    manifest_kinds = {record.kind for record in listing.records} - {record.kind for record in live}
+    scopes, detail = _scopes(listing, live, listings)
+    for kind in sorted((listing.kinds & KUBERNETES_KINDS.keys()) - manifest_kinds):
+        if KUBERNETES_KINDS[kind].namespaced:
+            yield from (Coverage(kind, Outcome.READ, scope, None, listing.file, detail) for scope in scopes)
+        else:
+            yield Coverage(kind, source=listing.file)
+
+
+def _scopes(listing: Listing, live: list[Record], listings: Sequence[Listing]) -> tuple[list[str], str]:
+    """Return the namespaces that a listing covers, and the assumption behind them."""
+    if listing.scope is not None:
+        return [listing.scope], ""
+    seen = _namespaces(live)
+    if not seen:
+        # Either a table without a NAMESPACE column, or empty lists. In a dump, those stand for one namespace.
+        if any(record.namespace for record in listing.records) or {"Event", "Pod"} <= listing.kinds:
+            return [], ""
+        if any(other is not listing and other.kinds & listing.kinds for other in listings):
+            return [], ""
+        return [""], ASSUMED_ALL
+    if "Pod" in listing.kinds:
+        with_pods = _namespaces(record for record in live if record.kind == "Pod")
+        spans_cluster = "kube-system" in with_pods and not with_pods <= _DUMPED_BY_DEFAULT
+    else:
+        spans_cluster = len(seen) > 1 and not seen <= _DUMPED_BY_DEFAULT
+    return ([""], ASSUMED_ALL) if spans_cluster else (sorted(seen), "")
+
+
+def _complete_dumps(listings: Sequence[Listing]) -> Iterator[Coverage]:
+    """Recognise `cluster-info dump --all-namespaces` by the two built-in namespaces that run no workloads."""
+    scopes: dict[str, set[str]] = {}
+    unnamed: Counter[tuple[str, str]] = Counter()
+    files = {}
+    for listing in listings:
+        if not listing.typed:
+            continue
+        seen = {listing.scope} if listing.scope else _namespaces(listing.records)
+        for kind in sorted(listing.kinds & KUBERNETES_KINDS.keys()):
+            scopes.setdefault(kind, set()).update(seen)
+            unnamed[kind, listing.file] += not seen
+            files[kind] = listing.file
+    dumped = _DUMPED_BY_DEFAULT.union(*scopes.values())
+    for kind, seen in scopes.items():
+        if seen >= dumped and (seen >= _WITHOUT_WORKLOADS or unnamed[kind, files[kind]] >= 2):
+            yield Coverage(kind, source=files[kind], detail=ASSUMED_ALL)
+
+
+def _all_listed_namespaces(reads: Sequence[Coverage], live: Sequence[Record]) -> list[Coverage]:
+    """Extend a kind to the whole cluster if the Namespace objects show that there is nowhere else to look."""
+    namespaces = {record.name for record in live if record.kind == "Namespace"}
+    source = next((read.source for read in reads if read.kind == "Namespace"), None)
+    if source is None or not namespaces >= _DUMPED_BY_DEFAULT:
+        return []
+    scopes: dict[str, set[str]] = {}
+    for read in reads:
+        scopes.setdefault(read.kind, set()).add(read.scope)
+    detail = "the cluster has no other namespace for workloads"
+    return [
+        Coverage(kind, source=source, detail=detail)
+        for kind, seen in scopes.items()
+        if "" not in seen and seen >= namespaces - _WITHOUT_WORKLOADS
+    ]
+
+
+def _without_contradictions(reads: list[Coverage], live: Sequence[Record]) -> list[Coverage]:
+    """Withdraw the coverage that other objects disprove."""
+    pods = [record for record in live if record.kind == "Pod"]
+    nodes = {record.name for record in live if record.kind == "Node"}
+    missing_nodes = {pod.node for pod in pods if pod.node and pod.health.state == "up"} - nodes
+    with_pods = _namespaces(pods)
+    running = (one for one in live if one.kind in _CONTROLLERS and replica_counts(one.kind, one.data)[0])
+    missing_pods = _namespaces(running) - with_pods
+    # `kubectl describe nodes` lists the pods of the described nodes only.
+    described = {pod.node for pod in pods if pod.detail == Detail.REQUESTS}
+    partial_files = set()
+    if (nodes | missing_nodes) - described:
+        partial_files = {pod.file for pod in pods} - {
+            pod.file for pod in pods if pod.detail != Detail.REQUESTS
+        }
+    kept = []
+    for read in reads:
+        if read.kind == "Node" and missing_nodes:
+            detail = f"pods run on nodes that the files do not list, such as {min(missing_nodes)}"
+            kept.append(replace(read, outcome=Outcome.ABSENT, detail=detail))
+        elif read.kind == "Pod" and (read.source in partial_files or read.scope in missing_pods):
+            continue
+        elif read.kind == "Pod" and missing_pods and not read.scope:
+            kept += [replace(read, scope=scope, detail="") for scope in sorted(with_pods)]
+        else:
+            kept.append(read)
+    return kept
+
+
+def _absent_kinds(reads: Sequence[Coverage], records: Sequence[Record]) -> Iterator[Coverage]:
+    attempted = {read.kind for read in reads}
+    present = {record.kind for record in records}
+    for kind in (*KUBERNETES_KINDS, *SYSTEM_KINDS):
+        if kind in attempted:
+            continue
+        if kind in present:
+            detail = f"the files contain {kind} objects, but no list that is known to be complete"
+        else:
+            detail = f"the files contain no {kind} objects"
+        yield Coverage(kind, Outcome.ABSENT, detail=detail)

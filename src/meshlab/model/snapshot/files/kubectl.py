@@ -1,0 +1,181 @@
+"""Read manifests and saved kubectl output, including the prompts and errors that were saved with it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import pairwise
+
+from meshlab.model.errors import InputError
+from meshlab.model.reading import JSON
+from meshlab.model.snapshot.coverage import Coverage, Outcome
+from meshlab.model.snapshot.files.descriptions import DESCRIPTION_START, read_descriptions
+from meshlab.model.snapshot.files.documents import HELM_HINT, JSON_START, read_documents
+from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, Listing, kind_of_file, kind_of_resource
+from meshlab.model.snapshot.files.tables import TABLE_HEADER, read_tables
+from meshlab.model.snapshot.records import Record
+
+__all__ = ["EXPORT_HINT", "HELM_HINT", "has_objects", "parse_export", "parse_objects"]
+
+_API_VERSION = re.compile(r"""^(?:- |\{)?["']?apiVersion["']?: +["']?(?:v1\b|[\w.-]+/v\d)""", re.MULTILINE)
+_KINDLESS_LIST = re.compile(r"^items:(?: *\n *- metadata:| (?:\[\]|null)\nmetadata:)", re.MULTILINE)
+_PROMPT = re.compile(
+    r"\n(?:(?:\[[^]\n]{1,80}\]|\S{1,80})[$%>#]|[$%>+\u276f]) +((?:kubectl|k|helm|kustomize) .*)"
+)
+_MESSAGE = re.compile(
+    r"\n(?:Warning: |No resources found|Pulled: |Digest: |```|Cluster info dumped to |[EWI]\d{4} \d\d:\d\d:).*"
+)
+_ERROR = re.compile(
+    r"\n(?:Error from server(?: \((?P<reason>\w+)\))?:|error: (?:You must|the server|[Mm]etrics)"
+    r"|Unable to connect to the server|The connection to the server).*"
+)
+_LOGS = re.compile(r"^==== START logs.*?(?:==== END logs[^\n]*|\Z)", re.MULTILINE | re.DOTALL)
+_FORM_START = re.compile(
+    r"\n(?=(?P<json>\{(?:\n *)?\")|(?P<yaml>apiVersion: )|(?P<printed>(?:NAMESPACE|NAME|LAST SEEN|Name:)  ))"
+)
+_FILTER = re.compile(r" (?:-l|--selector|--field-selector|--for\b|--types)|\| *(?!tee\b|cat\b)\w")
+_FLAG = re.compile(r" (?:-[noL]|--(?:namespace|output|context|kubeconfig|sort-by)) +\S+| -\S+| \d?[>|].*")
+
+
+def has_objects(content: str) -> bool:
+    """Return whether a text is a manifest or kubectl output."""
+    if not JSON_START.match(content):
+        content = _PROMPT.sub("\n", _normalize(content))
+        if _ERROR.match("\n" + content.lstrip()):
+            return True
+    if JSON_START.match(content):
+        if '"kind"' in content and ('"items"' in content or '"metadata"' in content):
+            return True
+        is_list = '"items"' in content or '"Items"' in content
+        return is_list and any(key in content for key in ('"resourceVersion"', '"nodeInfo"', '"containers"'))
+    if _API_VERSION.search(content):
+        is_kubeconfig = re.search(r"^contexts:", content, re.MULTILINE)
+        return bool(re.search(r"kind[\"']?:|\nitems:", content)) and not is_kubeconfig
+    return bool(_KINDLESS_LIST.search(content)) or _is_printed(content)
+
+
+def parse_objects(content: str, file: str) -> list[Record]:
+    """Return the masked objects of a text, with lists flattened. Secrets, ConfigMaps and the like are dropped.
+
+    Raises
+    ------
+    InputError
+        The text is invalid, exceeds the limits or is an unrendered Helm template.
+    """
+    export = parse_export(content, file)
+    if export.errors:
+        raise export.errors[0]
+    return export.records
+
+
+def parse_export(content: str, file: str) -> Export:
+    """Return the objects of a text with the evidence for their coverage. Damage is recorded, not raised."""
+    export = Export(file)
+    clock = JSON.raised().clock(file)
+    parts = _PROMPT.split(_normalize(content))
+    offset = -1  # `_normalize` adds a line.
+    for command, output in zip(["", *parts[1::2]], parts[::2], strict=True):
+        section = Export(file)
+        for error in _ERROR.finditer(output):
+            _read_error(error, command, section)
+        for piece in _split_forms(_ERROR.sub("\n", output)):
+            try:
+                clock.check(offset + 1)
+            except InputError as timeout:
+                export.add_error(timeout)
+                return export
+            if JSON_START.match(piece) or _API_VERSION.search(piece) or _KINDLESS_LIST.search(piece):
+                read_documents(piece, section, offset)
+            else:
+                read_tables(piece, section, offset)
+                read_descriptions(piece, section, offset)
+            offset += piece.count("\n")
+        offset += 1
+        export.records += section.records
+        export.listings += _scoped_by(command, section.listings)
+        export.reads += section.reads
+        export.notes += section.notes
+        export.errors += section.errors
+    return export
+
+
+def _normalize(content: str) -> str:
+    """Blank out logs and warnings. A newline is prepended, because patterns that start with one are much faster."""
+    content = content.replace("\ufeff", "").replace("\u00a0", " ").replace("\r\n", "\n").replace("\r", "\n")
+    if "==== START logs" in content:
+        content = _LOGS.sub(lambda logs: "\n" * logs[0].count("\n"), content)
+    return _MESSAGE.sub("\n", f"\n{content}")
+
+
+def _is_printed(content: str) -> bool:
+    start = re.sub(r"\A(?:\s*#.*)*\s*", "", content[:10_000])
+    header = TABLE_HEADER.match(start)
+    known = (
+        header and re.search(r"\bAGE\b|CPU\(cores\)|LAST SEEN", header[0]) and re.search(r"  |\t", header[0])
+    )
+    return bool(known or DESCRIPTION_START.match(start))
+
+
+def _split_forms(output: str) -> Iterator[str]:
+    """Split where concatenated output changes between JSON, YAML and printed text, and drop a ``---`` there."""
+    starts = [0]
+    for previous, current in pairwise(_FORM_START.finditer(output)):
+        if previous.lastgroup != current.lastgroup:
+            position = current.start()
+            starts.append(position - 4 if output.endswith("\n---", 0, position) else position)
+    for start, end in pairwise([*starts, len(output)]):
+        piece = output[start:end]
+        yield piece.replace("---", "", 1) if start and piece.startswith("\n---") else piece
+
+
+def _read_error(error: re.Match[str], command: str, export: Export) -> None:
+    """Record an error of kubectl as a denied or failed read. Its text can quote a URL, so it is not copied."""
+    message, reason = error[0], error["reason"]
+    if reason == "NotFound":
+        export.notes.append(f"{export.file}: kubectl did not find an object")
+        return
+    denied = reason in ("Forbidden", "Unauthorized") or "must be logged in" in message
+    detail = f"{export.file}: kubectl {'was denied access' if denied else 'failed'}"
+    if reason:
+        detail += f" ({reason})"
+    if resource := re.search(r": ([\w.-]+) is forbidden|\(get ([\w.-]+)\)", message):
+        kinds = [kind_of_resource(resource[1] or resource[2])]
+    elif '" is forbidden' in message or "have a resource type" in message:
+        kinds = []  # It concerns a single object or an unknown kind.
+    elif arguments := _arguments(command):
+        kinds = [kind_of_resource(name) for name in arguments[0].split(",")]
+    else:
+        kinds = [kind_of_file(export.file)]
+    namespace = re.search(r'in the namespace "([\w-]+)"', message)
+    scope = namespace[1] if namespace else _namespace_of(command) or ""
+    outcome = Outcome.DENIED if denied else Outcome.FAILED
+    export.notes.append(detail)
+    export.reads += [Coverage(kind, outcome, scope, None, export.file, detail) for kind in kinds if kind]
+
+
+def _arguments(command: str) -> list[str]:
+    """Return the resource and object names of a `kubectl get` or `kubectl describe`."""
+    words = _FLAG.sub("", command).split()
+    return words[2:] if words[1:2] in (["get"], ["describe"]) else []
+
+
+def _namespace_of(command: str) -> str | None:
+    if re.search(r" (?:-A|--all-namespaces(?:=true)?)(?: |$)", command):
+        return ""
+    namespace = re.search(r" (?:-n[ =]*|--namespace[ =]+)([a-z0-9-]+)", command)
+    return namespace[1] if namespace else None
+
+
+def _scoped_by(command: str, listings: list[Listing]) -> list[Listing]:
+    """Apply a saved command line to its output. Filtered output proves no coverage."""
+    scope = _namespace_of(command)
+    if scope is not None and "cluster-info" not in command and not command.startswith("helm"):
+        for listing in listings:
+            listing.scope = scope
+            for record in listing.records:
+                # A table has no NAMESPACE column without -A.
+                if scope and record.get("metadata", "namespace") == "":
+                    record.data["metadata"]["namespace"] = scope
+    arguments = _arguments(command)
+    names_objects = len(arguments) > 1 or "/" in "".join(arguments)
+    return [] if names_objects or _FILTER.search(command) else listings

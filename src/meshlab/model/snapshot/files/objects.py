@@ -1,0 +1,95 @@
+"""Decide which decoded objects become records, and how much of each is kept."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from meshlab.model.reading.shapes import dig, mapping, text
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.model.snapshot.records import Record, kubernetes_record
+
+DISCARDED_KINDS = re.compile(
+    r"\w*Secret(?:Store)?|ConfigMap|CustomResourceDefinition|ServiceAccount|Endpoints|EndpointSlice"
+    r"|(?:Cluster)?Role(?:Binding)?|Ingress\w*|\w+Route|\w*NetworkPolicy|\w+WebhookConfiguration|APIService"
+    r"|\w+Monitor|PrometheusRule|Certificate|\w*Issuer|ControllerRevision|\w+Repository|CSIDriver"
+)
+"""Kinds that hold credentials, or that neither run nor constrain pods."""
+
+_CONTROLLER_FIELDS = ("replicas", "selector", "template")
+_SCHEDULING_FIELDS = ("affinity", "priorityClassName", "resources", "storage", "topologySpreadConstraints")
+_MONITORING_FIELDS = (
+    *_SCHEDULING_FIELDS,
+    "containers",
+    "hostNetwork",
+    "image",
+    "initContainers",
+    "nodeSelector",
+    "podMetadata",
+    "replicas",
+    "shards",
+    "terminationGracePeriodSeconds",
+    "tolerations",
+    "volumes",
+)
+_KEPT_SPEC_FIELDS = {
+    ("argoproj.io", "Rollout"): _CONTROLLER_FIELDS,
+    ("apps.openshift.io", "DeploymentConfig"): _CONTROLLER_FIELDS,
+    ("", "DeploymentConfig"): _CONTROLLER_FIELDS,
+    ("keda.sh", "ScaledObject"): ("scaleTargetRef", "minReplicaCount", "maxReplicaCount"),
+    ("monitoring.coreos.com", "Alertmanager"): _MONITORING_FIELDS,
+    ("monitoring.coreos.com", "Prometheus"): _MONITORING_FIELDS,
+    ("postgresql.cnpg.io", "Pooler"): ("instances", "template"),
+    ("postgresql.cnpg.io", "Cluster"): (
+        *_SCHEDULING_FIELDS,
+        "imageName",
+        "inheritedMetadata",
+        "instances",
+        "tablespaces",
+        "walStorage",
+    ),
+}
+"""The fields of custom resources from which the importer derives pods."""
+
+_IDENTIFYING_FIELDS = (
+    ("Node", ("status", "nodeInfo")),
+    ("Node", ("status", "allocatable")),
+    ("Pod", ("spec", "containers")),
+    ("Event", ("involvedObject",)),
+    ("DaemonSet", ("status", "desiredNumberScheduled")),
+    ("StatefulSet", ("spec", "podManagementPolicy")),
+    ("Deployment", ("spec", "progressDeadlineSeconds")),
+    ("Service", ("spec", "clusterIP")),
+)
+
+
+def object_record(kind: str, data: dict[str, Any], file: str, line: int = 0) -> Record | None:
+    """Return the masked record of an object, or None if its kind is discarded. It takes over `data`."""
+    if DISCARDED_KINDS.fullmatch(kind):
+        return None
+    record = kubernetes_record(kind, data, file, line)
+    if record.kind in KUBERNETES_KINDS:
+        return record
+    return Record(record.kind, _reduce_custom_resource(record), file, line)
+
+
+def kind_by_shape(data: dict[str, Any]) -> str:
+    """Return the kind of an object that does not state it; empty if its fields do not identify it."""
+    return next((kind for kind, path in _IDENTIFYING_FIELDS if dig(data, *path) is not None), "")
+
+
+def _reduce_custom_resource(record: Record) -> dict[str, Any]:
+    """Keep only known fields. Helm values hold credentials, and Argo CD repeats them in the status."""
+    data = {key: record.data[key] for key in ("apiVersion", "kind", "metadata") if key in record.data}
+    kept = _KEPT_SPEC_FIELDS.get((record.api_group, record.kind), ())
+    if spec := {key: value for key, value in mapping(record.get("spec")).items() if key in kept}:
+        data["spec"] = spec
+    status = {}
+    for key, value in record.status.items():
+        if key in ("conditions", "phase", "reason", "message") or isinstance(value, int):
+            status[key] = value
+        elif key in ("health", "sync"):
+            status[key] = {"status": text(dig(value, "status"))}
+    if status:
+        data["status"] = status
+    return data

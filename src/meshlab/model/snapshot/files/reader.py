@@ -1,0 +1,239 @@
+"""Read paths into one snapshot, sending each file to the parser for its content."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from meshlab.model.errors import InputError
+from meshlab.model.reading import JSON, beyond, text_of
+from meshlab.model.reading.limits import told
+from meshlab.model.reading.streams import Stream
+from meshlab.model.snapshot import storage
+from meshlab.model.snapshot.files.bundle import Bundle
+from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, kind_of_file
+from meshlab.model.snapshot.files.inference import snapshot_of
+from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
+from meshlab.model.snapshot.files.walk import Walk, is_archive
+from meshlab.model.snapshot.records import Record
+from meshlab.model.snapshot.snapshot import Snapshot
+
+_HEAD = 1 << 16
+_DATA_SUFFIXES = (".json", ".yaml", ".yml", ".txt")
+_NEVER_OBJECTS = re.compile(r"(?:/logs\.txt|-logs/.*\.log|\.md)$")
+"""Container logs and documentation can quote objects that are not in the cluster."""
+_LOG_MARKER = re.compile(rb"(==== (?:START|END) logs for [\w ./-]{1,600} ====)")
+_FOLDER_MARKERS = (
+    storage.RECORDS,
+    "kubernetesResources/*.yaml",
+    "*/service-logs/*.state",
+    "*/resources/*.talos.dev.yaml",
+    "omni/resources/*.sidero.dev-*.yaml",
+    "*/replication-controllers.*",
+    "kube-system/pods.json",
+)
+_UNRECOGNIZED = "is not kubectl output, a manifest, a support bundle or a saved snapshot"
+
+
+def is_snapshot_source(path: str | Path) -> bool:
+    """Return whether a path is an archive, or the folder of a support bundle, a dump or an unpacked snapshot."""
+    path = Path(path)
+    try:
+        if path.is_dir():
+            return any(any(path.glob(pattern)) for pattern in _FOLDER_MARKERS)
+        if not path.is_file():
+            return False
+        with path.open("rb") as file:
+            head = file.read(512)
+    except OSError:
+        return False
+    # Office documents are zip files too.
+    return is_archive(head) and path.suffix.lower() not in (
+        ".xlsx",
+        ".docx",
+        ".pptx",
+        ".vsdx",
+        ".ods",
+        ".odt",
+    )
+
+
+def read_snapshot(*paths: str | Path) -> Snapshot:
+    """Read saved snapshots, support bundles, dumps, kubectl output and manifests of one cluster.
+
+    A path is a file, a folder or an archive; ``-`` is standard input. A damaged export among readable ones is
+    reported in the coverage and in `Snapshot.source_notes`.
+
+    Raises
+    ------
+    InputError
+        A path does not exist, nothing is readable, the files name different clusters or exceed the limits, or a
+        saved snapshot is damaged or has a newer format.
+    """
+    if not paths:
+        raise InputError.single("snapshot", "no file was given", EXPORT_HINT)
+    reader = _Reader()
+    for path in paths:
+        reader.read(Path(path))
+    return reader.snapshot(str(paths[0]))
+
+
+class _Reader:
+    """Accumulates the files of one `read_snapshot` call. Saved snapshots are keyed by their archive or folder."""
+
+    def __init__(self) -> None:
+        self._exports: list[Export] = []
+        self._bundle = Bundle()
+        self._manifests: dict[str, storage.Manifest] = {}
+        self._saved_records: dict[str, list[Record]] = {}
+        self._file_limit = int(JSON.raised().size)
+        self._bytes_read = 0
+
+    def read(self, path: Path) -> None:
+        skipped = []
+        recognized = False
+        for member in Walk(path):
+            if member.stream is None:
+                self._add_error(member.name, InputError.single(member.name, member.why))
+                recognized = True
+            elif self._read_file(member.name, member.stream, named=member.name == str(path)):
+                recognized = True
+            elif member.name.endswith(_DATA_SUFFIXES) and not _NEVER_OBJECTS.search(member.name):
+                skipped.append(member.name)
+        if not recognized:
+            self._add_error(str(path), InputError.single(path, _UNRECOGNIZED, EXPORT_HINT))
+        elif skipped:
+            more = f" and {len(skipped) - 5} more" if len(skipped) > 5 else ""
+            note = f"skipped files in no known layout: {', '.join(skipped[:5])}{more}"
+            self._exports.append(Export(str(path), notes=[note]))
+
+    def _read_file(self, file: str, stream: Stream, named: bool) -> bool:
+        """Read one file, and return whether it was recognised."""
+        folder, _, name = file.rpartition("/")
+        head = stream.peek(_HEAD)
+        if name == storage.MANIFEST and (b'"meshlab-snapshot-' in head or stream.damage):
+            content = self._decode(self._take(file, stream), file)
+            if stream.damage:
+                raise storage.damaged(file, stream.damage)
+            self._manifests[folder] = storage.parse_manifest(content, file)
+        elif name == storage.RECORDS:
+            self._saved_records[folder] = storage.read_records(stream, file)
+            self._count(file, stream.came)
+        elif self._bundle.claims(file, head):
+            if self._bundle.needs(file):
+                self._read_bundle_file(file, stream)
+        elif not named and _NEVER_OBJECTS.search(file):
+            return False
+        elif named or name.endswith(_DATA_SUFFIXES) or has_objects(head.decode(errors="replace")):
+            return self._read_export(file, stream)
+        else:
+            return False
+        return True
+
+    def _read_bundle_file(self, file: str, stream: Stream) -> None:
+        data = self._take(file, stream)
+        try:
+            if stream.damage:
+                raise InputError.single(file, f"is incomplete: {stream.damage}")
+            self._bundle.add(file, self._decode(data, file))
+        except InputError as error:
+            self._bundle.add_error(file, error)
+
+    def _read_export(self, file: str, stream: Stream) -> bool:
+        data = self._take(file, stream)
+        try:
+            content = self._decode(data, file)
+        except InputError as error:
+            self._add_error(file, error)
+            return True
+        if has_objects(content):
+            export = parse_export(content, file)
+        elif stream.damage:
+            export = Export(file)
+        elif kind_of_file(file) and not file.endswith((".yaml", ".yml")):
+            self._add_error(file, InputError.single(file, _UNRECOGNIZED if data else "is empty", EXPORT_HINT))
+            return True
+        else:
+            return False
+        if stream.damage:
+            damage = InputError.single(file, f"is incomplete: {stream.damage}")
+            export.add_error(damage, (record.kind for record in export.records))
+        self._exports.append(export)
+        return True
+
+    def _take(self, file: str, stream: Stream) -> bytes:
+        """Return a file's bytes, up to just over the limit. The logs in a dump do not count."""
+        data = bytearray()
+        for part in _without_logs(stream):
+            data += part
+            if len(data) > self._file_limit:
+                break
+        self._count(file, len(data))
+        return bytes(data)
+
+    def _count(self, file: str, size: int) -> None:
+        self._bytes_read += size
+        limit = storage.TOTAL_SIZE_FACTOR * self._file_limit
+        if self._bytes_read > limit:
+            raise beyond(file, f"the files together are larger than {told(limit)}", "size")
+
+    def _decode(self, data: bytes, file: str) -> str:
+        if len(data) > self._file_limit:
+            raise beyond(file, f"is larger than {told(self._file_limit)}", "size")
+        return text_of(data, file)
+
+    def _add_error(self, file: str, error: InputError) -> None:
+        export = Export(file)
+        export.add_error(error)
+        self._exports.append(export)
+
+    def snapshot(self, path: str) -> Snapshot:
+        saved = [self._saved(folder) for folder in {**self._manifests, **self._saved_records}]
+        saved_name = _only_name({manifest.name for manifest in self._manifests.values()}, path)
+        name = _only_name(self._bundle.cluster_names, path) or saved_name
+        nodes = [record for export in self._exports for record in export.records if record.kind == "Node"]
+        exports = [*self._exports, *self._bundle.exports(nodes)]
+        if len(saved) == 1 and not exports:
+            return Snapshot(saved[0].records, saved[0].reads, name, saved[0].notes)
+        if not saved and not any(export.records for export in exports):
+            _require_evidence(exports, path)
+        return snapshot_of([*saved, *exports], name)
+
+    def _saved(self, folder: str) -> Export:
+        manifest, records = self._manifests.get(folder), self._saved_records.get(folder)
+        if manifest is None or records is None:
+            missing = storage.MANIFEST if manifest is None else storage.RECORDS
+            raise storage.damaged(folder or ".", f"{missing} is missing")
+        if len(records) != manifest.record_count:
+            raise storage.damaged(folder or ".", f"it has {len(records)} of {manifest.record_count} records")
+        return Export(folder, records, reads=manifest.reads, notes=manifest.notes)
+
+
+def _without_logs(stream: Stream) -> Iterator[bytes]:
+    """Yield a stream with empty lines in place of the logs in a dump, which can be huge and need not be UTF-8."""
+    in_logs = False
+    while part := stream.take(_HEAD):
+        part += stream.take(stream.peek(1024).find(b"\n") + 1)  # Do not split a marker.
+        for piece in _LOG_MARKER.split(part):
+            if _LOG_MARKER.fullmatch(piece):
+                in_logs = b"START" in piece[:12]
+            else:
+                yield b"\n" * piece.count(b"\n") if in_logs else piece
+
+
+def _only_name(names: set[str], path: str) -> str:
+    stated = sorted(names - {""})
+    if len(stated) > 1:
+        message = f"the files are from different clusters: {', '.join(stated)}"
+        raise InputError.single(path, message, "read one cluster at a time")
+    return stated[0] if stated else ""
+
+
+def _require_evidence(exports: list[Export], path: str) -> None:
+    """Refuse files without any object, unless they record an empty list or a request that failed."""
+    if problems := [problem for export in exports for error in export.errors for problem in error.problems]:
+        raise InputError(problems[:5])
+    if not any(export.reads or any(listing.kinds for listing in export.listings) for export in exports):
+        notes = [note.removeprefix(f"{path}: ") for export in exports for note in export.notes]
+        raise InputError.single(path, "; ".join(["contains no supported objects", *notes[:3]]), EXPORT_HINT)

@@ -1,0 +1,329 @@
+"""Rebuild partial objects from the tables of `kubectl get`, `kubectl events` and `kubectl top`."""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Callable, Mapping
+from itertools import pairwise
+from typing import Any
+
+from meshlab.model.errors import InputError
+from meshlab.model.masking.text import mask_text
+from meshlab.model.reading import JSON
+from meshlab.model.snapshot.files.export import Export, Listing, kind_of_resource
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.model.snapshot.records import Detail, Record, kubernetes_record
+
+Row = dict[str, str]
+Object = dict[str, Any]
+
+TABLE_HEADER = re.compile(
+    r"[ \t]*(?:NAMESPACE[ \t]+)?(?:POD[ \t]+)?(?:NAME|LAST SEEN)(?:[ \t]+[A-Z(%][A-Za-z0-9()%/_.-]*)+[ \t]*$",
+    re.MULTILINE,
+)
+_CELL = re.compile(r"\S+(?: \S+)*")
+_HEADING = re.compile(r"\s*(?:#|={3}|-{3})")
+_IDENTIFYING_COLUMNS = (
+    ("Node", {"ROLES", "VERSION"}),
+    ("Pod", {"READY", "RESTARTS"}),
+    ("DaemonSet", {"DESIRED", "NODE SELECTOR"}),
+    ("Deployment", {"UP-TO-DATE"}),
+    ("Job", {"COMPLETIONS"}),
+    ("CronJob", {"SCHEDULE", "SUSPEND", "ACTIVE"}),
+    ("ReplicaSet", {"DESIRED", "CURRENT", "READY"}),
+    ("PersistentVolumeClaim", {"VOLUME", "CAPACITY"}),
+    ("StorageClass", {"PROVISIONER"}),
+    ("Service", {"CLUSTER-IP"}),
+    ("Lease", {"HOLDER"}),
+    ("Event", {"REASON", "OBJECT", "MESSAGE"}),
+    ("NodeMetrics", {"CPU(CORES)", "CPU%"}),
+    ("NodeMetrics", {"CPU(CORES)", "CPU(%)"}),
+    ("PodMetrics", {"CPU(CORES)"}),
+)
+"""The first match counts."""
+_FAILED = re.compile(
+    r"Failed|Evicted|OutOf\w+|(?:Init:)?ContainerStatusUnknown|\w*Shutdown|UnexpectedAdmissionError"
+)
+_PENDING = re.compile(r"Pending|SchedulingGated|ContainerCreating|PodInitializing|Init:.*")
+_TEMPLATE_HASH = re.compile(r"(.+)-(?:[bcdfghjklmnpqrstvwxz0-9]{5,10}|[0-9a-f]{6,10})")
+
+
+def read_tables(content: str, export: Export, offset: int = 0) -> None:
+    """Add every table of a text that starts after line `offset`."""
+    columns: list[re.Match[str]] = []
+    listing = Listing(export.file)
+    clock = JSON.raised().clock(export.file)
+    for number, line in enumerate(content.replace("\t", "  ").split("\n"), offset + 1):
+        if TABLE_HEADER.match(line):
+            columns = list(_CELL.finditer(line))
+            listing = Listing(export.file)
+            export.listings.append(listing)
+        elif line.startswith("Name:"):
+            columns = []
+        elif columns and line.strip() and not _HEADING.match(line):
+            try:
+                clock.check(number)
+                row = _split_row(line, columns, export.file, number)
+            except InputError as error:
+                export.add_error(error, listing.kinds)
+                columns = []
+                continue
+            record = row_record(row, export.file, number)
+            if record is None:
+                header = ", ".join(row)[:100]
+                export.notes.append(
+                    f"{export.file}:{number}: unsupported table ({header}); export with `-o json`"
+                )
+                columns = []
+            elif (
+                "POD" in row
+                and listing.records
+                and listing.records[-1].get("metadata") == record.get("metadata")
+            ):
+                # `kubectl top pods --containers` prints a row for each container.
+                listing.records[-1].data["containers"] += record.data["containers"]
+            else:
+                listing.kinds.add(record.kind)
+                listing.records.append(record)
+                export.records.append(record)
+
+
+def _split_row(line: str, columns: list[re.Match[str]], file: str, number: int) -> Row:
+    names = [column[0] for column in columns]
+    cells = _CELL.findall(line)
+    if len(cells) > len(names) and names[-1] == "MESSAGE":
+        cells = re.split(r" {2,}", line.strip(), maxsplit=len(names) - 1)
+    if len(cells) != len(names):  # An empty cell: cut at the header's positions.
+        edges = [*(column.start() for column in columns), len(line)]
+        misaligned = any(line[edge - 1 : edge].strip() for edge in edges[1:-1])
+        truncated = "AGE" in names and len(line) <= edges[names.index("AGE")]
+        if len(cells) < 2 or misaligned or truncated:
+            message = "the row does not line up with the table's header"
+            raise InputError.single(file, message, "export with `-o json` instead", number)
+        cells = [line[start:end].strip() for start, end in pairwise(edges)]
+    return dict(zip(names, cells, strict=True))
+
+
+def row_record(cells: Mapping[str, str], file: str, line: int = 0, kind: str = "") -> Record | None:
+    """Return the record of a table row, given by column heading; None if the columns identify no supported kind."""
+    row = {column.upper(): printed_value(cell) for column, cell in cells.items()}
+    kind = kind or _kind_of_row(row)
+    if kind not in _BUILDERS:
+        return None
+    data = _BUILDERS[kind](row)
+    metadata = data.setdefault("metadata", {})
+    metadata.setdefault("name", _name(row))
+    metadata["labels"] = metadata.get("labels", {}) | key_values(row.get("LABELS", ""))
+    if KUBERNETES_KINDS[kind].namespaced:
+        metadata["namespace"] = row.get("NAMESPACE", "")
+    return kubernetes_record(kind, data, file, line, Detail.TABLE)
+
+
+def printed_value(text: str) -> str:
+    """Return a value; empty for kubectl's placeholders."""
+    return "" if text in ("<none>", "<unknown>", "<unset>") else text
+
+
+def key_values(text: str) -> Row:
+    """Parse ``a=1,b=2``."""
+    return {key: value for key, _, value in (item.partition("=") for item in re.findall(r"[^\s,]+", text))}
+
+
+def leading_count(text: str) -> int | None:
+    """Return the integer that a text starts with, or None."""
+    match = re.match(r"[0-9]{1,12}", text)
+    return int(match[0]) if match else None
+
+
+def role_labels(roles: str) -> Row:
+    """Return the labels from which kubectl derived the roles of a node."""
+    return {f"node-role.kubernetes.io/{role}": "" for role in roles.split(",") if role}
+
+
+def _kind_of_row(row: Row) -> str:
+    if "POD" in row:
+        return "PodMetrics" if "CPU(CORES)" in row else ""
+    resource = row.get("NAME", "").rpartition("/")[0]
+    if kind := kind_of_resource(resource):
+        return kind
+    if "." in resource:
+        return ""
+    columns = row.keys() - {"CONTAINERS", "IMAGES", "LABELS"}
+    if columns - {"NAMESPACE"} == {"NAME", "READY", "AGE"} and "/" in row["READY"]:
+        return "StatefulSet"
+    if columns == {"NAME", "STATUS", "AGE"} and row["STATUS"] in ("Active", "Terminating"):
+        return "Namespace"
+    return next((kind for kind, needed in _IDENTIFYING_COLUMNS if needed <= columns), "")
+
+
+def _name(row: Row) -> str:
+    return (row.get("POD") or row.get("NAME", "")).rpartition("/")[2].partition(" ")[0]
+
+
+def _fraction(text: str) -> tuple[int | None, int | None]:
+    numerator, _, denominator = text.partition("/")
+    return leading_count(numerator), leading_count(denominator)
+
+
+def _node(row: Row) -> Object:
+    states = row.get("STATUS", "").split(",")
+    # kubectl prints "Unknown" if there is no Ready condition, and "NotReady" if its status is Unknown.
+    ready = {"Ready": "True", "NotReady": "False"}.get(states[0])
+    addresses = {"InternalIP": row.get("INTERNAL-IP"), "ExternalIP": row.get("EXTERNAL-IP")}
+    return {
+        "metadata": {"labels": role_labels(row.get("ROLES", ""))},
+        "spec": {"unschedulable": "SchedulingDisabled" in states},
+        "status": {
+            "conditions": [{"type": "Ready", "status": ready}] if ready else [],
+            "addresses": [{"type": key, "address": value} for key, value in addresses.items() if value],
+            "nodeInfo": {"kubeletVersion": row.get("VERSION"), "osImage": row.get("OS-IMAGE")},
+        },
+    }
+
+
+def _pod(row: Row) -> Object:
+    printed = row.get("STATUS", "")
+    restarts = leading_count(row.get("RESTARTS", "")) or 0
+    ready, total = _fraction(row.get("READY", ""))
+    status: Object = {"phase": _pod_phase(printed, ready, restarts), "podIP": row.get("IP")}
+    if printed != "Running":
+        status["reason"] = printed
+    if total or printed != "Running":
+        passed_gates, gates = _fraction(row.get("READINESS GATES", ""))
+        is_ready = printed == "Running" and ready == total and passed_gates == gates
+        status["conditions"] = [{"type": "Ready", "status": str(is_ready)}]
+        # One unnamed entry stands for all containers, since the row has only their totals.
+        status["containerStatuses"] = [{"name": "", "ready": is_ready, "restartCount": restarts}]
+    metadata = {"deletionTimestamp": "unknown"} if printed == "Terminating" else {}
+    return {"metadata": metadata, "spec": {"nodeName": row.get("NODE")}, "status": status}
+
+
+def _pod_phase(printed: str, ready: int | None, restarts: int) -> str:
+    if printed in ("Completed", "Succeeded") and not ready:
+        return "Succeeded"
+    if _FAILED.fullmatch(printed) or (printed == "Error" and not restarts and not ready):
+        return "Failed"
+    if _PENDING.fullmatch(printed):
+        return "Pending"
+    return printed if printed in ("", "Unknown") else "Running"
+
+
+def _template(row: Row) -> Object:
+    containers = [{"image": image} for image in row.get("IMAGES", "").split(",")]
+    return {"spec": {"containers": containers, "nodeSelector": key_values(row.get("NODE SELECTOR", ""))}}
+
+
+def _replicated(row: Row) -> Object:
+    ready, desired = _fraction(row.get("READY") or row.get("AVAILABLE", ""))
+    if desired is None:
+        desired = leading_count(row.get("DESIRED", ""))
+    status = {} if ready is None or desired is None else {"readyReplicas": ready}
+    return {"spec": {"replicas": desired, "template": _template(row)}, "status": status}
+
+
+def _replica_set(row: Row) -> Object:
+    data = _replicated(row)
+    if deployment := _TEMPLATE_HASH.fullmatch(_name(row)):
+        data["metadata"] = {"ownerReferences": [{"kind": "Deployment", "name": deployment[1]}]}
+    return data
+
+
+def _daemon_set(row: Row) -> Object:
+    status = {
+        "numberReady": leading_count(row.get("READY", "")),
+        "desiredNumberScheduled": leading_count(row.get("DESIRED", "")),
+    }
+    return {"spec": {"template": _template(row)}, "status": {} if None in status.values() else status}
+
+
+def _job(row: Row) -> Object:
+    succeeded, completions = _fraction(row.get("COMPLETIONS", ""))
+    state = row.get("STATUS") or ("Complete" if succeeded and succeeded == completions else "")
+    conditions = [{"type": state, "status": "True"}] if state in ("Complete", "Failed") else []
+    status = {"active": int(state == "Running"), "succeeded": succeeded, "conditions": conditions}
+    return {"spec": {"template": _template(row)}, "status": status}
+
+
+def _cron_job(row: Row) -> Object:
+    spec = {
+        "schedule": row.get("SCHEDULE"),
+        "suspend": row.get("SUSPEND") == "True",
+        "jobTemplate": {"spec": {"template": _template(row)}},
+    }
+    return {
+        "spec": spec,
+        "status": {"active": [{"kind": "Job"}] if leading_count(row.get("ACTIVE", "")) else []},
+    }
+
+
+def _claim(row: Row) -> Object:
+    modes = ["ReadWriteMany"] if "RWX" in row.get("ACCESS MODES", "") else []
+    return {
+        "spec": {"storageClassName": row.get("STORAGECLASS"), "accessModes": modes},
+        "status": {"phase": row.get("STATUS"), "capacity": {"storage": row.get("CAPACITY") or None}},
+    }
+
+
+def _storage_class(row: Row) -> Object:
+    is_default = "true" if row.get("NAME", "").endswith("(default)") else "false"
+    annotations = {"storageclass.kubernetes.io/is-default-class": is_default}
+    return {"metadata": {"annotations": annotations}, "provisioner": row.get("PROVISIONER")}
+
+
+def _service(row: Row) -> Object:
+    ports = re.findall(r"([0-9]{1,5})(?::[0-9]{1,5})?/(\w+)", row.get("PORT(S)", ""))
+    spec = {
+        "type": row.get("TYPE"),
+        "clusterIP": row.get("CLUSTER-IP"),
+        "ports": [{"port": int(port), "protocol": protocol} for port, protocol in ports],
+    }
+    return {"spec": spec}
+
+
+def _event(row: Row) -> Object:
+    """A table has ages but no time of capture, so the Event has no timestamp."""
+    resource, _, name = row.get("OBJECT", "").partition("/")
+    subject = {"kind": kind_of_resource(resource) or resource, "name": name}
+    message = mask_text(row.get("MESSAGE", ""))
+    # Derived from the content, so that an Event in both a table and a description is one record.
+    digest = zlib.crc32(f"{subject['kind']} {row.get('REASON')} {message}".encode(errors="replace"))
+    return {
+        "metadata": {"name": _name(row) or f"{name}.{digest:08x}"},
+        "involvedObject": subject,
+        "type": row.get("TYPE"),
+        "reason": row.get("REASON"),
+        "message": message,
+        "count": leading_count(row.get("COUNT") or row.get("LAST SEEN", "").partition("(x")[2]),
+        "source": {"component": row.get("SOURCE", "").partition(",")[0]},
+    }
+
+
+def _usage(row: Row) -> Object:
+    usage = {"cpu": row.get("CPU(CORES)"), "memory": row.get("MEMORY(BYTES)")}
+    return {"usage": {resource: value for resource, value in usage.items() if value}}
+
+
+def _pod_metrics(row: Row) -> Object:
+    return {"containers": [{"name": row.get("NAME") if "POD" in row else "", **_usage(row)}]}
+
+
+_BUILDERS: dict[str, Callable[[Row], Object]] = {
+    "Node": _node,
+    "Pod": _pod,
+    "Deployment": _replicated,
+    "StatefulSet": _replicated,
+    "ReplicationController": _replicated,
+    "ReplicaSet": _replica_set,
+    "DaemonSet": _daemon_set,
+    "Job": _job,
+    "CronJob": _cron_job,
+    "PersistentVolumeClaim": _claim,
+    "StorageClass": _storage_class,
+    "Service": _service,
+    "Namespace": lambda row: {"status": {"phase": row.get("STATUS")}},
+    "Lease": lambda row: {"spec": {"holderIdentity": row.get("HOLDER")}},
+    "Event": _event,
+    "NodeMetrics": _usage,
+    "PodMetrics": _pod_metrics,
+}

@@ -1,0 +1,174 @@
+"""Turn one Talos or Omni resource, or one service state, into a record. Only the fields named here are copied.
+
+The fields are those of Talos 1.5 to 1.14 and Omni 0.30 to 1.10. Omni's YAML has lower-case keys and numeric enums.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.model.reading.shapes import dig, mapping, mappings, text, texts
+from meshlab.model.snapshot.health import Health, unix_time
+from meshlab.model.snapshot.records import Record, system_record
+
+PEER_DOWN_S = 275.0
+"""Seconds without a handshake after which KubeSpan considers a peer down (adapters/kubespan/peer_status.go)."""
+OMNI_STAGES = (
+    "unknown",
+    "booting",
+    "installing",
+    "configuring",
+    "running",
+    "destroying",
+    "upgrading",
+    "rebooting",
+    "shutting down",
+    "before destroy",
+    "powering on",
+    "powered off",
+)
+"""The stages of a ClusterMachineStatus, by enum value."""
+
+
+def service_health(phase: str, health: str, message: str = "") -> Health:
+    """Return the state of a service from STATE and HEALTH (``OK``, ``Fail`` or ``?``) of `talosctl services`."""
+    if not phase:
+        return Health("unknown", "no status")
+    if phase in ("Finished", "Skipped"):
+        return Health("finished", phase, message)
+    if phase != "Running":
+        return Health("down", phase, message)
+    if health == "Fail":
+        return Health("down", "Unhealthy", message)
+    # A service without a health check reports "?".
+    return Health("up" if health in ("OK", "?") else "unknown", phase, message)
+
+
+def service_record(
+    name: str, phase: str, health: str, file: str, line: int = 0, *, node: str = "", message: str = ""
+) -> Record:
+    """Return the record of a service; see `service_health`."""
+    state = service_health(phase, health, message)
+    healthy = {"OK": True, "Fail": False}.get(health)
+    return system_record("TalosService", name, state, file, line, node=node, phase=phase, healthy=healthy)
+
+
+def document_record(document: Mapping[str, Any], node: str, file: str, line: int = 0) -> Record | None:
+    """Apply `resource_record` to a resource as `talosctl get` and `omnictl get` print it in YAML or JSON."""
+    metadata = mapping(document.get("metadata"))
+    return resource_record(
+        text(metadata.get("type")),
+        str(metadata.get("id", "")),
+        mapping(document.get("spec")),
+        file,
+        line,
+        node=node or text(document.get("node") or dig(metadata, "labels", "omni.sidero.dev/hostname")),
+        updated=unix_time(metadata.get("updated")),
+    )
+
+
+def resource_record(
+    resource_type: str,
+    identity: str,
+    spec: Mapping[str, Any],
+    file: str,
+    line: int = 0,
+    *,
+    node: str = "",
+    updated: float | None = None,
+) -> Record | None:
+    """Return the record of a resource; None if it describes no machine, service, KubeSpan peer or etcd member.
+
+    Parameters
+    ----------
+    resource_type
+        Singular (``Service``) or in full (``Services.v1alpha1.talos.dev``).
+    node
+        The machine that reported the resource.
+    updated
+        Unix time of the resource's last change.
+    """
+    fields = _fold_keys(spec) | _fold_keys(mapping(spec.get("status")))
+    status: dict[str, Any]
+    match resource_type.partition(".")[0]:
+        case "Service" | "Services":
+            kind, name = "TalosService", identity
+            health, status = _service(fields, updated)
+        case "MachineStatus" | "MachineStatuses" if "connected" in fields or ".omni." in resource_type:
+            kind, name = "OmniMachine", identity
+            node = node or text(dig(fields, "network", "hostname"))
+            health, status = _omni_machine(fields, updated)
+        case "MachineStatus" | "MachineStatuses" | "ClusterMachineStatus" | "ClusterMachineStatuses":
+            kind, name = "TalosMachine", node or identity
+            health, status = _machine(fields, updated)
+        case "KubeSpanPeerStatus" | "KubeSpanPeerStatuses":
+            kind, name = "KubeSpanPeer", text(fields.get("label")) or identity
+            health, status = _peer(fields, updated)
+        case "EtcdMember" | "EtcdMembers":
+            member = str(fields.get("memberid", "")).lstrip("0")
+            kind, name = "EtcdMember", node or member
+            health, status = Health("unknown", "no status"), {"id": member}
+        case _:
+            return None
+    return system_record(kind, name, health, file, line, node=node, **status)
+
+
+def _fold_keys(values: Mapping[str, Any]) -> dict[str, Any]:
+    return {key.lower().replace("_", ""): value for key, value in values.items()}
+
+
+def _service(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
+    if not isinstance(fields.get("running"), bool):
+        return Health("unknown", "no status"), {}
+    unchecked = fields.get("unknown") is True
+    healthy = None if unchecked or "healthy" not in fields else fields["healthy"] is True
+    if fields["running"]:
+        phase = "Running"
+        health = service_health(phase, "?" if unchecked else {True: "OK", False: "Fail", None: ""}[healthy])
+    else:
+        # Without a health check, a finished service looks like one between two restarts.
+        phase = "Stopped"
+        health = Health("unknown" if unchecked else "down", phase)
+    return health._replace(since=updated), {"phase": phase, "healthy": healthy}
+
+
+def _machine(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
+    stage = fields.get("stage")
+    if isinstance(stage, int) and 0 <= stage < len(OMNI_STAGES):
+        stage = OMNI_STAGES[stage]
+    stage = text(stage).lower().replace("_", " ") or "unknown"
+    unmet = mappings(fields.get("unmetconditions"))
+    if fields.get("ready") is False:
+        message = "; ".join(text(condition.get("reason")) for condition in unmet)
+        health = Health("down", f"{stage}, not ready", message, updated)
+    elif fields.get("ready") is True and stage != "unknown":
+        health = Health("up" if stage == "running" else "down", stage, since=updated)
+    else:
+        health = Health("unknown", stage)
+    return health, {"stage": stage, "unmet": [text(condition.get("name")) for condition in unmet]}
+
+
+def _omni_machine(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
+    addresses = [address.partition("/")[0] for address in texts(dig(fields, "network", "addresses"))]
+    status: dict[str, Any] = {"cluster": text(fields.get("cluster")), "addresses": addresses}
+    if not isinstance(fields.get("connected"), bool):
+        return Health("unknown", "no status"), status
+    status["connected"] = fields["connected"]
+    if fields["connected"]:
+        return Health("up", "connected"), status
+    return Health("down", "disconnected from Omni", text(fields.get("lasterror")), updated), status
+
+
+def _peer(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
+    reported = text(fields.get("state"))
+    handshake = unix_time(fields.get("lasthandshaketime"))
+    age = None
+    if updated and handshake and handshake > 0:  # The year 1 means that there was no handshake.
+        age = max(0.0, updated - handshake)
+    state = reported
+    if reported not in ("up", "down"):
+        # Talos reports "unknown" for as long as it rotates through the endpoints of an unreachable peer.
+        state = "down" if age is not None and age > PEER_DOWN_S else "unknown"
+    status = {"endpoint": text(fields.get("endpoint")), "handshake_age": age, "updated": updated}
+    return Health(state, reported), status

@@ -1,0 +1,204 @@
+"""The saved form of a snapshot: a zip file with a manifest and one record per line.
+
+`meshlab.model.snapshot.files.read_snapshot` loads it. docs/reference/snapshot.md describes the format.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+import tempfile
+import zipfile
+import zlib
+from collections.abc import Iterator
+from dataclasses import asdict
+from pathlib import Path
+from typing import IO, Any, NamedTuple
+
+from meshlab.model.errors import InputError
+from meshlab.model.formats import check_document, marker
+from meshlab.model.reading import JSON, beyond, parse_json, text_of
+from meshlab.model.reading.limits import told
+from meshlab.model.reading.problems import without_values
+from meshlab.model.reading.shapes import texts
+from meshlab.model.reading.streams import Stream
+from meshlab.model.snapshot.coverage import Coverage, Outcome
+from meshlab.model.snapshot.records import Detail, Record
+from meshlab.model.snapshot.snapshot import Snapshot
+
+MANIFEST = "snapshot.json"
+RECORDS = "snapshot.records.jsonl"
+TOTAL_SIZE_FACTOR = 16
+"""All objects of a snapshot together may be this many times the size limit of one JSON file."""
+
+_HINT = "copy it again, or create a new one with `meshlab snapshot -o FILE`"
+_MANIFEST_FIELDS = {"name": str, "count": int, "notes": list, "reads": list}
+_RECORD_FIELDS = {"kind": str, "file": str, "line": int, "detail": int, "data": dict}
+_READ_FIELDS = {
+    "kind": str,
+    "outcome": str,
+    "scope": str,
+    "at": float | int | None,
+    "source": str,
+    "detail": str,
+}
+
+
+class Manifest(NamedTuple):
+    """Everything in a saved snapshot except its records. `record_count` includes the superseded ones."""
+
+    name: str
+    reads: list[Coverage]
+    notes: list[str]
+    record_count: int
+
+
+def save_snapshot(snapshot: Snapshot, path: str | Path) -> Path:
+    """Write a snapshot atomically, readable only by its owner, and return the path.
+
+    Raises
+    ------
+    InputError
+        See `check_destination`; or the file cannot be written.
+    """
+    check_destination(path)
+    target = Path(os.path.realpath(path))
+    try:
+        descriptor, temporary = tempfile.mkstemp(prefix=".snapshot-", dir=target.parent)
+        try:
+            with os.fdopen(descriptor, "wb") as file:
+                _write_archive(snapshot, file)
+                file.flush()
+                os.fsync(descriptor)
+            Path(temporary).replace(target)
+        finally:
+            Path(temporary).unlink(missing_ok=True)
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        raise InputError.single(path, f"cannot be written: {reason}", "choose another path") from None
+    return Path(path)
+
+
+def check_destination(path: str | Path) -> None:
+    """Raise `InputError` unless the path is free or holds a snapshot in a format that this release reads."""
+    path = Path(path)
+    if not os.access(path.parent, os.F_OK):
+        raise InputError.single(path, f"the folder {path.parent} does not exist", "create it first")
+    if os.path.lexists(path) and not _is_saved_snapshot(path):
+        message = "exists and is not a meshlab snapshot"
+        raise InputError.single(path, message, "choose another name, or remove it first")
+
+
+def _is_saved_snapshot(path: Path) -> bool:
+    try:
+        if not path.is_file():
+            return False
+        with zipfile.ZipFile(path) as archive, archive.open(MANIFEST) as member:
+            manifest = json.loads(member.read(int(JSON.size)))
+            names = set(archive.namelist())
+    except (OSError, KeyError, ValueError, RuntimeError, EOFError, zipfile.BadZipFile, zlib.error):
+        return False
+    return check_document("snapshot", manifest, path) is not None and names == {MANIFEST, RECORDS}
+
+
+def _write_archive(snapshot: Snapshot, file: IO[bytes]) -> None:
+    records = [*snapshot, *snapshot.superseded]
+    manifest = {
+        "format": marker("snapshot"),
+        "name": snapshot.name,
+        "count": len(records),
+        "notes": snapshot.source_notes,
+        "reads": [asdict(read) for read in snapshot.reads],
+    }
+    with zipfile.ZipFile(file, "w") as archive:
+        archive.writestr(_zip_entry(MANIFEST), json.dumps(manifest) + "\n")
+        with archive.open(_zip_entry(RECORDS), "w", force_zip64=True) as member:
+            for record in records:
+                member.write(_encode_record(record))
+
+
+def _zip_entry(name: str) -> zipfile.ZipInfo:
+    entry = zipfile.ZipInfo(name)  # Its default date is fixed, so equal snapshots have equal bytes.
+    entry.compress_type = zipfile.ZIP_DEFLATED
+    entry.external_attr = (stat.S_IFREG | 0o600) << 16
+    return entry
+
+
+def _encode_record(record: Record) -> bytes:
+    fields = {name: getattr(record, name) for name in _RECORD_FIELDS}
+    try:
+        return json.dumps(fields, separators=(",", ":"), allow_nan=False).encode() + b"\n"
+    except ValueError:
+        message = f"this {record.kind} contains a number that is not finite"
+        raise InputError.single(record.file, message, "quote or remove it", record.line) from None
+
+
+def damaged(file: str, reason: str, line: int = 0) -> InputError:
+    """Return the error for a damaged snapshot."""
+    return InputError.single(file, f"the snapshot is damaged: {reason}", _HINT, line)
+
+
+def parse_manifest(text: str, file: str) -> Manifest:
+    """Decode `MANIFEST`. Raise `NewerFormat` if a later release wrote it, and `InputError` if it is damaged."""
+    document = parse_json(text, file, _HINT)
+    if check_document("snapshot", document, file) is None:
+        raise damaged(file, "it has no format marker")
+    fields = _checked_fields(document, _MANIFEST_FIELDS, file)
+    reads = []
+    for entry in fields["reads"]:
+        read = _checked_fields(entry, _READ_FIELDS, file)
+        if read["outcome"] not in list(Outcome):
+            raise damaged(file, "`outcome` is invalid")
+        read["outcome"] = Outcome(read["outcome"])
+        reads.append(Coverage(**read))
+    return Manifest(fields["name"], reads, texts(fields["notes"]), fields["count"])
+
+
+def parse_record(text: str, file: str, line: int) -> Record:
+    """Decode one line of `RECORDS`. The record keeps its original source; `file` and `line` locate errors."""
+    try:
+        document = parse_json(text, file, _HINT)
+    except InputError as error:
+        raise without_values(error, line - 1) from None
+    fields = _checked_fields(document, _RECORD_FIELDS, file, line)
+    if not Detail.TABLE <= fields["detail"] <= Detail.FULL:
+        raise damaged(file, "`detail` is invalid", line)
+    fields["detail"] = Detail(fields["detail"])
+    return Record(**fields)
+
+
+def read_records(stream: Stream, file: str) -> list[Record]:
+    """Decode all of `RECORDS`. The JSON limits apply to each line."""
+    return [
+        parse_record(text_of(line, file), file, number)
+        for number, line in enumerate(_lines(stream, file), 1)
+        if line.strip()
+    ]
+
+
+def _lines(stream: Stream, file: str) -> Iterator[bytes]:
+    limits = JSON.raised()
+    total_limit = TOTAL_SIZE_FACTOR * limits.size
+    pending = b""
+    count = 0
+    for part in stream.parts():
+        *lines, pending = (pending + part).split(b"\n")
+        count += len(lines)
+        if stream.came > total_limit:
+            raise beyond(file, f"is larger than {told(total_limit)}", "size")
+        if len(pending) > limits.size:
+            raise beyond(file, f"has a record larger than {told(limits.size)}", "size", count + 1)
+        if count > limits.values:
+            raise beyond(file, f"has more than {limits.values} lines", "values")
+        yield from lines
+    if stream.damage:
+        raise damaged(file, stream.damage)
+    yield pending
+
+
+def _checked_fields(document: Any, types: dict[str, Any], file: str, line: int = 0) -> dict[str, Any]:
+    for name, expected in types.items():
+        if not isinstance(document, dict) or not isinstance(document.get(name), expected):
+            raise damaged(file, f"`{name}` is missing or invalid", line)
+    return {name: document.get(name) for name in types}
