@@ -59,7 +59,7 @@ def synthetic(kind: str, rng: np.random.Generator) -> Case:
 def real(folder: Path) -> Iterator[Case]:
     """Yield the first series of each file that covers about two weeks or more."""
     for file in sorted(folder.rglob("*.csv")):
-        series = read_series(file)[0]
+        series = read_series(file).series[0]
         if series.times[-1] - series.times[0] > 13.9 * DAY:
             yield (series.times - series.times[0]) / DAY, series.values, 0.0
 

@@ -1,4 +1,4 @@
-"""Numbers over HTTP: what etcd offers of itself, and what a Prometheus kept of a time."""
+"""Read the metrics endpoint of etcd."""
 
 from __future__ import annotations
 
@@ -67,31 +67,6 @@ def etcd_metrics(
         raise MetricsError(f"cannot read etcd metrics on {address}: {_cause(error)}", silent=True) from None
     finally:
         pool.clear()
-
-
-def query_range(
-    url: str, query: str, since: float, until: float, step_s: float, *, timeout_s: float = 10.0
-) -> Iterator[bytes]:
-    """Gives what a Prometheus, or what speaks as one, answers to a query over a time: its JSON, in parts.
-
-    Raises
-    ------
-    MetricsError
-        Nobody answers there, or it refuses.
-    """
-    import requests
-
-    asked = {"query": query, "start": f"{since:.3f}", "end": f"{until:.3f}", "step": f"{step_s:g}"}
-    permission.insist()
-    try:
-        with requests.get(
-            f"{url.rstrip('/')}/api/v1/query_range", params=asked, timeout=timeout_s, stream=True
-        ) as answer:
-            if answer.status_code != 200:
-                raise MetricsError(f"Prometheus returned HTTP {answer.status_code}: {answer.text[:200]}")
-            yield from answer.iter_content(_PART)
-    except requests.RequestException as error:
-        raise MetricsError(f"Prometheus is unreachable: {_cause(error)}", silent=True) from None
 
 
 def _cause(error: Exception) -> str:

@@ -13,8 +13,9 @@ if TYPE_CHECKING:
 class Trend:
     """The peaks of a series: their `level` at the Unix time `end`, and their `slope` per day.
 
-    The margins are half-widths of 90 % intervals. `pattern` is ``steady``, ``weekly``, ``sawtooth`` or ``too-short``
-    (no slope was fitted). There is one peak per `window_days`, and `steps` one-off jumps were not counted as growth.
+    The margins are half-widths of 90 % intervals. `pattern` is ``steady``, ``weekly``, ``sawtooth``, ``too-short``
+    or ``current`` (a single sample); the last two have no slope. There is one peak per `window_days`, and `steps`
+    one-off jumps were not counted as growth.
     """
 
     end: float
@@ -30,7 +31,7 @@ class Trend:
     @property
     def fitted(self) -> bool:
         """Whether the history was long enough to estimate growth."""
-        return self.pattern != "too-short"
+        return self.pattern not in ("too-short", "current")
 
     def interval(self, days: float) -> tuple[float, float, float]:
         """Return the 5th, 50th and 95th percentile of the peak, `days` after `end`."""

@@ -22,11 +22,12 @@ from meshlab.planning.progress import Progress
 if TYPE_CHECKING:
     import pandas as pd
 
-    from meshlab.planning.usage.series import Series
+    from meshlab.planning.usage.series import Usage
+    from meshlab.prometheus.client import Prometheus
 
 TableSource: TypeAlias = "str | os.PathLike[str] | pd.DataFrame | Sequence[dict[str, Any]]"
 UsageSource: TypeAlias = (
-    "str | os.PathLike[str] | pd.DataFrame | Sequence[str | os.PathLike[str] | pd.DataFrame]"
+    "str | os.PathLike[str] | pd.DataFrame | Usage | Sequence[str | os.PathLike[str] | pd.DataFrame]"
 )
 T = TypeVar("T", bound=Topology)
 HISTORY = 30 * 86_400.0
@@ -39,19 +40,21 @@ def with_inputs(
     growth: TableSource | None = None,
     requirements: TableSource | None = None,
     usage: UsageSource | None = None,
-    prometheus: str | None = None,
+    prometheus: str | Prometheus | None = None,
+    selector: str = "",
     history: float = HISTORY,
     day: date | None = None,
     progress: Progress | None = None,
 ) -> T:
     """Return the topology with tables and measurements that every analysis then uses.
 
-    Prometheus is queried for the `history` seconds up to the end of `day` (default: now).
+    Prometheus is queried for the `history` seconds up to the end of `day` (default: now). `selector` chooses
+    one cluster's series, in files and on the server.
 
     Raises
     ------
     InputError
-        A table or series is invalid, or no series matches the spec.
+        A table or series is invalid, no series matches the spec, or the series come from several clusters.
     LiveError
         Prometheus cannot be queried.
     """
@@ -63,17 +66,19 @@ def with_inputs(
             inputs = replace(inputs, tables=(*inputs.tables, (kind, table)))
     if _given(usage) or prometheus:
         from meshlab.planning.usage.measure import measure
-        from meshlab.planning.usage.prometheus import query_usage
+        from meshlab.planning.usage.series import Usage
 
-        series = list(_series(usage)) if _given(usage) else []
-        if prometheus:
-            end = datetime.combine(day or date.max, datetime.max.time(), UTC).timestamp()
-            series += query_usage(prometheus, min(end, time.time()), history, progress)
-        found, notes = measure(topology, series, progress)
-        if not found:
+        end = datetime.combine(day or date.max, datetime.max.time(), UTC).timestamp()
+        read = _read_usage(usage, prometheus, selector, min(end, time.time()), history, progress)
+        found, unused = measure(topology, read.series, progress)
+        notes = (*read.notes, *unused)
+        discovered = isinstance(usage, Usage) and not prometheus  # a cluster may have no metrics at all
+        if not found and not discovered:
             raise InputError.single("usage", "\n".join(["no series could be used", *notes[:10]]))
         merged = {(m.subject, m.resource, m.part, m.claim): m for m in (*inputs.measurements, *found)}
         inputs = replace(inputs, measurements=tuple(merged.values()), notes=(*inputs.notes, *notes))
+    elif selector:
+        raise InputError.single("selector", "there are no series to select from", "add usage or prometheus")
     return topology if inputs is topology.inputs else replace(topology, inputs=inputs)
 
 
@@ -95,16 +100,45 @@ def _table(source: Any, kind: str) -> CsvTable:
     )
 
 
-def _series(source: Any) -> Iterator[Series]:
-    from meshlab.planning.usage.series import from_frame, read_series
+def _read_usage(
+    usage: UsageSource | None,
+    prometheus: str | Prometheus | None,
+    selector: str,
+    end: float,
+    history: float,
+    progress: Progress | None,
+) -> Usage:
+    from meshlab.planning.usage.prometheus import query_usage
+    from meshlab.planning.usage.selection import require_one_cluster, select
+    from meshlab.planning.usage.series import Usage
+    from meshlab.prometheus.client import Prometheus
+    from meshlab.prometheus.selector import parse_selector
+
+    sources = list(_usage_sources(usage)) if _given(usage) else []
+    series = select([one for source in sources for one in source.series], parse_selector(selector))
+    notes = [note for source in sources for note in source.notes]
+    if prometheus:
+        queried = query_usage(Prometheus.of(prometheus).with_selector(selector), end, history, progress)
+        series += queried.series
+        notes += queried.notes
+    require_one_cluster(series)
+    return Usage(tuple(series), tuple(dict.fromkeys(notes)))
+
+
+def _usage_sources(source: Any) -> Iterator[Usage]:
+    from meshlab.planning.usage.node_dashboard import from_node_dashboard
+    from meshlab.planning.usage.series import Usage, from_frame, read_series
 
     for one in source if isinstance(source, (list, tuple)) else [source]:
-        if isinstance(one, (str, os.PathLike)):
+        if isinstance(one, Usage):
+            yield one
+        elif isinstance(one, (str, os.PathLike)):
             if str(one).lower().startswith(("http:", "https:")):  # not quoted: it may contain a password
                 raise InputError.single("usage", "must be a file, not a URL", "use the prometheus option")
-            yield from read_series(Path(one).expanduser())
+            read = read_series(Path(one).expanduser())
+            yield Usage(tuple(from_node_dashboard(read.series)), read.notes)
         elif hasattr(one, "to_csv"):
-            yield from from_frame(one)
+            yield Usage(tuple(from_node_dashboard(from_frame(one))))
         else:
             raise InputError.single("usage", f"must be files or DataFrames, got {type(one).__name__}")
 

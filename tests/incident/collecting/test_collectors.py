@@ -21,7 +21,6 @@ from meshlab.incident.collect.collectors.interface import Sources
 from meshlab.incident.collect.observe.api_client import Reply
 from meshlab.incident.store.ingest import ingest
 from meshlab.live._generated import machine_pb2
-from meshlab.live.metrics import MetricsError
 from meshlab.live.omni.client import OmniError
 from meshlab.live.talos.client import MachineEvent
 from meshlab.live.talos.errors import TalosError
@@ -284,25 +283,27 @@ def test_prometheus_is_asked_for_series_over_the_time_and_each_has_its_name(
 ) -> None:
     asked: dict[str, tuple[float, float, float]] = {}
 
-    def answer(url: str, query: str, since: float, until: float, step: float) -> Iterator[bytes]:
-        asked[query] = since, until, step
-        if query == "vector(1)":
-            return
+    def answer(url: str, headers: object, timeout_s: float) -> tuple[int, bytes]:
+        form = {name: value for name, [value] in parse_qs(urlsplit(url).query).items()}
+        query = form["query"]
+        since, until, _ = asked[query] = float(form["start"]), float(form["end"]), float(form["step"])
         if query == "up":
-            raise MetricsError("Prometheus answers with HTTP 503")
+            return 503, b""
         values = [[since, "1"], [until, "0"]] if query == "etcd_server_has_leader" else []
         series = (
             [{"metric": {"__name__": query, "instance": "master-1:2381"}, "values": values}] if values else []
         )
-        yield json.dumps({"status": "success", "data": {"resultType": "matrix", "result": series}}).encode()
+        return 200, json.dumps(
+            {"status": "success", "data": {"resultType": "matrix", "result": series}}
+        ).encode()
 
-    monkeypatch.setattr("meshlab.live.metrics.query_range", answer)
+    monkeypatch.setattr("meshlab.prometheus.client.direct_get", answer)
     sources = Sources(cluster, NOW - 86_400, NOW, prometheus="http://prometheus:9090")
     found = outcomes(collect(sources, tmp_path))
     assert found["prometheus/etcd_server_has_leader.json"] is Outcome.GOT
     assert found["prometheus/up.json"] is Outcome.REFUSED
     assert found["prometheus/node_vmstat_oom_kill.json"] is Outcome.EMPTY
-    assert asked["up"] == (NOW - 86_400, NOW, pytest.approx(43.2))
+    assert asked["up"] == pytest.approx((NOW - 86_400, NOW, 43.2), abs=0.001)
     disk = next(query for query in asked if "wal_fsync" in query)
     assert '"__name__", "etcd_disk_wal_fsync_duration_seconds:p99"' in disk
 

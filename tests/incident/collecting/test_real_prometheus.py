@@ -20,8 +20,9 @@ from meshlab.incident.collect.collection import Collected, Outcome, collect
 from meshlab.incident.collect.collectors import prometheus
 from meshlab.incident.collect.collectors.interface import Sources
 from meshlab.incident.pipeline import gather
-from meshlab.live.metrics import MetricsError, query_range
 from meshlab.model import Topology
+from meshlab.prometheus.client import Prometheus
+from meshlab.prometheus.transport import PrometheusError
 from meshlab.validation.etcd.group import EtcdProcesses
 from meshlab.validation.setting import Setting
 from own_time import until
@@ -49,10 +50,9 @@ def reading(program: str, targets: dict[str, tuple[str, int]], folder: Path) -> 
 
 def holds(url: str, query: str) -> bool:
     try:
-        answer = b"".join(query_range(url, query, time.time(), time.time(), 1.0))
-    except MetricsError:
+        return bool(Prometheus(url).query_range(query, time.time(), time.time(), 1.0).series)
+    except PrometheusError:
         return False
-    return bool(json.loads(answer)["data"]["result"])
 
 
 async def collected_after_a_kill(program: str, cluster: Topology, folder: Path) -> tuple[str, Collected]:

@@ -1,80 +1,40 @@
-"""Reading usage over HTTP: from a real Prometheus, and from a server that refuses."""
+"""The Prometheus client in capacity planning and incident collection, against real and scripted servers."""
 
-import os
-import shutil
-import socket
-import struct
-import subprocess
-import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
+import json
 from pathlib import Path
-from urllib.request import Request, urlopen
 
 import numpy as np
-import pyarrow as pa
 import pytest
-from shop_cluster import EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported
+from prometheus_servers import labelled, matrix, real_prometheus, remote_write, scripted
+from shop_cluster import DAY, EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported, shop
+from shop_snapshot import snapshot
+from typer.testing import CliRunner
 
-import needs
+from meshlab.api.live.usage import read_usage
+from meshlab.cli import app
+from meshlab.incident.collect.collection import Outcome, collect
+from meshlab.incident.collect.collectors.interface import Sources
 from meshlab.model.errors import InputError, LiveError
+from meshlab.prometheus.client import TOKEN_VARIABLE, Prometheus
+from meshlab.prometheus.transport import PrometheusError
+
+DAYS = np.arange(-14 * 96, 1) / 96
 
 
-def varint(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """A Prometheus with two HA replicas of the cluster `prod`, and `test` with the same pods on another node."""
+    series = labelled(exported(DAYS), cluster="prod", prometheus_replica="a")
+    series += labelled(exported(DAYS), cluster="prod", prometheus_replica="b")
+    series = [({"instance": "10.0.0.21:10250"} | labels, values) for labels, values in series]
+    other = [pair for pair in exported(DAYS) if not pair[0]["__name__"].startswith("etcd")]
+    series += labelled(other, 3.0, cluster="test", instance="10.9.0.1:9100")
+    with real_prometheus(tmp_path_factory.mktemp("prometheus")) as url:
+        remote_write(url, series, TIMES[-1] + DAYS * 86_400)
+        yield url
 
 
-def field(number, data):
-    return bytes([number << 3 | 2]) + varint(len(data)) + data
-
-
-def remote_write(url, series, times):
-    """Send a WriteRequest of the Prometheus remote-write protocol 1.0."""
-    body = b""
-    for labels, values in series:
-        parts = [field(1, field(1, k.encode()) + field(2, v.encode())) for k, v in sorted(labels.items())]
-        for time, value in zip(times, values, strict=True):
-            parts.append(field(2, b"\x09" + struct.pack("<d", value) + b"\x10" + varint(round(time * 1000))))
-        body += field(1, b"".join(parts))
-    headers = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
-    urlopen(
-        Request(f"{url}/api/v1/write", pa.compress(body, "snappy", asbytes=True), headers), timeout=120
-    ).close()
-
-
-@pytest.fixture
-def prometheus(tmp_path):
-    program = shutil.which("prometheus", path=os.environ.get("MESHLAB_VENDOR_BIN")) or shutil.which(
-        "prometheus"
-    )
-    if not program:
-        needs.skip("Prometheus")
-    (tmp_path / "prometheus.yml").write_text("scrape_configs: []\n")
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
-    options = [
-        f"--web.listen-address={address}",
-        "--web.enable-remote-write-receiver",
-        "--storage.tsdb.min-block-duration=30d",
-        "--storage.tsdb.retention.time=100y",
-    ]
-    with subprocess.Popen([program, *options], cwd=tmp_path, stderr=subprocess.PIPE, text=True) as server:
-        try:
-            log = ""
-            while "ready to receive" not in log:
-                line = server.stderr.readline()
-                assert line, log
-                log += line
-            yield f"http://{address}"
-        finally:
-            server.kill()
-
-
-@pytest.mark.long
-@pytest.mark.timeout(120)
-def test_usage_is_read_from_a_real_prometheus(prometheus):
-    days = np.arange(-14 * 96, 1) / 96
-    remote_write(prometheus, exported(days), TIMES[-1] + days * 86_400)
-    result = capacity(prometheus=prometheus)
+def check_forecast(result):
     assert {key: days_left(result)[key] for key in EXPECTED_DAYS} == pytest.approx(EXPECTED_DAYS, rel=0.02)
     peak = result.usage()["peak"]
     assert [peak["web", "memory"], peak["web", "cores"], peak["wk-1", "cores"]] == pytest.approx(
@@ -83,25 +43,143 @@ def test_usage_is_read_from_a_real_prometheus(prometheus):
     assert result.headroom.days == pytest.approx(150, abs=3)
 
 
+def collected(server, folder):
+    return collect(Sources(shop(), TIMES[-1] - 3_600, TIMES[-1], prometheus=server), folder)
+
+
+@pytest.mark.long
+def test_usage_is_read_from_a_real_prometheus(shared):
+    check_forecast(capacity(prometheus=Prometheus(shared, selector={"cluster": "prod"})))
+
+
+@pytest.mark.long
+def test_a_shared_server_needs_a_selector(shared):
+    with pytest.raises(InputError, match=r'label cluster .* "prod", "test"'):
+        capacity(prometheus=shared)
+    with pytest.raises(InputError, match='cluster="typo"'):
+        capacity(prometheus=Prometheus(shared, selector="cluster=typo"))
+
+
+@pytest.mark.long
+def test_a_snapshot_selects_the_cluster_that_has_its_nodes(shared):
+    check_forecast(capacity(usage=read_usage(snapshot(), None, shared)))
+
+
+@pytest.mark.long
+def test_incident_collection_takes_only_one_cluster(shared, tmp_path):
+    refused = collected(shared, tmp_path / "all")
+    assert not refused.files
+    assert '"prod", "test"' in refused.missing[0]
+    selected = collected(Prometheus(shared, selector="cluster=test"), tmp_path / "test")
+    series = [one for file in selected.files for one in json.loads(file.read_text())["data"]["result"]]
+    assert {one["metric"]["cluster"] for one in series} == {"test"}
+    assert not selected.missing
+
+
+@pytest.mark.long
+def test_a_cluster_label_of_any_name_is_found_on_a_server(tmp_path):
+    volume = exported(DAYS)[:2]
+    with real_prometheus(tmp_path) as url:
+        remote_write(
+            url, labelled(volume, fleet="a") + labelled(volume, 3, fleet="b"), TIMES[-1] + DAYS * 86_400
+        )
+        with pytest.raises(InputError, match="label fleet"):
+            capacity(prometheus=url)
+
+
+def partial_response(request):
+    wanted = "etcd_mvcc_db" in request.form["query"][0]
+    series = [({"__name__": "etcd_mvcc_db_total_size_in_bytes"}, [1e9])] if wanted else []
+    return 200, matrix(series, TIMES[-1:], warnings=["store-7 is down"])
+
+
+@pytest.mark.parametrize("job", ["capacity", "incident"])
+def test_every_query_has_the_options_and_warnings_are_shown(job, tmp_path, monkeypatch):
+    monkeypatch.setenv(TOKEN_VARIABLE, "hunter2")
+    with scripted(partial_response) as (base, requests):
+        url = f"{base}/prefix/graph?dedup=false&g0.expr=up&step=1"
+        if job == "capacity":
+            words = [
+                "capacity",
+                str(shop().save(tmp_path / "shop.yaml")),
+                "--on",
+                str(DAY),
+                "--samples",
+                "200",
+            ]
+            words += [
+                "--prometheus",
+                url,
+                "--selector",
+                "cluster=prod",
+                "--prometheus-header",
+                "X-Scope-OrgID: ops",
+            ]
+            shown = CliRunner().invoke(app, words).output
+        else:
+            result = collected(
+                Prometheus(url, selector="cluster=prod", headers={"X-Scope-OrgID": "ops"}), tmp_path
+            )
+            assert [one.outcome for one in result.results if one.size] == [Outcome.CUT_SHORT]
+            shown = str(result.missing)
+    assert "store-7" in shown
+    for request in requests:
+        [query] = request.form["query"]
+        assert query.count('cluster="prod"') == query.count("{") >= max(1, query.count("["))
+        assert request.path == "/prefix/api/v1/query_range"
+        assert request.form.keys() == {"query", "start", "end", "step", "dedup"}
+        assert (request.headers["X-Scope-OrgID"], request.headers["Authorization"]) == (
+            "ops",
+            "Bearer hunter2",
+        )
+
+
+def test_a_query_over_a_time_goes_out_as_prometheus_wants_it():
+    with scripted(partial_response) as (url, requests):
+        Prometheus(f"{url}/api/v1/query_range?query=old&step=1").query_range("up", 100.0, 160.5, 15.0)
+    assert requests[0].form == {"query": ["up"], "start": ["100.000"], "end": ["160.500"], "step": ["15"]}
+
+
+@pytest.mark.parametrize("status", [0, 400])
+def test_a_refusal_differs_from_no_response(status):
+    with (
+        scripted(lambda _: (status, {"error": "parse error"})) as (url, _),
+        pytest.raises(PrometheusError) as error,
+    ):
+        Prometheus(url).query_range("up{", 0, 1, 1)
+    assert error.value.silent == (status == 0)
+    assert ("parse error" in str(error.value)) == (status == 400)
+
+
 @pytest.mark.parametrize("status", [401, 302, 200])
 def test_credentials_are_sent_once_and_never_shown(status):
-    seen = []
+    def echo(request):
+        return status, f"{request.headers['Authorization']} {request.form['authKey']}".encode()
 
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self):
-            seen.append(self.headers["Authorization"])
-            self.send_response_only(status)
-            self.send_header("Location", "/login")
-            self.end_headers()
+    with scripted(echo) as (url, requests):
+        client = Prometheus(url.replace("//", "//me:hunter2@") + "?authKey=hunter3")
+        with pytest.raises(LiveError) as error:
+            capacity(prometheus=client)
+    assert [request.headers["Authorization"] for request in requests] == ["Basic bWU6aHVudGVyMg=="]
+    assert not any(secret in f"{error.value} {client!r}" for secret in ("hunter", "bWU6"))
 
-    with HTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        try:
-            with pytest.raises(LiveError) as error:
-                capacity(prometheus=f"http://me:hunter2@127.0.0.1:{server.server_port}")
-        finally:
-            server.shutdown()
-    assert seen == ["Basic bWU6aHVudGVyMg=="]
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        {"url": "localhost:9090"},
+        {"url": "http://me:hunter2/x@prometheus.invalid"},
+        {"url": "monitoring/prometheus:9090/../.."},
+        {"url": "monitoring/prometheus:9090", "token": "hunter2"},
+        {"headers": {"X-Key": "hunter2\nsecond line"}},
+        {"selector": "prod"},
+        {"selector": 'cluster="prod'},
+        {"selector": 'cluster=~"("'},
+    ],
+)
+def test_invalid_arguments_are_refused_without_quoting_credentials(arguments):
+    with pytest.raises(InputError) as error:
+        Prometheus(**arguments)
     assert "hunter2" not in str(error.value)
 
 

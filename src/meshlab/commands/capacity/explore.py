@@ -31,6 +31,8 @@ def explore(
     requirements: inputs.Requirements = None,
     usage: inputs.Usage = None,
     prometheus: inputs.Prometheus = None,
+    headers: inputs.Headers = None,
+    selector: inputs.Selector = "",
 ) -> None:
     """Compare design variants and recommend one. Example: `meshlab explore reference --vary masters=3,5`
 
@@ -46,7 +48,8 @@ def explore(
         growth=growth,
         requirements=requirements,
         usage=usage,
-        prometheus=prometheus,
+        prometheus=inputs.server(prometheus, headers),
+        selector=selector,
     )
     limits = search.asked(topology, search.ahead(horizon), budget, least, most)
     start = time.perf_counter()

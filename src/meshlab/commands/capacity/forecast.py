@@ -10,7 +10,15 @@ from typing import Annotated, Any
 
 import typer
 
-from meshlab.commands.capacity.inputs import Growth, Prometheus, Requirements, Usage
+from meshlab.commands.capacity.inputs import (
+    Growth,
+    Headers,
+    Prometheus,
+    Requirements,
+    Selector,
+    Usage,
+    server,
+)
 from meshlab.commands.capacity.search import On, ahead
 from meshlab.commands.output import (
     Json,
@@ -42,6 +50,8 @@ def capacity(
     on: On = "",
     usage: Usage = None,
     prometheus: Prometheus = None,
+    headers: Headers = None,
+    selector: Selector = "",
     history: Annotated[str, typer.Option("--history", help="period to read from Prometheus")] = "30d",
     growth: Growth = None,
     requirements: Requirements = None,
@@ -68,11 +78,18 @@ def capacity(
     topology, day, seconds = topology_of(spec), day_of("--on", on), ahead(horizon)
     past, start = span("--history", history, "for example 90d"), time.perf_counter()
     topology = with_inputs(topology, growth=growth, requirements=requirements)
-    if usage or prometheus:
+    client = server(prometheus, headers)
+    if usage or client or selector:
         with progress_bar("reading usage") as progress:
             files = [*(usage or ()), *(more or ())]
             topology = with_inputs(
-                topology, usage=files, prometheus=prometheus, history=past, day=day, progress=progress
+                topology,
+                usage=files,
+                prometheus=client,
+                selector=selector,
+                history=past,
+                day=day,
+                progress=progress,
             )
     with working("forecasting"):
         result = Capacity(topology, seconds, 1.0, day or today(), samples=samples, seed=seed)
@@ -125,7 +142,8 @@ def _lines(found: Document, horizon: str, verbose: bool) -> Iterator[str]:
         for x in sorted(losses, key=lambda x: x["survives"] is not False)
     ]
     yield from section("single losses today", ["lost", "pods moved", "result"], rows)
-    columns = ["component", "resource", "requested", "7-day peak", "limit", "total growth per day", "history"]
+    use = "current use" if all(row["pattern"] == "current" for row in found["usage"]) else "7-day peak"
+    columns = ["component", "resource", "requested", use, "limit", "total growth per day", "history"]
     yield from section(
         "measured use (requests and peaks of workloads are per pod)",
         columns,
@@ -142,7 +160,10 @@ def _usage(row: Document) -> list[str]:
     cells = [
         "-" if v is None else size(round(v)) if row["unit"] == "B" else f"{round(v, 4):.3g}" for v in values
     ]
-    return [row["component"], row["resource"], *cells, f"{row['history_days']:.0f} d, {row['pattern']}"]
+    history = (
+        "one sample" if row["pattern"] == "current" else f"{row['history_days']:.0f} d, {row['pattern']}"
+    )
+    return [row["component"], row["resource"], *cells, history]
 
 
 def _requirement(node: Document) -> list[str]:

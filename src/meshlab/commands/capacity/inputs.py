@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
+
+from meshlab.model.errors import InputError
+
+if TYPE_CHECKING:
+    from meshlab.prometheus import client
 
 Prices = Annotated[Path | None, typer.Option("--prices", metavar="FILE", help="CSV of your prices")]
 Growth = Annotated[
@@ -24,3 +30,34 @@ Prometheus = Annotated[
     str | None,
     typer.Option("--prometheus", metavar="URL", help="read measurements from this Prometheus server"),
 ]
+Selector = Annotated[
+    str,
+    typer.Option("--selector", metavar="LABEL=VALUE", help="use only one cluster's series: cluster=prod"),
+]
+Headers = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--prometheus-header", metavar="NAME:VALUE", help="HTTP header, such as X-Scope-OrgID (repeatable)"
+    ),
+]
+
+
+def server(
+    url: str | None, headers: list[str] | None, selector: str = "", *, discover: bool = False
+) -> client.Prometheus | None:
+    """Return the client that the options describe. With `discover`, the URL is optional."""
+    if not url and not discover:
+        if headers or selector:
+            raise InputError.single(
+                "--prometheus-header" if headers else "--selector", "requires --prometheus"
+            )
+        return None
+    from meshlab.prometheus import client
+
+    parsed = {}
+    for header in headers or ():
+        name, *value = re.split("[:=]", header, maxsplit=1)
+        if not value:  # not quoted: it may be a token
+            raise InputError.single("--prometheus-header", "invalid header", "use 'X-Scope-OrgID: tenant'")
+        parsed[name] = value[0]
+    return client.Prometheus(url or "", selector=selector, headers=parsed)

@@ -52,6 +52,8 @@ def report(
     requirements: inputs.Requirements = None,
     usage: inputs.Usage = None,
     prometheus: inputs.Prometheus = None,
+    headers: inputs.Headers = None,
+    selector: inputs.Selector = "",
 ) -> None:
     """Write a capacity plan with its sources. Example: `meshlab report cluster.yaml -o plan.html`
 
@@ -75,7 +77,8 @@ def report(
         "growth": growth_table,
         "requirements": requirements,
         "usage": usage,
-        "prometheus": prometheus,
+        "prometheus": inputs.server(prometheus, headers),
+        "selector": selector,
     }
     topology = search.with_options(topology, on, **given)
     others = {path.stem: search.with_options(topology_of(path), on, **given) for path in against or []}

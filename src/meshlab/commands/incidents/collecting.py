@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.commands.capacity.inputs import Headers, Selector, server
 from meshlab.commands.incidents.times import moment
 from meshlab.commands.output import Json, Spec, TargetName, answer, ready, target_of, topology_of, working
 from meshlab.model import InputError
@@ -35,6 +36,8 @@ def collect(
     prometheus: Annotated[
         str, typer.Option("--prometheus", metavar="URL", help="Prometheus server to query")
     ] = "",
+    headers: Headers = None,
+    selector: Selector = "",
     given: Annotated[
         list[Path] | None,
         typer.Option("--add", metavar="FILE", help="also include this file, such as a Vault audit log"),
@@ -50,6 +53,7 @@ def collect(
     from meshlab.incident.collect.systems import reached
 
     begin = moment("--since", since)
+    client = server(prometheus, headers, selector)
     topology = topology_of(spec)
     where = target_of(target, topology)
     if output.is_dir() and any(output.iterdir()):
@@ -60,7 +64,7 @@ def collect(
     require("boto3", "grpc")
     ready(output, folder=True)
     with (
-        reached(topology, where, begin, prometheus=prometheus, given=tuple(given or ())) as sources,
+        reached(topology, where, begin, prometheus=client or "", given=tuple(given or ())) as sources,
         working("collecting"),
     ):
         collected = gather(sources, output)

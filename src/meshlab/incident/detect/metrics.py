@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ from meshlab.incident.detect.words import clock, first
 from meshlab.incident.parse.parsers.prometheus import MISSING
 from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
+from meshlab.prometheus.clusters import Sampled, is_infrastructure, mixed_clusters
 
 _ITS_OWN = ("up", "scrape_duration_seconds", "scrape_samples_scraped")
 """Series that Prometheus writes by itself: they go on when nobody answers it."""
@@ -47,6 +49,25 @@ class _Gap:
         """The service that was not measured; nothing where it is a machine, or several."""
         services = {_service(row) for row in self.rows}
         return services.pop() if len(services) == 1 else ""
+
+
+def without_mixed_clusters(rows: Sequence[Row]) -> tuple[tuple[Row, ...], list[str]]:
+    """Leave out all metrics and their alerts if they come from several clusters. Return the rows and a note."""
+    times: dict[str, list[float]] = {}
+    for row in rows:
+        if "series" in row.keys and is_infrastructure(str(row.keys.get("metric"))):
+            end = round(row.time + row.took) if row.dated else 0
+            times.setdefault(str(row.keys["series"]), []).append(end)
+    series = [
+        Sampled(title.partition("{")[0], dict(re.findall(r'(\w+)="([^"]*)"', title)), ends)
+        for title, ends in times.items()
+    ]
+    mixed = mixed_clusters(series)
+    if mixed is None:
+        return tuple(rows), []
+    kept = tuple(row for row in rows if not row.keys.keys() & {"series", "alert"})
+    hint = f"query them again for one value of {mixed.label}, or use `meshlab incident collect --selector`"
+    return kept, [f"metrics and alerts were not used: {mixed}; {hint}"]
 
 
 def unmeasured(evidence: Evidence) -> Iterator[Finding]:

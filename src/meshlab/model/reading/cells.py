@@ -20,6 +20,14 @@ _GROUPED = {mark: re.compile(rf"[+-]?[1-9]\d{{0,2}}(?:[{mark}]\d{{2,3}})*[{mark}
 _NUMERIC_DATE = re.compile(r"(\d{1,2})([/.-])(\d{1,2})\2(\d{4}|\d{2})(?!\d)")
 _SIZES = {unit.lower(): scale for unit, scale in UNITS["size"].items()}
 _SIZES |= {unit[:-1]: scale for unit, scale in _SIZES.items() if unit != "b"} | {"byte": 1.0, "bytes": 1.0}
+_PREFIXES = {prefix: prefix[0] for prefix in ("kilo", "mega", "giga", "tera")}
+_PREFIXES |= {prefix: f"{prefix[0]}i" for prefix in ("kibi", "mebi", "gibi", "tebi")}
+_SIZES |= {
+    spelling + word: _SIZES[symbol]
+    for prefix, symbol in _PREFIXES.items()
+    for spelling in (prefix, symbol)
+    for word in ("byte", "bytes")
+}
 
 
 def amount(text: str, decimal: str = ".") -> tuple[float, str]:
@@ -56,8 +64,8 @@ def number(text: str, decimal: str = ".") -> float:
 
 
 def size_unit(unit: str) -> float | None:
-    """Return the bytes in a unit of any letter case (``GiB``, ``gb``, ``Gi``), or None if it is not a size."""
-    return _SIZES.get(unit.strip().lower())
+    """Return the bytes in a unit (``GiB``, ``gb``, ``Gi``, ``Mi B``, ``kilobytes``), or None if it is not a size."""
+    return _SIZES.get("".join(unit.lower().split()))
 
 
 def decimal_mark(cells: Iterable[str]) -> str:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
 from meshlab.model.near import near_names
 from meshlab.planning.usage.series import Series
+from meshlab.prometheus.clusters import is_cluster_label
 
 METRICS = {
     "kubelet_volume_stats_used_bytes": ("storage", "used"),
@@ -56,6 +57,7 @@ _NOT_USAGE = {
     "network",
     "latency",
     "idle",
+    "swap",
 }
 _VOCABULARY = {"", "value", "size", "data", "bytes", "gb", "gib", "mb", "mib", "tb", "tib", "percent"}
 _VOCABULARY = _VOCABULARY.union(*_RESOURCES.values(), *_ROLES.values())
@@ -65,13 +67,17 @@ _CONTEXT = {
     "namespace",
     "service",
     "endpoint",
-    "cluster",
+    "prometheus",
+    "prometheus_replica",
+    "prometheus-replica",
+    "__replica__",
     "device",
     "fstype",
     "mountpoint",
     "image",
     "id",
 }
+_VAULT_POD = re.compile(r"(.*-)?(vault|openbao)-\d+")
 _POD_SUFFIXES = (r"$", r"-(\d+|[a-z0-9]{5})$", r"-((?=[a-z]*\d)[a-z0-9]{1,10}|[^aeiou-]{5,10})-[a-z0-9]{5}$")
 
 
@@ -102,6 +108,7 @@ class Matcher:
     def __init__(self, topology: Topology) -> None:
         self._etcd = next((group for group in topology.raft_groups if group.engine == "etcd"), None)
         self._workloads = {_slug(w.name): w for w in topology.all_workloads}
+        self._vault = [_slug(w.name) for w in topology.all_workloads if w.role == "vault"]
         self._machines = {
             _slug(name): m
             for m in topology.machines
@@ -117,7 +124,10 @@ class Matcher:
         metric, labels = series.name.lower(), series.labels
         if metric not in METRICS and _EXPORTED.fullmatch(metric) and "used" not in metric.split("_"):
             raise Unmatched("this metric is not a measure of CPU, memory or storage use")
-        legend = _slug(" ".join([metric, *(value for name, value in labels.items() if name not in _CONTEXT)]))
+        naming = [
+            value for name, value in labels.items() if name not in _CONTEXT and not is_cluster_label(name)
+        ]
+        legend = _slug(" ".join([metric, *naming]))
         stem, claim = _slug(Path(series.file).stem), labels.get("persistentvolumeclaim", "")
         component = self._component(series, legend, stem)
         name = component.name if component else "/".join(filter(None, (labels.get("namespace"), claim)))
@@ -150,11 +160,12 @@ class Matcher:
             return self._etcd
         namespace = labels.get("namespace", "")
         if claim := labels.get("persistentvolumeclaim"):
-            return self._workload(_phrases(_slug(claim)), namespace)
+            return self._workload(_phrases(_slug(claim)), namespace) or self._by_role(claim, namespace)
         # node_exporter's series carry the exporter's own pod label.
         of_node = series.name.lower().startswith(("node_", "node ")) and ":" not in series.name
         if (pod := labels.get("pod")) and not of_node and "node-exporter" not in pod:
             found = self._workload((re.sub(suffix, "", _slug(pod)) for suffix in _POD_SUFFIXES), namespace)
+            found = found or self._by_role(pod, namespace)
             if found is None:
                 raise Unmatched("the pod belongs to no workload of the spec")
             return found
@@ -167,6 +178,8 @@ class Matcher:
         for key in ("workload", "application", "component"):
             if _slug(labels.get(key, "")) in self._all:
                 return self._all[_slug(labels[key])]
+        if of_node and set(legend.split("-")) <= _VOCABULARY | {"node"}:
+            return self._machine_of_file(Path(series.file))
         known: Mapping[str, Component] = self._machines if of_node else self._all
         unknown = [word for word in legend.split("-") if word not in _VOCABULARY]
         name = _longest(legend if unknown else f"{legend}-{stem}", known)
@@ -176,6 +189,23 @@ class Matcher:
         raise Unmatched(
             "it names no machine or workload of the spec" + (f" (did you mean {near[0]!r}?)" if near else "")
         )
+
+    def _machine_of_file(self, file: Path) -> Machine:
+        for text in (file.stem, file.absolute().parent.name):
+            if name := _longest(_slug(text), self._machines):
+                return self._machines[name]
+        example = next((machine.name for machine in self._machines.values()), "worker-1")
+        raise Unmatched(
+            f"it names no node; put the node's name in the file or folder name, as in '{example} {file.name}'"
+        )
+
+    def _by_role(self, pod_or_claim: str, namespace: str) -> Workload | None:
+        """Return Vault or a chain, whose StatefulSets are not named exactly like the workload."""
+        if _VAULT_POD.fullmatch(pod_or_claim):
+            return self._workload(self._vault, namespace)
+        # A chain on several machines has one StatefulSet per machine, so its pods are named like solana-1-0.
+        found = self._workload([re.sub(r"-\d+-0$", "", pod_or_claim)], namespace)
+        return found if found and found.role else None
 
     def _workload(self, names: Iterable[str], namespace: str) -> Workload | None:
         for name in names:

@@ -13,8 +13,9 @@ from meshlab.model.inputs import Measurement
 from meshlab.planning.progress import Progress, Steps
 from meshlab.planning.usage.limits import SHARED, component_of, stated_limit
 from meshlab.planning.usage.matching import Match, Matcher, Target, Unmatched
-from meshlab.planning.usage.series import Series
+from meshlab.planning.usage.series import METRICS_API, Series
 from meshlab.planning.usage.trend import Values, fit_trend
+from meshlab.prometheus.services import ServiceAddress
 
 PLOTTED_POINTS = 400
 _WEEK = 604_800.0
@@ -46,11 +47,17 @@ def measure(
         if device and mounts.setdefault((target.subject, device), target.part) != target.part:
             continue  # a bind mount of a file system that is already measured
         try:
-            found.append(_measurement(topology, target, group))
+            found.append(_measurement(topology, target, _preferring_history(group)))
         except Unmatched as reason:
             unused.setdefault((first.file, str(reason)), []).append(first)
     steps.end()
     return tuple(found), tuple(_note(reason, left) for (_, reason), left in unused.items())
+
+
+def _preferring_history(group: list[tuple[Match, Series]]) -> list[tuple[Match, Series]]:
+    """Drop samples of the metrics API where there is a history. They are measured differently and would distort it."""
+    history = [(match, one) for match, one in group if one.labels.get("job") != METRICS_API]
+    return history if any(match.role != "limit" for match, _ in history) else group
 
 
 def _note(reason: str, series: Sequence[Series]) -> str:
@@ -115,6 +122,7 @@ def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match
     if target.claim and capacity[1][-1] > 2 * stated > 0:
         target, stated = target._replace(part=SHARED), 0.0
     file = usable[0][1].file
+    is_server = "://" in file or ServiceAddress.parse(file)
     starts = np.arange(0, len(times), -(-len(times) // PLOTTED_POINTS))
     return Measurement(
         *target,
@@ -123,7 +131,7 @@ def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match
         limit=float(capacity[1][-1]) if limits else 0.0,
         stated_limit=stated,
         in_spec=component is not None,
-        source=f"{file if '://' in file else Path(file).name} [M]",
+        source=f"{file if is_server else Path(file).name} [M]",
         times=tuple(times[starts].tolist()),
         values=tuple(np.maximum.reduceat(values, starts).tolist()),
     )

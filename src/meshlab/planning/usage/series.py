@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -16,10 +17,14 @@ from meshlab.model.errors import InputError, Problem
 from meshlab.model.reading import cells, parse_json_documents, read_bytes
 from meshlab.model.reading.table import CsvTable, TableRow, decode_table, parse_table, raise_problems
 from meshlab.planning.usage.trend import Values
+from meshlab.prometheus.client import response_warnings
+from meshlab.prometheus.clusters import REPLICA_LABELS, is_cluster_label, label_key
 
 if TYPE_CHECKING:
     import pandas as pd
 
+METRICS_API = "metrics.k8s.io"
+"""The ``job`` label of current samples from the Kubernetes metrics API."""
 _COLUMNS = {
     "time": ("timestamp", "datetime", "date/time", "ts"),
     "date": ("day", "month", "ds"),
@@ -44,6 +49,12 @@ _UNITS = {"%": (0.01, "share"), "m": (1e-3, "cores"), "": (1.0, "")}
 _UNITS |= {"percent": _UNITS["%"], "pct": _UNITS["%"], "ratio": (1.0, "share"), "millicores": _UNITS["m"]}
 _UNITS |= dict.fromkeys(("core", "cores", "vcpu"), (1.0, "cores"))
 _UNITS |= {"mil": (1e6, ""), "bil": (1e9, ""), "tri": (1e12, "")}  # Grafana's "short" format
+_SPLIT_SIZE = re.compile(r"(?i)(?<=[\s(\[])([kmgtp]i?|kilo|mega|giga|tera)\s+(?=(b|bytes?)\s*[)\]]?$)")
+_UNSUPPORTED_UNIT = re.compile(
+    r"(?i).*/\s*(s|sec|min|h|d|day)|.*\b(pages|blocks|sectors|[kmgt]?bits?)"
+    r"|(x\s*)?([\d.]+|thousands?|millions?)\s+(of )?[kmgtp]?i?b(ytes)?"
+)
+"""Rates, block counts and multiples in a header, which must not be read as plain bytes."""
 
 
 @dataclass(frozen=True)
@@ -63,7 +74,18 @@ class Series:
         return (self.name + (f"{{{labels}}}" if labels else ""))[:160]
 
 
-def read_series(path: str | Path) -> list[Series]:
+@dataclass(frozen=True)
+class Usage:
+    """Series that are not yet matched to components, with notes on their sources and on what is missing."""
+
+    series: tuple[Series, ...] = ()
+    notes: tuple[str, ...] = ()
+
+    def __repr__(self) -> str:
+        return f"<Usage: {len(self.series)} series, {len(self.notes)} notes>"
+
+
+def read_series(path: str | Path) -> Usage:
     """Read a file of Prometheus query results (JSON) or a table with a time column.
 
     Raises
@@ -73,13 +95,33 @@ def read_series(path: str | Path) -> list[Series]:
     """
     file = str(path)
     text = decode_table(read_bytes(path), file).lstrip("\ufeff")
+    notes: list[str] = []
     if re.match(r"\s*[\[{]", text):
-        found = [one for document in parse_json_documents(text, file) for one in from_result(document, file)]
+        documents = parse_json_documents(text, file)
+        found = [one for document in documents for one in from_result(document, file)]
+        notes = [f"{Path(file).name}: {note}" for one in documents for note in response_warnings(one)]
     else:
         found = _from_table(parse_table(text, file, _COLUMNS))
     if not found:
         raise InputError.single(file, "contains no samples", "check the query and its time range")
-    return found
+    return Usage(tuple(found), tuple(notes))
+
+
+def write_series(usage: Usage, path: Path) -> None:
+    """Write series in bytes or cores as a Prometheus range result. The notes become its warnings."""
+    result = [
+        {
+            "metric": {"__name__": one.name, **one.labels},
+            "values": [
+                [round(time), f"{value:.15g}"]
+                for time, value in zip(one.times.tolist(), one.values.tolist(), strict=True)
+            ],
+        }
+        for one in usage.series
+    ]
+    data = {"resultType": "matrix", "result": result}
+    document = {"status": "success", "warnings": usage.notes, "data": data}
+    path.write_text(json.dumps(document, separators=(",", ":")) + "\n", encoding="utf-8")
 
 
 def from_frame(frame: pd.DataFrame | pd.Series[float]) -> list[Series]:
@@ -134,7 +176,7 @@ def _from_table(table: CsvTable) -> list[Series]:
         for c in table.columns
         if c not in ("time", "date", "unit", "note", "notes", "comment", "remarks", "source")
     ]
-    numeric = [c for c in others if c not in _LABELS and _is_numeric(table, c)]
+    numeric = [c for c in others if not _is_label(c) and _is_numeric(table, c)]
     texts = [c for c in others if c not in numeric]
     groups: dict[tuple[str, ...], list[TableRow]] = {}
     for row in table.rows:
@@ -151,8 +193,10 @@ def _from_table(table: CsvTable) -> list[Series]:
             name = labels.pop("__name__", re.sub(r"\{.*\}", "", title).strip())
             if mount := re.search(r"(?:^|[\s:])(/[\w/.-]+|/$)", name):
                 labels.setdefault("mountpoint", mount[1])
-            last = re.split(r"[\s_(\[-]+", name.rstrip(")]"))[-1]
-            default = last if (len(last) > 1 or last == "%" or column in table.units) and _unit(last) else ""
+            bracketed = table.units.get(column, "")
+            unsupported = bracketed if _UNSUPPORTED_UNIT.fullmatch(bracketed) else ""
+            name = _SPLIT_SIZE.sub(r"\1", name)
+            default = _header_unit(name, bracketed)
             samples, units = [], set()
             for row in rows:
                 if row[column].lower() in cells.MISSING:
@@ -168,11 +212,25 @@ def _from_table(table: CsvTable) -> list[Series]:
                     problems.append(table.problem(row, f"column {headers[column][:60]!r}: {error}"))
             if samples:
                 line = rows[0].line if texts else table.header_line
-                found.append(
-                    Series(name, labels, *_ordered(samples), table.file, line, max(units, default=""))
-                )
+                unit = unsupported or max(units, default="")
+                found.append(Series(name, labels, *_ordered(samples), table.file, line, unit))
     raise_problems(sorted(problems))
     return found
+
+
+def _is_label(column: str) -> bool:
+    """Return whether a column identifies series, even if its values are numbers."""
+    return (
+        column in _LABELS or is_cluster_label(column) or label_key(column) in map(label_key, REPLICA_LABELS)
+    )
+
+
+def _header_unit(name: str, bracketed: str) -> str:
+    """Return the unit that a header states in brackets or as its last word, if any."""
+    if bracketed and _unit(bracketed):
+        return bracketed
+    last = re.split(r"[\s_(\[-]+", name.rstrip(")]"))[-1]
+    return last if (len(last) > 1 or last == "%" or bracketed) and _unit(last) else ""
 
 
 def _times(table: CsvTable) -> dict[int, float]:

@@ -70,7 +70,8 @@ def usage_warnings(rows: Sequence[UsageRow]) -> Iterator[str]:
     """Yield the resources that are nearly full, and the workloads that use more than they request."""
     for row in rows:
         if row.limit and row.measurement.peak > NEARLY_FULL * row.limit:
-            yield f"{row.label} peaked at {row.measurement.peak / row.limit:.0%} of its limit"
+            verb = "is" if row.measurement.trend.pattern == "current" else "peaked"
+            yield f"{row.label} {verb} at {row.measurement.peak / row.limit:.0%} of its limit"
     if over := [
         r.label for r in rows if not r.limit and r.requested is not None and r.measurement.peak > r.requested
     ]:
@@ -83,8 +84,9 @@ def usage_notes(rows: Sequence[UsageRow], day: date, horizon_days: float) -> Ite
     for row in rows:
         trend = row.measurement.trend
         for applies, text in (
+            (trend.pattern == "current", "current use only, so peaks and growth were not measured"),
             (
-                not trend.fitted,
+                trend.pattern == "too-short",
                 f"too little history to measure growth (needs {MIN_DAYS} days, with samples on {MIN_PEAKS})",
             ),
             (

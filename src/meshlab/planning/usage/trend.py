@@ -38,6 +38,8 @@ def fit_trend(times: Values, values: Values) -> Trend:
     (158, 2.0)
     """
     end, days = float(times[-1]), (times - times[-1]) / _DAY
+    if len(times) == 1:
+        return Trend(end, 0.0, float(values[0]), pattern="current")
     span = -float(days[0])
     at, peaks = _peaks(days, values, 1.0)
     if len(peaks) < MIN_PEAKS or span + np.median(np.diff(days)) < MIN_DAYS - 0.01:

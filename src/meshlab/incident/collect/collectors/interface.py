@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.pki import CertificateAndKey
     from meshlab.model import Topology
+    from meshlab.prometheus.client import Prometheus
 
 
 class Nothing(Exception):
@@ -71,7 +72,7 @@ class Sources:
     vault
         Gives the way to ask a pod of Vault, by its name and a path, more than everybody may; None without a token.
     prometheus
-        Its URL.
+        Its URL, or a client with a selector and headers.
     given
         Files that a person has beside: Vault's audit log, flow logs.
     journal
@@ -90,7 +91,7 @@ class Sources:
     vault: Callable[[], Callable[[str, str], dict[str, Any]] | None] = lambda: None
     aws: Callable[[], AwsSession] | None = None
     omni: Callable[[], OmniClient] | None = None
-    prometheus: str = ""
+    prometheus: str | Prometheus = ""
     given: tuple[Path, ...] = ()
     journal: Path | None = None
     maintenance: Callable[[str], TalosClient] | None = None

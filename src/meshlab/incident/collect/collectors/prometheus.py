@@ -7,12 +7,23 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 
 from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
+from meshlab.live import permission
+from meshlab.prometheus.client import Prometheus, QueryResult
+from meshlab.prometheus.clusters import BY_CLUSTER, Sampled, mixed_clusters
+from meshlab.prometheus.selector import selector_text
+from meshlab.prometheus.transport import PrometheusError
 
 POINTS = 2_000
 """Of each series at most: Prometheus gives 11,000 (web/api/v1/api.go)."""
 FINEST_S = 15.0
 """The usual time between two samples."""
-_P99 = "histogram_quantile(0.99, sum by ({}, le) (rate({}_bucket[5m])))"
+TIMEOUT_S = 10.0
+_CLUSTERS = (
+    f'count by (__name__, {BY_CLUSTER}) ({{__name__=~"etcd_server_has_leader|node_boot_time_seconds|'
+    'node_memory_MemAvailable_bytes|kubelet_running_pods|kube_pod_container_status_restarts_total"})'
+)
+_CLUSTER_POINTS = 50
+_P99 = "histogram_quantile(0.99, sum by ({}, le) (rate({}_bucket{{}}[5m])))"
 _OF_LIMIT = (
     'sum by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{container!=""}[2m]))'
     ' / sum by (namespace, pod, container) (kube_pod_container_resource_limits{resource="cpu"})'
@@ -22,7 +33,7 @@ _MEAN = "sum by ({0}) (rate({1}_sum{2}[2m])) / sum by ({0}) (rate({1}_count{2}[2
 
 def _way(ends: str, caller: str, called: str, *where: str) -> str:
     """Gives what callers wait beyond the time in which they are answered: that long all was on its way."""
-    here, there = where or ("", "")
+    here, there = where or ("{}", "{}")
     return f"{_MEAN.format(ends, caller, here)} - {_MEAN.format(ends, called, there)}"
 
 
@@ -52,7 +63,7 @@ _MADE = {
 }
 """What is computed, and has no name by itself."""
 QUERIES = {
-    name: name
+    name: name + "{}"
     for name in (
         "up",
         "etcd_server_has_leader",
@@ -87,19 +98,37 @@ def prometheus(sources: Sources) -> Iterable[Holder]:
 
 
 def _pieces(sources: Sources) -> Iterator[Piece]:
-    from meshlab.live.metrics import query_range
-
-    list(query_range(sources.prometheus, "vector(1)", sources.until, sources.until, 1.0))  # is anybody there?
+    client = Prometheus.of(sources.prometheus)
+    counts = _query(client, sources, _CLUSTERS, _CLUSTER_POINTS).series
+    sampled = [
+        Sampled(one["metric"].get("__name__", ""), one["metric"], [time for time, _ in one["values"]])
+        for one in counts
+    ]
+    if mixed := mixed_clusters(sampled):
+        raise mixed.error(client.address)
     for name, query in QUERIES.items():
-        yield Piece(f"{name} in Prometheus", f"prometheus/{name}.json", partial(_series, sources, query))
+        fetch = partial(_series, client, sources, query)
+        yield Piece(f"{name} in Prometheus", f"prometheus/{name}.json", fetch)
 
 
-def _series(sources: Sources, query: str) -> Iterator[bytes]:
-    """Gives what Prometheus answers, as it came: one line, which only the whole of it makes."""
-    from meshlab.live.metrics import query_range
+def _series(client: Prometheus, sources: Sources, query: str) -> Iterator[bytes]:
+    """Yield the response as one line. Warnings are raised afterwards, which records the data as incomplete."""
+    result = _query(client, sources, query, POINTS)
+    if result.series:
+        data = {"resultType": "matrix", "result": result.series}
+        warnings = {"warnings": result.warnings} if result.warnings else {}
+        yield (
+            json.dumps({"status": "success", "data": data, **warnings}, separators=(",", ":")).encode()
+            + b"\n"
+        )
+    if result.warnings:
+        raise PrometheusError(f"warning from Prometheus: {'; '.join(result.warnings)}", 200)
+    if not result.series:
+        matching = f" with {selector_text(client.selector)}" if client.selector else ""
+        raise Nothing(f"Prometheus has no such series{matching}")
 
-    step = max(FINEST_S, (sources.until - sources.since) / POINTS)
-    answer = b"".join(query_range(sources.prometheus, query, sources.since, sources.until, step))
-    if not (json.loads(answer).get("data") or {}).get("result"):
-        raise Nothing("Prometheus has no such series")
-    yield answer.rstrip() + b"\n"
+
+def _query(client: Prometheus, sources: Sources, query: str, points: int) -> QueryResult:
+    step = max(FINEST_S, (sources.until - sources.since) / points)
+    permission.insist()
+    return client.query_range(query, sources.since, sources.until, step, timeout_s=TIMEOUT_S)

@@ -1,0 +1,200 @@
+"""Read a cluster's usage without port forwarding: history from its Prometheus, current use from the metrics API."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Literal
+
+from meshlab.model.errors import InputError, LiveError, MeshlabError
+from meshlab.model.reading.shapes import mappings, text
+from meshlab.model.snapshot import Snapshot
+from meshlab.planning.inputs import HISTORY
+from meshlab.planning.progress import Progress
+from meshlab.planning.usage.current import current_usage
+from meshlab.planning.usage.prometheus import query_usage
+from meshlab.planning.usage.series import Usage, write_series
+from meshlab.prometheus.client import Prometheus
+from meshlab.prometheus.clusters import BY_CLUSTER, Sampled, mixed_clusters
+from meshlab.prometheus.selector import selector_text
+from meshlab.prometheus.services import find_services
+from meshlab.prometheus.transport import PrometheusError, read_body
+
+if TYPE_CHECKING:
+    from meshlab.live.kubernetes import KubernetesApi
+
+FILE_NAME = "usage.json"
+WITHIN_S = 30.0
+_PROBE_S = 5.0
+_MAX_SERVICES = 5
+_MAX_SAMPLES = 1_000_000
+"""Larger clusters get a coarser step, which keeps the saved file within the readers' size limits."""
+_STEP_HOURS = (1, 2, 3, 4, 6, 8, 12, 24)
+_NODES_QUERY = (
+    f"count by (__name__, node, nodename, instance, {BY_CLUSTER}) "
+    '({__name__=~"container_memory_working_set_bytes|node_memory_MemTotal_bytes"})'
+)
+
+
+def read_usage(
+    snapshot: Snapshot,
+    api: KubernetesApi | None,
+    prometheus: str | Prometheus | Literal[False] | None = None,
+    *,
+    within_s: float = WITHIN_S,
+    progress: Progress | None = None,
+) -> Usage:
+    """Return usage for ``with_inputs(usage=...)``. A denied, absent or slow source becomes a note.
+
+    Parameters
+    ----------
+    api
+        The connection for the service proxy; None for a saved snapshot.
+    prometheus
+        A URL, ``namespace/service:port`` or a client. None discovers the Service, and False skips the history.
+    within_s
+        The time limit for all queries together.
+
+    Raises
+    ------
+    InputError
+        `prometheus` is malformed.
+    """
+    deadline = time.monotonic() + within_s
+    end = snapshot.at or time.time()
+    history = Usage()
+    if prometheus is not False:
+        history = _history(snapshot, api, Prometheus.of(prometheus or ""), end, deadline, progress)
+    current = current_usage(snapshot, end)
+    notes = [*history.notes, *current.notes]
+    if current.series:
+        where = ", where there is no history" if history.series else ""
+        notes.append(f"current CPU and memory use comes from the metrics API{where}")
+    return Usage((*history.series, *current.series), tuple(notes))
+
+
+def save_usage(usage: Usage, folder: str | Path) -> Path | None:
+    """Write ``usage.json`` for ``--usage`` into a folder and return its path; None if there are no series."""
+    if not usage.series:
+        return None
+    path = Path(folder).expanduser() / FILE_NAME
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        write_series(usage, path)
+    except OSError as error:
+        raise InputError.single(path, f"cannot be written: {error.strerror}") from None
+    return path
+
+
+def _history(
+    snapshot: Snapshot,
+    api: KubernetesApi | None,
+    wanted: Prometheus,
+    end: float,
+    deadline: float,
+    progress: Progress | None,
+) -> Usage:
+    """Return the history from the first server that has this cluster's metrics."""
+    try:
+        candidates = _candidates(snapshot, api, wanted)
+    except LiveError as error:
+        return Usage(notes=(f"no usage history: {error}",))
+    step = _step_hours(snapshot)
+    failures: list[str] = []
+    denials: list[str] = []
+    for candidate in candidates:
+        try:
+            client = _for_this_cluster(candidate, snapshot, end, deadline, discovered=not wanted.address)
+            found = query_usage(client, end, HISTORY, progress, min_step_hours=step, deadline=deadline)
+        except MeshlabError as error:
+            denied = isinstance(error, PrometheusError) and error.status == 403
+            (denials if denied else failures).append(f"no usage history: {error}")
+            continue
+        if found.series:
+            selected = f" with {selector_text(client.selector)}" if client.selector else ""
+            source = f"usage history comes from {client.address}{selected}, in steps of {step} h"
+            return Usage(found.series, (source, *found.notes))
+        failures += found.notes
+    return Usage(notes=tuple(dict.fromkeys((*denials[:1], *failures))))
+
+
+def _candidates(snapshot: Snapshot, api: KubernetesApi | None, wanted: Prometheus) -> list[Prometheus]:
+    if wanted.url:
+        return [wanted]
+    if api is None:
+        raise LiveError("without a cluster connection, the prometheus option needs a URL")
+    services = (
+        [wanted.service] if wanted.service else find_services(one.data for one in snapshot.of("Service"))
+    )
+    if not services:
+        reason = snapshot.why_unread("Service") or "no Prometheus Service was found"
+        raise LiveError(f"{reason}; the prometheus option takes a URL or namespace/service:port")
+    return [wanted.with_proxy(service, partial(_proxy_get, api)) for service in services[:_MAX_SERVICES]]
+
+
+def _proxy_get(
+    api: KubernetesApi, path: str, headers: Mapping[str, str], timeout_s: float
+) -> tuple[int, bytes]:
+    from urllib3.exceptions import HTTPError
+
+    deadline = time.monotonic() + timeout_s
+    try:
+        # Each API server is tried in turn, so they share the time.
+        response = api.open_get(path, headers, timeout_s / len(api.hosts))
+        try:
+            with closing(response):
+                return response.status, read_body(partial(response.read1, decode_content=True), deadline)
+        finally:
+            response.release_conn()
+    except (LiveError, HTTPError):
+        raise OSError("no complete response from the API server's service proxy in time") from None
+
+
+def _for_this_cluster(
+    client: Prometheus, snapshot: Snapshot, at: float, deadline: float, *, discovered: bool
+) -> Prometheus:
+    """Return the client, with a selector if the server is shared and exactly one cluster has our nodes."""
+    remaining = deadline - time.monotonic()
+    if remaining <= 0:
+        raise LiveError("the time limit was reached")
+    timeout_s = min(_PROBE_S, remaining) if discovered else remaining
+    result = client.query_range(_NODES_QUERY, at, at, 60, timeout_s=timeout_s)
+    targets = [one["metric"] for one in result.series]
+    own = _node_identifiers(snapshot)
+    mixed = mixed_clusters([Sampled(labels.get("__name__", ""), labels, [at]) for labels in targets])
+    if mixed is None:
+        if discovered and not any(_node_of(labels) in own for labels in targets):
+            raise LiveError(f"{client!r} has no recent metrics of this cluster's nodes")
+        return client
+    nodes: dict[str, set[str]] = {}
+    for labels in targets:
+        nodes.setdefault(labels.get(mixed.label, ""), set()).add(_node_of(labels))
+    matching = [value for value, names in nodes.items() if names & own]
+    if len(matching) != 1 or 2 * len(nodes[matching[0]] & own) <= len(nodes[matching[0]]):
+        raise mixed.error(client.address)
+    return client.with_selector({mixed.label: matching[0]})
+
+
+def _node_identifiers(snapshot: Snapshot) -> set[str]:
+    nodes = snapshot.of("Node")
+    addresses = {text(one.get("address")) for node in nodes for one in mappings(node.status.get("addresses"))}
+    return {node.name for node in nodes} | addresses
+
+
+def _node_of(labels: Mapping[str, str]) -> str:
+    """Return the node name of a series, or else the host of its scrape target."""
+    return (
+        labels.get("node")
+        or labels.get("nodename")
+        or labels.get("instance", "").rsplit(":", 1)[0].strip("[]")
+    )
+
+
+def _step_hours(snapshot: Snapshot) -> int:
+    series_per_object = {"Pod": 2, "PersistentVolumeClaim": 2, "Node": 8}
+    series = sum(count * len(snapshot.of(kind)) for kind, count in series_per_object.items())
+    needed = series * HISTORY / 3_600 / _MAX_SAMPLES
+    return next((hours for hours in _STEP_HOURS if hours >= needed), _STEP_HOURS[-1])

@@ -1,0 +1,62 @@
+"""Current CPU and memory use, from the metrics API's records in a snapshot."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+import numpy as np
+
+from meshlab.model.reading import cells
+from meshlab.model.reading.shapes import dig, mappings, text
+from meshlab.model.snapshot import Record, Snapshot
+from meshlab.model.units import quantity
+from meshlab.planning.usage.series import METRICS_API, Series, Usage
+
+_NAMES = {
+    "NodeMetrics": {"cpu": "node cpu cores", "memory": "node_memory_working_set_bytes"},
+    "PodMetrics": {"cpu": "pod cpu cores", "memory": "container_memory_working_set_bytes"},
+}
+
+
+def current_usage(snapshot: Snapshot, default_time: float) -> Usage:
+    """Return one sample per node, pod and resource. `default_time` applies if no record has a timestamp."""
+    # All samples get the same time. Otherwise the pods of a workload would not add up, and would look like a history.
+    at = max(_timestamps(snapshot), default=default_time)
+    series: list[Series] = []
+    notes = []
+    for kind, noun in (("NodeMetrics", "node"), ("PodMetrics", "pod")):
+        measured = [list(_series(record, at)) for record in snapshot.of(kind)]
+        series += [one for of_record in measured for one in of_record]
+        if invalid := sum(len(of_record) < len(_NAMES[kind]) for of_record in measured):
+            notes.append(f"{invalid} of {len(measured)} {kind} objects lack a valid CPU or memory value")
+        if reason := snapshot.why_unread(kind):
+            notes.append(f"current use of {'some ' if measured else ''}{noun}s is unknown: {reason}")
+        elif not measured:
+            notes.append(
+                f"current use of {noun}s is unknown: no {kind} objects; is metrics-server installed?"
+            )
+    nodes = {one.labels.get("node") for one in series} - {None}
+    if nodes and (missing := [node.name for node in snapshot.of("Node") if node.name not in nodes]):
+        notes.append(f"the metrics API has no sample for {len(missing)} of the nodes, such as {missing[0]}")
+    return Usage(tuple(series), tuple(notes))
+
+
+def _timestamps(snapshot: Snapshot) -> Iterator[float]:
+    for stamp in {text(record.get("timestamp")) for kind in _NAMES for record in snapshot.of(kind)}:
+        with suppress(ValueError):
+            yield cells.timestamp(stamp).timestamp()
+
+
+def _series(record: Record, at: float) -> Iterator[Series]:
+    if record.kind == "NodeMetrics":
+        labels = {"node": record.name, "job": METRICS_API}
+        parts = [record.data]
+    else:
+        labels = {"namespace": record.namespace, "pod": record.name, "job": METRICS_API}
+        parts = mappings(record.get("containers"))
+    for resource, name in _NAMES[record.kind].items():
+        amounts = [quantity(dig(part, "usage", resource)) for part in parts]
+        valid = [amount for amount in amounts if amount is not None and amount >= 0]
+        if valid and len(valid) == len(amounts):
+            yield Series(name, labels, np.array([at]), np.array([sum(valid)]), "metrics API")

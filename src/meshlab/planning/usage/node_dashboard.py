@@ -1,0 +1,121 @@
+"""Interpret CSV exports of Grafana's Node Exporter Full dashboard (id 1860; revisions of 2021 to 2026).
+
+Its legends name neither the node nor, in most panels, the resource. Grafana puts the panel title in the file name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import reduce
+from pathlib import Path
+
+import numpy as np
+
+from meshlab.model.errors import InputError
+from meshlab.planning.usage.series import Series
+
+_CPU_MODE = re.compile(r"(?:busy )?(system|user|nice|iowait|irq|softirq|steal|other|idle)s?(?: - .*)?")
+_NOT_BUSY = ("idle", "iowait", "steal")
+_MEMORY = {"used": "node memory used", "total": "node memory total"}
+_MOUNT = re.compile(r"(/\S*)(?: - (Available|Free|Size))?")
+_SYSTEM_MOUNT = re.compile(r"/(boot|dev|etc|proc|run|snap|sys|system|var/run)(/.*)?|/var/lib/kubelet/.+")
+_GAUGES = {"cpu busy": "node cpu used", "ram used": "node memory used", "root fs used": "node disk used"}
+_EXPORT_ALL = 'in Grafana, choose Inspect > Data > Data options > "Series joined by time" before downloading'
+
+
+def from_node_dashboard(series: Sequence[Series]) -> list[Series]:
+    """Convert the columns of a known panel into node usage. Return the series of any other file unchanged.
+
+    Raises
+    ------
+    InputError
+        The export lacks the columns that show total use.
+    """
+    nodes: dict[object, list[Series]] = {}
+    for one in series:
+        labels = frozenset(item for item in one.labels.items() if item[0] != "mountpoint")
+        nodes.setdefault(labels, []).append(one)
+    return [one for columns in nodes.values() for one in _panel(columns)]
+
+
+def _panel(series: list[Series]) -> list[Series]:
+    first = series[0]
+    title = re.sub(r"[\W_]+", " ", Path(first.file).stem.lower())
+    columns = {one.name.lower(): one for one in series}
+    modes = {found[1]: one for name, one in columns.items() if (found := _CPU_MODE.fullmatch(name))}
+    if any(one.name.lower().startswith(("busy ", "system - processes")) for one in modes.values()):
+        return [_cpu(modes)]
+    if any(name.startswith("apps - memory used") for name in columns):
+        message = "the detailed memory panel does not show how much memory is reclaimable"
+        raise InputError.single(first.file, message, 'export "Memory Basic" instead', first.line)
+    memory = {name.removeprefix("ram "): one for name, one in columns.items()}
+    if "cache + buffer" in memory or ("memory basic" in title and memory.keys() & {"total", "used", "free"}):
+        if "used" not in memory:
+            raise InputError.single(
+                first.file, "the column for used memory is missing", _EXPORT_ALL, first.line
+            )
+        return [replace(memory[column], name=name) for column, name in _MEMORY.items() if column in memory]
+    if all(_MOUNT.fullmatch(one.name) for one in series):
+        filesystems = list(_filesystems(series, title))
+        if not filesystems:
+            message = f"it has only boot or virtual file systems, such as {first.name}"
+            raise InputError.single(first.file, message, _EXPORT_ALL, first.line)
+        return filesystems
+    for gauge, name in _GAUGES.items():
+        if f"{gauge} data" in title and len(series) == 1 and _is_unnamed_percentage(first):
+            labels = {**first.labels, "mountpoint": "/"} if gauge == "root fs used" else first.labels
+            return [replace(_as_share(first), name=name, labels=labels)]
+    return series
+
+
+def _cpu(modes: Mapping[str, Series]) -> Series:
+    """Return the busy share. The modes add up to 1, or to 100 per core in older revisions."""
+    first = next(iter(modes.values()))
+    if missing := [mode for mode in ("system", "user", "idle") if mode not in modes]:
+        message = f"total CPU use is unknown without the columns for {' and '.join(missing)} time"
+        raise InputError.single(first.file, message, _EXPORT_ALL, first.line)
+    times = reduce(np.intersect1d, (modes[mode].times for mode in ("system", "user", "idle")))
+    values = {mode: np.interp(times, one.times, one.values) for mode, one in modes.items()}
+    total = np.sum(list(values.values()), axis=0)
+    busy = np.sum([column for mode, column in values.items() if mode not in _NOT_BUSY], axis=0)
+    valid = total > 0
+    if not valid.any():
+        raise InputError.single(first.file, "no row has all CPU modes", _EXPORT_ALL, first.line)
+    share = busy[valid] / total[valid]
+    return replace(first, name="node cpu used", times=times[valid], values=share, unit="share")
+
+
+def _filesystems(series: Sequence[Series], title: str) -> Iterator[Series]:
+    names = {one.name for one in series}
+    has_var = any(name.partition(" - ")[0] == "/var" for name in names)
+    default = "available" if re.search(r"\b(available|avail|free)\b", title) else "used"
+    for one in series:
+        mount, _, suffix = one.name.partition(" - ")
+        if _SYSTEM_MOUNT.fullmatch(mount):
+            continue
+        if suffix == "Free" and names & {mount, f"{mount} - Available"}:
+            continue  # unlike the available space, it includes the blocks reserved for root
+        role = suffix.lower().replace("size", "capacity")
+        if not role:
+            role = "available" if f"{mount} - Free" in names else default
+        column = _as_share(one) if "used basic" in title else one
+        if role == "available":
+            always_full = not column.values.any()
+        else:
+            always_full = column.unit == "share" and column.values.min() >= 1
+        if mount == "/" and has_var and always_full:
+            continue  # Talos' root is a read-only image
+        yield replace(column, name=f"node disk {role}", labels={**one.labels, "mountpoint": mount})
+
+
+def _is_unnamed_percentage(series: Series) -> bool:
+    """Gauges have no legend, so their header is ``Value``, a set of labels or the query."""
+    unnamed = not series.name or "node_" in series.name
+    return unnamed and series.unit in ("", "share") and series.values.max() <= 100
+
+
+def _as_share(series: Series) -> Series:
+    """Convert percentages that were exported without formatting."""
+    return series if series.unit else replace(series, values=series.values / 100, unit="share")

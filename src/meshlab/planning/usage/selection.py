@@ -1,0 +1,102 @@
+"""Select the series of one cluster, and refuse to combine those of several."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import combinations
+
+import numpy as np
+
+from meshlab.model.errors import InputError
+from meshlab.planning.usage.series import Series
+from meshlab.prometheus.clusters import REPLICA_LABELS, MixedClusters, Sampled, label_key, mixed_clusters
+from meshlab.prometheus.selector import Selector
+
+_IDENTITY = {
+    "kubelet_volume_stats_": ("persistentvolumeclaim", "namespace"),
+    "container_memory_": ("pod", "namespace", "container"),
+    "node_memory_": ("instance",),
+    "node_filesystem_": ("instance", "mountpoint", "device"),
+}
+"""The labels that identify an object within one cluster, by metric prefix. The first label is required."""
+_TARGET_LABELS = (
+    "instance",
+    "node",
+    "job",
+    "service",
+    "endpoint",
+    "metrics_path",
+    "pod",
+    "id",
+    "name",
+    "image",
+)
+_SAME_CLUSTER = {label_key(label) for label in (*_TARGET_LABELS, *REPLICA_LABELS)}
+_TOLERANCE = 0.05
+_MAX_COMPARED = 60
+
+
+def select(series: Sequence[Series], selector: Selector) -> list[Series]:
+    """Return the matching series. A matcher does not apply to a file that never has its label.
+
+    Raises
+    ------
+    InputError
+        No series has the requested value.
+    """
+    selected = list(series)
+    for matcher in selector:
+        pairs = [(one, _value(one, matcher.label)) for one in selected]
+        files = {one.file for one, value in pairs if value}
+        if files and not any(matcher.matches(value) for _, value in pairs):
+            values = ", ".join(sorted({f'"{value}"' for _, value in pairs if value})[:12])
+            hint = f"label {matcher.label} has the values {values}"
+            raise InputError.single(min(files), f"no series matches {matcher}", hint)
+        selected = [one for one, value in pairs if one.file not in files or matcher.matches(value)]
+    return selected
+
+
+def _value(series: Series, label: str) -> str:
+    return next((value for name, value in series.labels.items() if label_key(name) == label_key(label)), "")
+
+
+def require_one_cluster(series: Sequence[Series]) -> None:
+    """Raise an `InputError` that names the distinguishing label if the series come from several clusters."""
+    mixed = mixed_clusters([Sampled(one.name, one.labels, one.times) for one in series])
+    if mixed:
+        files = {one.file for one in series}
+        raise mixed.error(files.pop() if len(files) == 1 else "usage")
+    # Within one cluster, an object cannot have two sizes at once. This finds cluster labels of any name.
+    for first, second in _pairs_of_one_object(series):
+        differing = {label for label, _ in first.labels.items() ^ second.labels.items()}
+        # Some scrape configurations copy all node labels, such as kubernetes_io_hostname.
+        labels = sorted(
+            name for name in differing if label_key(name) not in _SAME_CLUSTER and "_io_" not in name
+        )
+        if first.file != second.file:  # one query may have dropped labels that the other kept
+            labels = [name for name in labels if name in first.labels and name in second.labels]
+        if labels and _disagree(first, second):
+            values = {one.labels.get(labels[0], "") for one in series if one.name == first.name}
+            raise MixedClusters(labels[0], tuple(sorted(values))).error(first.file)
+        # Memory is not compared across files: an export's samples differ from the hourly peaks of a query.
+        if first.file != second.file and "memory" not in first.name and _disagree(first, second):
+            message = f"{second} has other values for the same times in {first.file}"
+            raise InputError.single(second.file, message, "pass the measurements of only one cluster")
+
+
+def _pairs_of_one_object(series: Sequence[Series]) -> Iterator[tuple[Series, Series]]:
+    objects: dict[tuple[str | None, ...], list[Series]] = {}
+    for one in series:
+        for prefix, identity in _IDENTITY.items():
+            if one.name.startswith(prefix) and identity[0] in one.labels:
+                objects.setdefault((one.name, *map(one.labels.get, identity)), []).append(one)
+    for same in objects.values():
+        yield from combinations(same[:_MAX_COMPARED], 2)
+
+
+def _disagree(first: Series, second: Series) -> bool:
+    overlap = (first.times >= second.times[0]) & (first.times <= second.times[-1])
+    if overlap.sum() < min(4, max(len(first.times), len(second.times))):  # a pod that moved overlaps briefly
+        return False
+    other = np.interp(first.times[overlap], second.times, second.values)
+    return bool(np.isclose(first.values[overlap], other, rtol=_TOLERANCE).mean() < 0.5)

@@ -1,0 +1,1 @@
+"""The Prometheus HTTP API, for capacity planning and incident collection."""

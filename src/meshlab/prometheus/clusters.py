@@ -1,0 +1,123 @@
+"""Detect series that come from more than one cluster."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Collection, Iterable, Mapping
+from functools import lru_cache
+from typing import NamedTuple
+
+from meshlab.model.errors import InputError
+from meshlab.prometheus.selector import LabelMatcher
+
+CLUSTER_LABELS = (
+    "cluster",
+    "cluster_name",
+    "clusterName",
+    "cluster_id",
+    "clusterID",
+    "k8s_cluster",
+    "k8s_cluster_name",
+    "kube_cluster",
+    "kubernetes_cluster",
+    "origin_prometheus",
+    "env",
+    "environment",
+    "tenant_id",
+    "__tenant_id__",
+    "vm_account_id",
+)
+"""Labels that distinguish clusters. Region and zone are not among them, because one cluster can span several."""
+BY_CLUSTER = ", ".join(CLUSTER_LABELS)
+REPLICA_LABELS = ("prometheus_replica", "replica", "__replica__", "receive_replica", "rule_replica")
+"""Labels that distinguish the HA replicas of one Prometheus."""
+_INFRASTRUCTURE = ("node_", "kubelet_", "container_", "kube_pod_container_", "etcd_")
+_MAX_VALUES = 12
+_RELABELLING_SAMPLES = 3
+"""When a label is added, range queries return both the old and the new series for up to this many steps."""
+
+
+class Sampled(NamedTuple):
+    """The metric name, labels and sample times of a series."""
+
+    metric: str
+    labels: Mapping[str, str]
+    times: Collection[float]
+
+
+class MixedClusters(NamedTuple):
+    """A label whose values show that series come from several clusters."""
+
+    label: str
+    values: tuple[str, ...]
+
+    def __str__(self) -> str:
+        shown = ", ".join(f'"{value[:80]}"' for value in self.values[:_MAX_VALUES])
+        if len(self.values) > _MAX_VALUES:
+            shown += ", ..."
+        return f"the series come from {len(self.values)} clusters: label {self.label} has the values {shown}"
+
+    def error(self, source: str) -> InputError:
+        """Return the error that asks the user to choose a cluster."""
+        example = str(LabelMatcher(self.label.replace("-", "_"), "=", next(filter(None, self.values))))
+        hint = (
+            f"choose one, as in --selector {shlex.quote(example)}; "
+            "in Python, pass selector= to with_inputs(), capacity() or meshlab.Prometheus()"
+        )
+        return InputError.single(source, str(self), hint)
+
+
+@lru_cache(maxsize=1024)
+def label_key(label: str) -> str:
+    """Return a label name without case and punctuation, which CSV headers do not preserve."""
+    return re.sub(r"[\W_]", "", label.lower())
+
+
+_CLUSTER_KEYS = tuple(dict.fromkeys(map(label_key, CLUSTER_LABELS)))
+
+
+def is_cluster_label(label: str) -> bool:
+    """Return whether a label or CSV column names a cluster."""
+    return label_key(label) in _CLUSTER_KEYS
+
+
+def is_infrastructure(metric: str) -> bool:
+    """Return whether a metric's ``cluster`` label can be trusted. Vault and databases use it for themselves."""
+    return metric.startswith(_INFRASTRUCTURE)
+
+
+def mixed_clusters(series: Collection[Sampled]) -> MixedClusters | None:
+    """Return the first cluster label with several values, if any.
+
+    Series without the label are another cluster if they run beside labelled series of the same metric. That is how
+    a Prometheus stores its own cluster next to those that it receives by remote write.
+    """
+    labels = {label for one in series for label in one.labels if is_cluster_label(label)}
+    for label in sorted(labels, key=lambda name: (_CLUSTER_KEYS.index(label_key(name)), name)):
+        relevant = [one for one in series if not _names_storage_backend(one, label)]
+        values = {one.labels.get(label, "") for one in relevant}
+        if "" in values and not _unlabelled_beside_labelled(relevant, label):
+            values.remove("")
+        if len(values) > 1:
+            return MixedClusters(label, tuple(sorted(values)))
+    return None
+
+
+def _names_storage_backend(series: Sampled, label: str) -> bool:
+    """Older API servers label their storage size with ``cluster="etcd-0"``."""
+    return series.metric.startswith("apiserver_storage_") and series.labels.get(label, "").startswith("etcd-")
+
+
+def _unlabelled_beside_labelled(series: Iterable[Sampled], label: str) -> bool:
+    labelled: dict[str, set[float]] = {}
+    unlabelled: dict[str, set[float]] = {}
+    for one in series:
+        group = labelled if one.labels.get(label) else unlabelled
+        group.setdefault(one.metric, set()).update(one.times)
+    for metric in labelled.keys() & unlabelled.keys():
+        first, last = min(labelled[metric]), max(labelled[metric])
+        overlap = sum(first <= time <= last for time in unlabelled[metric])
+        if overlap > _RELABELLING_SAMPLES or last in unlabelled[metric]:
+            return True
+    return False

@@ -1,0 +1,101 @@
+"""Find the Kubernetes Services that serve the Prometheus query API."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from meshlab.model.reading.shapes import mapping, mappings
+
+_REFERENCE = re.compile(
+    r"(?P<namespace>[a-z0-9-]+)/(?:(?P<scheme>https?):)?(?P<name>[a-z0-9-]+):(?P<port>[a-z0-9-]+)"
+    r"(?P<prefix>(?:/\w[\w:.-]*)*)/?",
+    re.ASCII,
+)
+
+
+class ServiceAddress(NamedTuple):
+    """A port of a Service, and the path under which it serves ``/api/v1``."""
+
+    namespace: str
+    name: str
+    port: str
+    prefix: str = ""
+    scheme: str = ""
+
+    @classmethod
+    def parse(cls, text: str) -> ServiceAddress | None:
+        """Parse ``namespace/[https:]service:port[/prefix]``; return None for any other text."""
+        found = _REFERENCE.fullmatch(text)
+        return cls(**found.groupdict("")) if found else None
+
+    @property
+    def resource_name(self) -> str:
+        """The name that RBAC checks for ``services/proxy``."""
+        return ":".join(filter(None, (self.scheme, self.name, self.port)))
+
+    @property
+    def proxy_path(self) -> str:
+        """The base path on the API server."""
+        return f"/api/v1/namespaces/{self.namespace}/services/{self.resource_name}/proxy{self.prefix}"
+
+    def __str__(self) -> str:
+        return f"{self.namespace}/{self.resource_name}{self.prefix}"
+
+
+class _Product(NamedTuple):
+    name_pattern: str
+    ports: tuple[int, ...]
+    prefix: str = ""
+
+
+_PRODUCTS = (
+    _Product(r"(.*-)?prometheus(-server|-operated|-k8s|-service|-svc)?", (9090,)),
+    _Product(r"vmsingle(-.*)?|(.*-)?victoria-?metrics(-single)?(-server)?", (8428, 8429)),
+    _Product(r"(.*-)?thanos-quer(y|ier)(-frontend|-http)?", (9090, 10902)),
+    _Product(r"vmselect(-.*)?|.*-vmselect", (8481,), "/select/0/prometheus"),
+    _Product(r"(.*-)?mimir-query-frontend", (8080,), "/prometheus"),
+)
+"""In order of preference: a cluster's own Prometheus is the least likely to hold other clusters."""
+_OTHER_COMPONENT = re.compile(
+    r".*-(exporter|alertmanager|pushgateway|operator|adapter|agent|grafana|state-metrics|thanos|discovery|sidecar)"
+)
+_WEB_PORTS = ("web", "http-web", "http", "https")
+
+
+def find_services(services: Iterable[Mapping[str, Any]]) -> list[ServiceAddress]:
+    """Return the likely query endpoints among Service objects, the most likely first."""
+    ranked = []
+    for service in services:
+        for rank, product in enumerate(_PRODUCTS):
+            if address := _address(service, product):
+                # The operator's headless Service selects the same pods as the chart's own Service.
+                ranked.append((rank, address.name == "prometheus-operated", address))
+                break
+    return [address for *_, address in sorted(ranked)]
+
+
+def _address(service: Mapping[str, Any], product: _Product) -> ServiceAddress | None:
+    metadata = mapping(service.get("metadata"))
+    spec = mapping(service.get("spec"))
+    name = str(metadata.get("name", ""))
+    if spec.get("type") == "ExternalName" or _OTHER_COMPONENT.fullmatch(name):
+        return None
+    selector = mapping(spec.get("selector"))
+    application = str(selector.get("app.kubernetes.io/name") or selector.get("app") or "")
+    named = bool(re.fullmatch(product.name_pattern, name))
+    selected = bool(re.fullmatch(product.name_pattern, application))
+    if not named and not selected:
+        return None
+    ports = mappings(spec.get("ports"))
+    usable = [port for port in ports if port.get("port") in product.ports]
+    usable += [port for port in ports if port.get("targetPort") in product.ports]
+    # Applications also give their own metrics Service a name such as `minio-prometheus`.
+    if named and (selected or not name.endswith("-prometheus")):
+        usable += [port for port in ports if port.get("name") in _WEB_PORTS]
+    if not usable:
+        return None
+    scheme = "https:" if "https" in (usable[0].get("name"), usable[0].get("appProtocol")) else ""
+    namespace = metadata.get("namespace", "default")
+    return ServiceAddress.parse(f"{namespace}/{scheme}{name}:{usable[0].get('port')}{product.prefix}")
