@@ -16,14 +16,17 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
+from urllib.parse import urljoin
 
 import psutil
 
 from meshlab.emulate.network.ports import free_port
 from meshlab.live.talos import pki
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 Object = dict[str, Any]
 PROGRAMS = ("etcd", "kube-apiserver", "kube-scheduler")
+AUDIT_POLICY = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, users: [reader]}]"
 
 
 def find(program: str) -> str:
@@ -47,6 +50,8 @@ class ControlPlane:
     """A client of the core API, and the scheduler's process."""
 
     scheduler: psutil.Process
+    kubeconfigs: dict[str, str]
+    """The kubeconfig of ``admin``, and of ``reader``, who has no permissions until `grant` is called."""
 
     def __init__(self, port: int, authority: str, token: str) -> None:
         context = ssl.create_default_context(cadata=authority)
@@ -54,17 +59,45 @@ class ControlPlane:
         self._token = token
 
     def call(self, method: str, path: str, body: Object | None = None) -> Any:
-        """Send one request below /api/v1 and return the decoded response."""
+        """Send one request and return the decoded response. A relative path is below /api/v1."""
         content = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": content}
         self.connection.request(
-            method, f"/api/v1/{path}", json.dumps(body).encode() if body else None, headers
+            method, urljoin("/api/v1/", path), json.dumps(body).encode() if body else None, headers
         )
         response = self.connection.getresponse()
         text = response.read().decode()
         if response.status >= 300:
             raise RuntimeError(f"{method} {path}: {text}")
         return json.loads(text)
+
+    def create(self, item: Object) -> Any:
+        """Create an object with its status, as if its controller had run."""
+        resource = KUBERNETES_KINDS[item["kind"]]
+        path = f"/apis/{resource.api_version}/" if resource.group else ""
+        if resource.namespaced:
+            path += f"namespaces/{item['metadata']['namespace']}/"
+        path += resource.plural
+        created = self.call("POST", path, {"apiVersion": resource.api_version, **item})
+        if item.get("status"):
+            self.call("PATCH", f"{path}/{item['metadata']['name']}/status", {"status": item["status"]})
+        return created
+
+    def grant(self, role: Object, user: str = "reader") -> None:
+        """Create a ClusterRole and bind it to a user."""
+        group = "rbac.authorization.k8s.io"
+        binding = {
+            "metadata": role["metadata"],
+            "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": role["metadata"]["name"]},
+            "subjects": [{"apiGroup": group, "kind": "User", "name": user}],
+        }
+        self.call("POST", f"/apis/{group}/v1/clusterroles", role)
+        self.call("POST", f"/apis/{group}/v1/clusterrolebindings", binding)
+        rule = role["rules"][0]
+        request = {"verb": rule["verbs"][0], "group": rule["apiGroups"][0], "resource": rule["resources"][0]}
+        review = {"spec": {"user": user, "resourceAttributes": request}}
+        path = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
+        wait_for(lambda: self.call("POST", path, review)["status"]["allowed"], "the role binding")
 
     def ready(self) -> bool:
         """Return whether the API server has created the default namespace."""
@@ -76,8 +109,8 @@ class ControlPlane:
 
 
 @contextmanager
-def control_plane() -> Iterator[ControlPlane]:
-    """Run the three servers until the block ends."""
+def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> Iterator[ControlPlane]:
+    """Run the servers until the block ends. The requests of ``reader`` are written to `audit_log`."""
     with TemporaryDirectory() as folder, ExitStack() as stack:
 
         def write(name: str, text: str) -> str:
@@ -110,8 +143,13 @@ def control_plane() -> Iterator[ControlPlane]:
             f"--initial-advertise-peer-urls={peer}",
             f"--initial-cluster=default={peer}",
         )
+        tokens = {"admin": token, "reader": secrets.token_hex()}
+        users = f"{token},admin,1,system:masters\n{tokens['reader']},reader,2"
+        audit = [f"--audit-policy-file={write('audit.yaml', AUDIT_POLICY)}", f"--audit-log-path={audit_log}"]
         start(
             "kube-apiserver",
+            *(audit if audit_log else ()),
+            "--authorization-mode=RBAC",
             f"--etcd-servers={etcd}",
             "--bind-address=127.0.0.1",
             "--advertise-address=127.0.0.1",
@@ -125,7 +163,7 @@ def control_plane() -> Iterator[ControlPlane]:
             "--service-cluster-ip-range=10.96.0.0/24",
             "--anonymous-auth=false",
             "--enable-priority-and-fairness=false",
-            f"--token-auth-file={write('tokens.csv', token + ',admin,1,system:masters')}",
+            f"--token-auth-file={write('tokens.csv', users)}",
             # These plugins wait for controllers, or for class objects that the pods replace with plain values.
             "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection,"
             "Priority,RuntimeClass",
@@ -141,20 +179,25 @@ def control_plane() -> Iterator[ControlPlane]:
             "server": f"https://127.0.0.1:{port}",
             "certificate-authority": write("ca.crt", authority.certificate),
         }
-        config = {
-            "clusters": [{"name": "it", "cluster": server}],
-            "users": [{"name": "it", "user": {"token": token}}],
-            "contexts": [{"name": "it", "context": {"cluster": "it", "user": "it"}}],
-            "current-context": "it",
-        }
-        plane.scheduler = psutil.Process(
-            start(
+        plane.kubeconfigs = {user: write(user, _kubeconfig(server, own)) for user, own in tokens.items()}
+        if scheduler:
+            pid = start(
                 "kube-scheduler",
-                f"--kubeconfig={write('kubeconfig', json.dumps(config))}",
+                f"--kubeconfig={plane.kubeconfigs['admin']}",
                 "--leader-elect=false",
                 "--secure-port=0",
                 "--kube-api-qps=5000",
                 "--kube-api-burst=5000",
             )
-        )
+            plane.scheduler = psutil.Process(pid)
         yield plane
+
+
+def _kubeconfig(server: Object, token: str) -> str:
+    config = {
+        "clusters": [{"name": "lab", "cluster": server}],
+        "users": [{"name": "lab", "user": {"token": token}}],
+        "contexts": [{"name": "lab", "context": {"cluster": "lab", "user": "lab"}}],
+        "current-context": "lab",
+    }
+    return json.dumps(config)

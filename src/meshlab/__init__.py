@@ -1,7 +1,7 @@
 """Model, simulate, bring up and diagnose a hybrid Kubernetes cluster on Talos.
 
-Get a `Cluster` from `load`, `import_design`, `new_cluster` or `reference`, and call its methods. Start a post-mortem
-with `load_incident`. Every result has ``to_frame()``. Names are imported on first use.
+Get a `Cluster` from `connect`, `load`, `import_design`, `new_cluster` or `reference`, and call its methods. Start a
+post-mortem with `load_incident`. Every result has ``to_frame()``. Names are imported on first use.
 
 Examples
 --------
@@ -23,24 +23,28 @@ if TYPE_CHECKING:
     from meshlab.api.accuracy import accuracy
     from meshlab.api.cluster import Cluster, NotBound
     from meshlab.api.incidents.incident import Incident, load_incident
-    from meshlab.api.loading import import_design, load, new_cluster, reference
+    from meshlab.api.loading import connect, import_design, load, new_cluster, reference
     from meshlab.api.result import Result
+    from meshlab.api.snapshots import Snapshot, load_snapshot
     from meshlab.live.target import Target
     from meshlab.model import InputError, LiveError, MeshlabError, State, Timeline, Topology, UnknownComponent
     from meshlab.model.review import review
     from meshlab.parameters import Parameters
+    from meshlab.prometheus.client import Prometheus
     from meshlab.simulate import Fault, Prediction, Scenario, load_scenario
 
 _EXPORTS = {
     "api.accuracy": ("accuracy",),
     "api.cluster": ("Cluster", "NotBound"),
     "api.incidents.incident": ("Incident", "load_incident"),
-    "api.loading": ("import_design", "load", "new_cluster", "reference"),
+    "api.loading": ("connect", "import_design", "load", "new_cluster", "reference"),
     "api.result": ("Result",),
+    "api.snapshots": ("Snapshot", "load_snapshot"),
     "live.target": ("Target",),
     "model": ("InputError", "LiveError", "MeshlabError", "State", "Timeline", "Topology", "UnknownComponent"),
     "model.review": ("review",),
     "parameters": ("Parameters",),
+    "prometheus.client": ("Prometheus",),
     "simulate": ("Fault", "Prediction", "Scenario", "load_scenario"),
 }
 _HOME = {name: f"meshlab.{module}" for module, names in _EXPORTS.items() for name in names}
@@ -56,8 +60,10 @@ __all__ = [
     "NotBound",
     "Parameters",
     "Prediction",
+    "Prometheus",
     "Result",
     "Scenario",
+    "Snapshot",
     "State",
     "Target",
     "Timeline",
@@ -65,10 +71,12 @@ __all__ = [
     "UnknownComponent",
     "__version__",
     "accuracy",
+    "connect",
     "import_design",
     "load",
     "load_incident",
     "load_scenario",
+    "load_snapshot",
     "new_cluster",
     "reference",
     "review",

@@ -24,6 +24,8 @@ MOVED = {
     "meshlab.incident.collect.collectors.given": "meshlab.incident.collect.collectors.local_files",
     "meshlab.incident.collect.collectors.written": "meshlab.incident.collect.collectors.formats",
     "meshlab.incident.collect.files.archives.packings": "meshlab.incident.collect.files.archives.compression",
+    "meshlab.incident.collect.files.archives": "meshlab.model.reading.archives",
+    "meshlab.incident.collect.files.streams": "meshlab.model.reading.streams",
     "meshlab.incident.collect.files.known": "meshlab.incident.collect.files.content_types",
     "meshlab.incident.collect.files.masking.forms": "meshlab.model.masking.forms",
     "meshlab.incident.collect.files.masking.kubernetes": "meshlab.model.masking.kubernetes",

@@ -16,10 +16,10 @@ from typing import Annotated, Any
 import typer
 
 from meshlab import __version__
-from meshlab.commands import ctrl_c, design, init, road
+from meshlab.commands import ctrl_c, design, init, road, snapshot
 from meshlab.commands import emulate as emulation
 from meshlab.commands.bringup import credentials as secrets
-from meshlab.commands.bringup import doctor, export, holding, journals, media
+from meshlab.commands.bringup import doctor, drift, export, holding, journals, media
 from meshlab.commands.bringup import plans as bringup
 from meshlab.commands.bringup import status as standing
 from meshlab.commands.capacity import availability, cost, explore, forecast, planning, report, site
@@ -48,6 +48,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "review": design.review,
         "show": design.show,
         "import": design.import_,
+        "snapshot": snapshot.snapshot,
         "simulate": design.simulate,
     },
     "Capacity": {
@@ -66,7 +67,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "destroy": bringup.destroy,
         "status": standing.status,
         "pause": holding.hold,
-        "drift": bringup.drift,
+        "drift": drift.drift,
         "media": media.media,
         "export": export.export,
         "credentials": secrets.credentials,

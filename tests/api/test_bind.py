@@ -24,7 +24,6 @@ from meshlab.api.live.arguments import BindError
 from meshlab.api.live.binding import bind
 from meshlab.api.live.observed import observe
 from meshlab.api.live.status import status
-from meshlab.api.live.survey import Survey, TalosMachine
 from meshlab.live.aws.errors import AwsError
 from meshlab.live.kubernetes import KubernetesError, Timeouts
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
@@ -36,6 +35,7 @@ from meshlab.live.reach.ways import Ways
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import InputError, LiveError
+from meshlab.model.snapshot import Health, Snapshot, system_record
 from meshlab.provision.cluster.bound import missing_clients, require_clients
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.maintenance.reboot import plan_reboot
@@ -187,7 +187,11 @@ def test_the_vault_client_supplies_hooks_namespace_and_its_current_token(
 def test_a_denied_read_is_unknown_and_the_rest_still_reports(server: Server) -> None:
     del server.replies["/api/v1/nodes"], server.replies[AUTOPILOT]
     found = read(**server.clients)
-    assert [found[name].state for name in ("master-1", "kubernetes-api", "vault")] == ["unknown", "up", "up"]
+    assert [found[name].state for name in ("master-1", "kubernetes-api", "vault")] == [
+        "unknown",
+        "unknown",
+        "up",
+    ]
     assert "forbidden" in found["master-1"].detail
     assert "permission denied" in found["vault"].detail
     drift = CLUSTER.bind(**server.clients).drift()
@@ -247,15 +251,14 @@ def test_a_simulation_starts_from_the_observed_leaders_and_failures(server: Serv
 
 @pytest.mark.parametrize(("silent", "expected"), [(1, "unreachable"), (3, "unknown")])
 def test_silence_counts_only_where_comparable_machines_respond(silent: int, expected: str) -> None:
-    answers: Any = {
-        ("talos", "machine status", m.name): TalosMachine(no_response="timeout")
+    records = [
+        system_record("TalosMachine", m.name, Health("unknown"), "Talos", no_response="timeout")
         if n < silent
-        else TalosMachine("running")
+        else system_record("TalosMachine", m.name, Health("up"), "Talos", stage="running")
         for n, m in enumerate(CLUSTER.machines)
-    }
-    survey = Survey(CLUSTER, answers)
-    assert status(survey)["master-1"].state == expected
-    assert observe(survey).down == (() if expected == "unknown" else ("master-1",))
+    ]
+    assert status(CLUSTER, Snapshot(records))["master-1"].state == expected
+    assert observe(CLUSTER, Snapshot(records)).down == (() if expected == "unknown" else ("master-1",))
 
 
 @pytest.mark.parametrize("argument", ["target", "aws", "talos", "kubernetes", "vault", "omni", "state_dir"])

@@ -19,8 +19,10 @@ if TYPE_CHECKING:
     from meshlab.api.live.status import Status
     from meshlab.api.provisioning.doctor import DoctorReport
     from meshlab.api.provisioning.plans import ClusterPlan
+    from meshlab.api.snapshots import Snapshot
     from meshlab.live.target import Target
     from meshlab.model.exchange.stated import Question
+    from meshlab.model.snapshot import Snapshot as CapturedState
     from meshlab.provision.media import BootMedia
     from meshlab.provision.plan.draft import Mode
 
@@ -33,8 +35,8 @@ class NotBound(MeshlabError):
 class Cluster(Analyses):
     """A cluster design that can be edited, simulated and bound to live systems.
 
-    Get one from `meshlab.load`, `meshlab.import_design`, `meshlab.new_cluster` or `meshlab.reference`. It is
-    immutable: every edit returns a new cluster, with the same binding.
+    Get one from `meshlab.connect`, `meshlab.load`, `meshlab.import_design`, `meshlab.new_cluster` or
+    `meshlab.reference`. It is immutable: every edit returns a new cluster, with the same binding.
 
     Examples
     --------
@@ -46,6 +48,8 @@ class Cluster(Analyses):
 
     binding: Binding | None = field(default=None, kw_only=True)
     """The live systems, after `bind`."""
+    captured: CapturedState | None = field(default=None, kw_only=True)
+    """The state that stands in for the live systems, after `Snapshot.cluster`."""
     questions: tuple[Question, ...] = field(default=(), kw_only=True)
     """Parts of an imported design that were not recognised; answer them with ``said_as``."""
 
@@ -74,7 +78,7 @@ class Cluster(Analyses):
         talos
             The path of a talosconfig, or ``(path, context)``.
         kubernetes
-            A ``kubernetes.client.ApiClient``.
+            The path of a kubeconfig, ``(path, context)`` or a ``kubernetes.client.ApiClient``.
         vault
             An ``hvac.Client``.
         omni
@@ -98,7 +102,8 @@ class Cluster(Analyses):
         with extras_named():
             from meshlab.api.live.binding import bind
 
-            return replace(self, binding=bind(self._valid, target, state_dir=state_dir, **clients))
+            binding = bind(self._valid, target, state_dir=state_dir, **clients)
+        return replace(self, binding=binding, captured=None)
 
     def emulate(self, *, mode: Mode | None = None, state_dir: str | Path | None = None) -> Self:
         """Start an embedded cluster for this design, or reuse its running one, and return the bound cluster.
@@ -170,6 +175,10 @@ class Cluster(Analyses):
         >>> meshlab.reference().emulate().status().to_frame()  # doctest: +SKIP
         """
         with extras_named():
+            from meshlab.api.live.status import status
+
+            if self.captured is not None:
+                return status(self._valid, self.captured)
             return self._bound("status").status(self._valid, timeout=timeout)
 
     def drift(self, *, timeout: float = 15.0) -> DriftReport:
@@ -191,7 +200,38 @@ class Cluster(Analyses):
         >>> meshlab.reference().emulate().drift().to_frame()  # doctest: +SKIP
         """
         with extras_named():
+            from meshlab.api.live.drift import drift
+
+            if self.captured is not None:
+                return drift(self._valid, self.captured)
             return self._bound("drift").drift(self._valid, timeout=timeout)
+
+    def snapshot(self, *, timeout: float = 120.0) -> Snapshot:
+        """Read every bound system once. A denied or failed read is recorded in the snapshot's coverage.
+
+        Parameters
+        ----------
+        timeout
+            Seconds to wait for all systems together.
+
+        Raises
+        ------
+        NotBound
+            Call `bind` first, or use `meshlab.connect`.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.connect().snapshot().save("prod.zip")  # doctest: +SKIP
+        """
+        from meshlab.api.snapshots import Snapshot
+
+        if self.captured is not None:
+            return Snapshot._of(self.captured)
+        with extras_named(), Bar("Reading the cluster") as bar:
+            return Snapshot._of(
+                self._bound("snapshot").snapshot(self._valid, timeout=timeout, progress=bar.at)
+            )
 
     def import_workloads(self, *files: str | Path, timeout: float = 60.0) -> Self:
         """Return the cluster with workloads from files or, without files, from the bound Kubernetes API.
@@ -367,6 +407,10 @@ class Cluster(Analyses):
             return self.binding.for_analysis(self._valid) if self.binding else self._valid
 
     def _observed(self) -> Observed | None:
+        if self.captured is not None:
+            from meshlab.api.live.observed import observe
+
+            return observe(self._valid, self.captured)
         with extras_named():
             return self.binding.observe(self._valid) if self.binding else None
 

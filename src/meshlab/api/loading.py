@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
@@ -11,18 +12,20 @@ from meshlab.api import arguments, edits
 from meshlab.api.cluster import Cluster
 from meshlab.api.design import topology_fields
 from meshlab.model import InputError, Machine, Topology, spec
+from meshlab.model.snapshot import Snapshot
+from meshlab.views.bar import Bar
 
 if TYPE_CHECKING:
     from meshlab.model.exchange.stated import Stated
 
 
-def load(file: str | Path | Mapping[str, Any] | Topology) -> Cluster:
+def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
     """Load a cluster from a spec.
 
     Parameters
     ----------
     file
-        A YAML spec file, the same content as a dict, or a plain `Topology`.
+        A YAML spec file, the same content as a dict, a plain `Topology`, or a `Snapshot`.
 
     Raises
     ------
@@ -37,6 +40,8 @@ def load(file: str | Path | Mapping[str, Any] | Topology) -> Cluster:
     """
     if isinstance(file, Topology):
         return Cluster(**topology_fields(file))
+    if isinstance(file, Snapshot):
+        return _captured_cluster(file)
     if isinstance(file, Mapping):
         return load(edits.validated({"meshlab": "v1", **edits.plain(file)}, "spec"))
     path = _expanded(file)
@@ -49,6 +54,65 @@ def load(file: str | Path | Mapping[str, Any] | Topology) -> Cluster:
             hint = f"use meshlab.import_design({str(file)!r})"
             raise InputError.single(file, f"this is {notation}, not a meshlab spec", hint, 1) from None
         raise
+
+
+def _captured_cluster(snapshot: Snapshot) -> Cluster:
+    from meshlab.api.live.usage import read_usage
+    from meshlab.model.exchange.from_snapshot import topology_of
+
+    cluster = Cluster(**topology_fields(topology_of(snapshot)), captured=snapshot)
+    return cluster.with_inputs(usage=read_usage(snapshot, None, prometheus=False))
+
+
+def connect(
+    kubeconfig: Any = None,
+    *,
+    context: str | None = None,
+    talos: Any = None,
+    omni: Any = None,
+    aws: Any = None,
+    vault: Any = None,
+    prometheus: Any = None,
+    timeout: float = 120.0,
+) -> Cluster:
+    """Return a running cluster with its machines, workloads and usage, bound to the systems that you pass.
+
+    It needs no spec and no state directory. Only reads are sent, and none of them for Secrets or ConfigMaps.
+
+    Parameters
+    ----------
+    kubeconfig
+        A path or a ``kubernetes.client.ApiClient``. Default: ``$KUBECONFIG`` or ``~/.kube/config``.
+    context
+        Default: the current context, whose name is printed.
+    talos, omni, aws, vault
+        Further systems, as for `Cluster.bind`.
+    prometheus
+        A URL, ``"namespace/service:port"``, a `Prometheus`, or False for no usage history. By default the cluster's
+        own server is found and queried through the API server.
+    timeout
+        Seconds to wait for the Kubernetes API, after any login.
+
+    Raises
+    ------
+    InputError
+        The kubeconfig is missing or invalid.
+    LiveError
+        The Nodes cannot be listed. Other denied reads make the affected answers ``unknown``.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> meshlab.connect("~/.kube/config", context="prod").capacity()  # doctest: +SKIP
+    """
+    with arguments.extras_named(), Bar("Reading the cluster") as bar:
+        from meshlab.api.live.discovery import bind_running, discover
+
+        empty, binding = bind_running(kubeconfig, context, talos=talos, omni=omni, aws=aws, vault=vault)
+        if context is None and isinstance(kubeconfig, str | Path | None):
+            print(f"Using {binding.description}", file=sys.stderr)
+        found = discover(empty, binding, prometheus, timeout, bar.at)
+    return Cluster(**topology_fields(found.topology), binding=binding).with_inputs(usage=found.usage)
 
 
 @cache

@@ -5,22 +5,29 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
 
 from meshlab.model.errors import InputError, MeshlabError
 from meshlab.model.exchange import import_design, notation_of
 from meshlab.model.exchange.condensed import assumed_fields, condensed_spec
 from meshlab.model.exchange.looks import is_spec
 from meshlab.model.reading import JSON, read_text
+from meshlab.model.snapshot.files import is_snapshot_source
 from meshlab.model.spec import data_file, parse, spec_file
 from meshlab.model.spec.bundled import bundled_path
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.bundled import bundled_files, inapplicable_scenarios
 
+if TYPE_CHECKING:
+    from meshlab.api.live.discovery import Discovered
+
 SPEC = "cluster.yaml"
+SNAPSHOT = "snapshot.zip"
 _SCENARIO_NOTE = "# Targets that start with $ are selected by role. Names from cluster.yaml work too.\n"
 
 
@@ -67,13 +74,53 @@ def init_project(directory: str | Path, *sources: str | Path) -> Project:
     """
     folder = Path(directory).expanduser()
     text, topology = _spec(folder / SPEC, sources)
+    captures = [os.path.relpath(source, folder) for source in sources if is_snapshot_source(source)]
+    return _create(folder, topology, {SPEC: text}, {"LOGS": captures[0]} if captures else {})
+
+
+def init_from_cluster(directory: str | Path, discover: Callable[[], Discovered]) -> Project:
+    """Like `init_project`, for a running cluster. Its snapshot and usage are saved for the notebooks.
+
+    Raises
+    ------
+    InputError
+        The folder has one of these files already. The cluster is not contacted then.
+    """
+    from meshlab.api.live.usage import FILE_NAME, save_usage
+    from meshlab.model.snapshot.storage import save_snapshot
+
+    folder = Path(directory).expanduser()
+    for name in (SPEC, SNAPSHOT, FILE_NAME):
+        if os.path.lexists(folder / name):
+            raise _not_overwritten(folder / name)
+    found = discover()
+    text = condensed_spec(found.topology, f"the running cluster {found.topology.name}")
+    files: dict[str, str | bytes] = {SPEC: text}
+    inputs = {"LOGS": SNAPSHOT}
+    with TemporaryDirectory() as scratch:
+        save_snapshot(found.snapshot, Path(scratch, SNAPSHOT))
+        if save_usage(found.usage, scratch):
+            inputs["USAGE"] = FILE_NAME
+        files |= {name: Path(scratch, name).read_bytes() for name in inputs.values()}
+    return _create(folder, parse(text, SPEC), files, inputs)
+
+
+def _not_overwritten(file: Path) -> InputError:
+    hint = "choose another folder, or move the file away first"
+    return InputError.single(file, "already exists and will not be overwritten", hint)
+
+
+def _create(
+    folder: Path, topology: Topology, own: Mapping[str, str | bytes], inputs: Mapping[str, str]
+) -> Project:
+    """Write the project. `inputs` maps notebook parameters to paths relative to the folder."""
     skipped = inapplicable_scenarios(topology)
-    files = {SPEC: text}
+    files = dict(own)
     for name, file in bundled_files().items():
         if name not in skipped:
             files[f"scenarios/{file.name}"] = file.read_text(encoding="utf-8") + _SCENARIO_NOTE
     for file in _bundled_notebooks():
-        files[f"notebooks/{file.name}"] = _project_notebook(file)
+        files[f"notebooks/{file.name}"] = _project_notebook(file, {"SPEC": SPEC, **inputs})
     kept = tuple(name for name in files if os.path.lexists(folder / name))
     created = tuple(name for name in files if name not in kept)
     _write_all({folder / name: files[name] for name in created})
@@ -85,8 +132,7 @@ def _spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topolo
     if sources:
         text, topology = _from_sources(sources)
         if existing not in (None, text):
-            hint = "choose another folder, or move the file away first"
-            raise InputError.single(destination, "already exists and will not be overwritten", hint)
+            raise _not_overwritten(destination)
         return text, topology
     if existing is not None and (notation := notation_of(destination)):
         hint = f"import it into a new folder: meshlab init DIR --from {destination}"
@@ -97,7 +143,7 @@ def _spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topolo
 
 def _from_sources(sources: Sequence[str | Path]) -> tuple[str, Topology]:
     files = [Path(source) if os.path.lexists(source) else spec_file(source) for source in sources]
-    for file in files:
+    for file in (file for file in files if not is_snapshot_source(file)):
         # A pipe can be read only once, and a folder is a Terraform configuration: both go to the importer.
         if os.path.isfile(file) and is_spec(text := read_text(file, JSON)):  # noqa: PTH113 - never raises
             if len(files) > 1:
@@ -115,7 +161,7 @@ def _bundled_notebooks() -> list[Path]:
     return notebooks
 
 
-def _project_notebook(file: Path) -> str:
+def _project_notebook(file: Path, inputs: Mapping[str, str]) -> str:
     """Return a notebook that loads the project's spec, without the outputs of the reference cluster."""
     notebook = json.loads(file.read_text(encoding="utf-8"))
     notebook["metadata"].pop("widgets", None)
@@ -123,15 +169,23 @@ def _project_notebook(file: Path) -> str:
         if cell["cell_type"] == "code":
             cell.update(outputs=[], execution_count=None)
         if "parameters" in cell["metadata"].get("tags", ()):
-            source = re.sub(r"(?m)^SPEC = None\b", f'SPEC = "../{SPEC}"', "".join(cell["source"]))
-            cell["source"] = source.splitlines(keepends=True)
+            cell["source"] = [_with_input(line, inputs) for line in cell["source"]]
     return json.dumps(notebook, indent=1, ensure_ascii=False) + "\n"
 
 
-def _write_all(files: Mapping[Path, str]) -> None:
+def _with_input(line: str, inputs: Mapping[str, str]) -> str:
+    """Replace the default in a line such as ``SPEC = None  # comment``."""
+    default = re.match(r"(\w+) = None\b", line)
+    if default is None or default[1] not in inputs:
+        return line
+    path = json.dumps(f"../{inputs[default[1]]}", ensure_ascii=False)
+    return f"{default[1]} = {path}{line[default.end() :]}"
+
+
+def _write_all(files: Mapping[Path, str | bytes]) -> None:
     """Create all the files or, after an error or an interrupt, none."""
     with ExitStack() as rollback:
-        for file, text in files.items():
+        for file, content in files.items():
             try:
                 for folder in reversed(file.parents):
                     if not folder.exists():
@@ -141,9 +195,9 @@ def _write_all(files: Mapping[Path, str]) -> None:
                         raise InputError.single(
                             folder, "is not a folder", "move it, or choose another folder"
                         )
-                with file.open("x", encoding="utf-8", newline="") as stream:
+                with file.open("xb") as stream:
                     rollback.callback(file.unlink, missing_ok=True)
-                    stream.write(text)
+                    stream.write(content.encode() if isinstance(content, str) else content)
             except OSError as error:
                 reason = (error.strerror or str(error)).lower()
                 raise InputError.single(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from copy import copy
+from itertools import pairwise
 from typing import Any
 
 from typer.core import TyperCommand, TyperGroup
@@ -18,6 +19,8 @@ FORMER_OPTIONS = {
     "--resume": "--release",
     "--stop": "--end",
 }
+OPTIONAL_VALUES = ("--from-cluster",)
+"""Options whose value may be left out, which Typer does not support. The value is then an empty string."""
 _PLACEHOLDERS = {"bool": "", "int": "N", "float": "NUMBER", "path": "PATH"}
 
 
@@ -33,6 +36,14 @@ class Command(TyperCommand):
                 alias: Any = copy(option)  # parses into the same destination
                 alias.opts, alias.hidden, alias.expose_value = [former], True, False
                 self.params.append(alias)
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        completed = []
+        for argument, following in pairwise([*args, "-"]):
+            completed.append(argument)
+            if argument in OPTIONAL_VALUES and following.startswith("-"):
+                completed.append("")
+        return super().parse_args(ctx, completed)
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         _hide_types(self.get_params(ctx))

@@ -5,17 +5,28 @@ from __future__ import annotations
 import shlex
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.output import Json, answer, hand_over
+from meshlab.commands.capacity.inputs import Headers, Selector, server
+from meshlab.commands.output import Json, answer, hand_over, progress_bar, say
+from meshlab.commands.snapshot import (
+    FromCluster,
+    Kubeconfig,
+    Timeout,
+    bind_context,
+    timeout_seconds,
+    unread_notes,
+)
 from meshlab.model.errors import InputError
 from meshlab.model.extras import install_command
 
 if TYPE_CHECKING:
+    from meshlab.api.live.discovery import Discovered
     from meshlab.api.scaffold import Project
 
 
@@ -35,19 +46,42 @@ def init(
         ),
     ] = None,
     as_json: Json = False,
+    from_cluster: FromCluster = None,
+    kubeconfig: Kubeconfig = None,
+    prometheus: Annotated[
+        str | None,
+        typer.Option(
+            "--prometheus",
+            metavar="SERVER",
+            help="with --from-cluster: a URL, namespace/service:port or `none`; default: discover it",
+        ),
+    ] = None,
+    selector: Selector = "",
+    headers: Headers = None,
+    timeout: Timeout = "2m",
 ) -> None:
-    """Create a project with a spec, scenarios and notebooks. Example: `meshlab init prod --from talconfig.yaml`
+    """Create a project with a spec, scenarios and notebooks. Example: `meshlab init prod --from-cluster`
 
-    Without `--from` the spec is a small starter cluster. Existing files are never overwritten.
+    Without `--from` or `--from-cluster` the spec is a small starter cluster. Existing files are never overwritten.
     """
-    from meshlab.api.scaffold import init_project
+    from meshlab.api.scaffold import init_from_cluster, init_project
 
     # An option takes one value, so the further files of `--from A B` arrive as arguments.
     extra = list(paths or ())
     directory = extra.pop(0) if extra and not (sources and extra[0].is_file()) else Path()
     if extra and not sources:
         raise InputError.single(extra[0], "unexpected argument", "usage: meshlab init DIR --from FILE…")
-    project = init_project(directory, *sources or (), *extra)
+    if from_cluster is None:
+        if kubeconfig or prometheus or selector or headers:
+            raise InputError.single("init", "the kubeconfig and Prometheus options need --from-cluster")
+        project = init_project(directory, *sources or (), *extra)
+    elif sources:
+        hint = "save the cluster with `meshlab snapshot -o FILE`, and add that file to --from"
+        raise InputError.single("--from-cluster", "cannot be combined with --from", hint)
+    else:
+        history = False if prometheus == "none" else server(prometheus, headers, selector, discover=True)
+        discover = partial(_discover, kubeconfig, from_cluster, history, timeout_seconds(timeout))
+        project = init_from_cluster(directory, discover)
     commands = _next_commands(project)
     document = {
         "directory": str(project.directory),
@@ -64,8 +98,22 @@ def init(
         hand_over("\n  ".join(["\nNext:", *commands]))
 
 
+def _discover(kubeconfig: Path | None, context: str, prometheus: object, timeout_s: float) -> Discovered:
+    """Read the cluster, and say what could not be read."""
+    from meshlab.api.live.discovery import discover
+
+    empty, binding = bind_context(kubeconfig, context)
+    with progress_bar("reading the cluster") as progress:
+        found = discover(empty, binding, prometheus, timeout_s, progress)
+    for note in (*unread_notes(found.snapshot, binding), *found.usage.notes):
+        say(f"Note: {note}")
+    return found
+
+
 def summary(project: Project) -> str:
     """Describe what was written, skipped and assumed."""
+    from meshlab.model.scope import scope_of
+
     cluster = project.topology
     lines = [
         f"Cluster {cluster.name}: {_count(len(cluster.control_plane), 'control-plane node')},"
@@ -81,7 +129,8 @@ def summary(project: Project) -> str:
         lines.append(f"Assumed, please check (`gaps` in cluster.yaml): {', '.join(project.assumed)}")
     if cluster.left_out:
         lines.append(f"Not imported (`left-out` in cluster.yaml): {_count(len(cluster.left_out), 'item')}")
-    return "\n".join(lines)
+    scope = scope_of(cluster)
+    return "\n".join([*lines, *scope.notes, *scope.not_ready_notes()])
 
 
 def _next_commands(project: Project) -> list[str]:

@@ -82,6 +82,9 @@ class KubernetesApi(Transport):
     readiness_error = ""
     """Why the last failed `ready` call got no usable response, such as a rejected certificate."""
 
+    def authenticate(self) -> None:
+        """Prepare the credential for a series of requests. That of a stored kubeconfig needs no preparation."""
+
     # --- paths -------------------------------------------------------------------------------------------------
 
     def _resource(self, api_version: str, kind: str) -> Object:

@@ -1,4 +1,4 @@
-"""The Kubernetes API over the user's own `ApiClient`.
+"""The Kubernetes API over the user's own `ApiClient` or kubeconfig context.
 
 Requests go through its connection pool (CA, client certificate, proxy) with its default headers and its current
 token. `call_api` is not used: its signature differs between releases, and it retries writes.
@@ -7,14 +7,20 @@ token. `call_api` is not used: its signature differs between releases, and it re
 from __future__ import annotations
 
 import socket
+import threading
+from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
 import urllib3
 
 from meshlab.live.clients import client_raised, without_userinfo
+from meshlab.live.kube_context import KubeContext
 from meshlab.live.kubernetes import KubernetesApi
 from meshlab.live.kubernetes_transport import KubernetesError, Timeouts
+
+_REFRESH_LOCK = threading.Lock()
+"""An `ApiClient` refreshes its token without a lock, so each thread would start its own credential plugin."""
 
 
 class BoundKubernetesApi(KubernetesApi):
@@ -22,24 +28,29 @@ class BoundKubernetesApi(KubernetesApi):
 
     def __init__(self, client: Any, timeouts: Timeouts) -> None:
         self._client = client
+        self._pool = _Pool(client if isinstance(client, KubeContext) else _BorrowedClient(client))
         self._timeouts = timeouts
         self._headers = {"Accept": "application/json"}
         self._hosts = [urlsplit(self._url(0)).hostname or ""]
-        self._servers = [("", _Pool(client))]
+        self._servers = [("", self._pool)]
         self._current = 0
         self._kinds = {}
 
     def _url(self, number: int) -> str:
-        return without_userinfo(str(self._client.configuration.host)).rstrip("/")
+        return self._pool.access.server
+
+    def authenticate(self) -> None:
+        """Refresh the credential now, and use it for all further requests of this object."""
+        self._pool.pinned_headers = self._pool.access.headers()
 
     @property
     def proof(self) -> dict[str, str]:
         """The client's headers, including authorization and impersonation."""
-        return _headers(self._client)
+        return dict(self._pool.headers())
 
     def open_socket(self) -> socket.socket:
         """Open a dedicated connection with the TLS and proxy settings of the client's pool."""
-        pool = self._client.rest_client.pool_manager.connection_from_url(self.server)
+        pool: Any = self._pool.access.pool.connection_from_url(self.server)
         # urllib3 has no public way to take a connection out of a pool for a protocol upgrade.
         connection = pool._new_conn()
         connection.timeout = self._timeouts.connect_s
@@ -55,37 +66,65 @@ class BoundKubernetesApi(KubernetesApi):
         return opened
 
     def official(self) -> Any:
-        """Return the user's client."""
-        return self._client
+        """Return the user's `ApiClient`, or a new one for a kubeconfig context."""
+        if not isinstance(self._client, KubeContext):
+            return self._client
+        client = super().official()
+        client.default_headers.update(self.proof)
+        client.rest_client.pool_manager = self._client.pool
+        return client
 
     def close(self) -> None:
         """Do nothing: the connections belong to the user."""
 
 
-class _Pool:
-    """Adds the client's headers to each request and sends it through the client's pool."""
+class _BorrowedClient:
+    """An `ApiClient` with the interface of `KubeContext`."""
 
     def __init__(self, client: Any) -> None:
         self._client = client
 
-    def request(self, method: str, url: str, *, headers: dict[str, str], **options: Any) -> Any:
-        merged = {**_headers(self._client), **headers}
+    @property
+    def server(self) -> str:
+        return without_userinfo(str(self._client.configuration.host)).rstrip("/")
+
+    @property
+    def pool(self) -> Any:
+        return self._client.rest_client.pool_manager
+
+    def headers(self) -> Mapping[str, str]:
+        """Return the headers the client would send now. This runs its token refresh hook."""
+        headers = dict(self._client.default_headers)
+        if self._client.cookie:
+            headers["Cookie"] = self._client.cookie
         try:
-            return self._client.rest_client.pool_manager.request(method, url, headers=merged, **options)
+            with _REFRESH_LOCK:
+                settings = self._client.configuration.auth_settings().values()
+        except Exception as error:
+            raise KubernetesError(f"cannot refresh the token: {client_raised('kubernetes', error)}") from None
+        headers |= {one["key"]: one["value"] for one in settings if one["in"] == "header" and one["value"]}
+        return {name.title(): value for name, value in headers.items()}
+
+
+class _Pool:
+    """Adds the client's headers to each request and sends it through the client's pool."""
+
+    def __init__(self, access: KubeContext | _BorrowedClient) -> None:
+        self.access = access
+        self.pinned_headers: Mapping[str, str] | None = None
+
+    def headers(self) -> Mapping[str, str]:
+        return self.access.headers() if self.pinned_headers is None else self.pinned_headers
+
+    def request(self, method: str, url: str, *, headers: dict[str, str], **options: Any) -> Any:
+        merged = urllib3.HTTPHeaderDict(self.headers())
+        merged.update(headers)
+        try:
+            response = self.access.pool.request(method, url, headers=merged, **options)
         except urllib3.exceptions.HTTPError:
             raise
         except Exception as error:
             raise KubernetesError(client_raised("kubernetes", error)) from None
-
-
-def _headers(client: Any) -> dict[str, str]:
-    """Return the headers the client would send now. This runs its token refresh hook."""
-    headers = dict(client.default_headers)
-    if client.cookie:
-        headers["Cookie"] = client.cookie
-    try:
-        settings = client.configuration.auth_settings().values()
-    except Exception as error:
-        raise KubernetesError(f"cannot refresh the token: {client_raised('kubernetes', error)}") from None
-    headers |= {one["key"]: one["value"] for one in settings if one["in"] == "header" and one["value"]}
-    return {name.title(): value for name, value in headers.items()}
+        if response.status == 401 and isinstance(self.access, KubeContext):
+            self.access.expire()
+        return response

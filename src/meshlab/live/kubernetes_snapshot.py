@@ -26,31 +26,38 @@ def read_kubernetes(api: KubernetesApi, kinds: Iterable[str] = KUBERNETES_KINDS)
 
 
 def list_kind(
-    api: KubernetesApi, kind: str, namespace: str = "", progress: Progress | None = None
+    api: KubernetesApi, kind: str, namespace: str = "", progress: Progress | None = None, *, node: str = ""
 ) -> Snapshot:
-    """List one kind, in one namespace or in all. A list that fails on a later page yields no records."""
-    scope = namespace or KUBERNETES_KINDS[kind].only_in
+    """List one kind, in one namespace or in all. A list that fails on a later page yields no records.
+
+    `node` selects the pods of one node. The scope of that read is ``node/NAME``.
+    """
+    namespace = namespace or KUBERNETES_KINDS[kind].only_in
+    scope = f"node/{node}" if node else namespace
     try:
         try:
-            records = _list_records(api, kind, scope, progress)
+            records = _list_records(api, kind, namespace, node, progress)
         except KubernetesError as error:
             if error.code != 410:
                 raise
             # etcd compacted the revision of the continue token.
-            records = _list_records(api, kind, scope, progress)
+            records = _list_records(api, kind, namespace, node, progress)
     except KubernetesError as error:
         detail = str(error).removeprefix(f"{SOURCE}: ")[:400]
         return Snapshot((), [Coverage(kind, _outcome(kind, error), scope, time.time(), SOURCE, detail)])
     return Snapshot(records, [Coverage(kind, Outcome.READ, scope, time.time(), SOURCE)])
 
 
-def _list_records(api: KubernetesApi, kind: str, namespace: str, progress: Progress | None) -> list[Record]:
+def _list_records(
+    api: KubernetesApi, kind: str, namespace: str, node: str, progress: Progress | None
+) -> list[Record]:
     resource = KUBERNETES_KINDS[kind]
     path = f"/apis/{resource.api_version}" if resource.group else f"/api/{resource.api_version}"
     if namespace:
         path += f"/namespaces/{namespace}"
     records: list[Record] = []
-    for page in api.pages(f"{path}/{resource.plural}"):
+    selectors = {"fieldSelector": f"spec.nodeName={node}"} if node else {}
+    for page in api.pages(f"{path}/{resource.plural}", selectors):
         records += [kubernetes_record(kind, item, SOURCE) for item in page["items"] or ()]
         if progress is not None:
             progress(kind, len(records))

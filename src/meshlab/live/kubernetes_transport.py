@@ -152,8 +152,18 @@ class Transport:
 
     # --- calls -------------------------------------------------------------------------------------------------
 
+    def open_get(self, path: str, headers: Mapping[str, str], timeout_s: float) -> Any:
+        """Send a GET with additional headers. Return the unread urllib3 response, whatever its status."""
+        return self._open("GET", path, None, "", timeout_s, headers)[1]
+
     def _open(
-        self, method: str, path: str, body: bytes | None, content_type: str, answer_s: float | None
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        content_type: str,
+        answer_s: float | None,
+        extra: Mapping[str, str] | None = None,
     ) -> tuple[int, Any]:
         """Sends to the first server that answers, beginning with the one in use; gives (status, response)."""
         import urllib3
@@ -162,7 +172,7 @@ class Transport:
         first = self._current
         for number in (*range(first, len(self._servers)), *range(first)):
             url, pool = self._hosts[number], self._servers[number][1]
-            headers = dict(self._headers)
+            headers = {**(extra or {}), **self._headers}
             if body is not None:
                 headers["Content-Type"] = content_type
             limit = urllib3.Timeout(

@@ -35,14 +35,26 @@ def aws_session(value: object) -> Any:
     raise wrong_type("aws", value, "a boto3.Session, such as boto3.Session(profile_name='prod')")
 
 
+def is_kube_context(value: object) -> bool:
+    """Return whether a value is the context of a kubeconfig."""
+    return _is(value, "meshlab.live.kube_context", "KubeContext")
+
+
 def kubernetes_client(value: object) -> Any:
-    """Return the ApiClient, also from an API object such as CoreV1Api or from a DynamicClient."""
-    if value is None:
-        return None
+    """Return the context of a kubeconfig, or the ApiClient, also that of a CoreV1Api or DynamicClient."""
+    if value is None or is_kube_context(value):
+        return value
+    file, context = value if isinstance(value, tuple) and len(value) == 2 else (value, None)
+    if isinstance(file, str | os.PathLike | None) and isinstance(context, str | None):
+        from meshlab.live.kube_context import load_context
+
+        if "\n" in str(file) or str(file).startswith("{") or len(str(file)) > 1024:
+            raise BindError("pass the path of the kubeconfig, not its content")
+        return load_context(file, context)
     for candidate in (value, getattr(value, "api_client", None), getattr(value, "client", None)):
         if _is(candidate, "kubernetes.client", "ApiClient"):
             return candidate
-    expected = "an ApiClient or API object, such as kubernetes.config.new_client_from_config(path)"
+    expected = "the path of a kubeconfig, (path, context), or an ApiClient"
     raise wrong_type("kubernetes", value, expected)
 
 

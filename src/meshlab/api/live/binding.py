@@ -3,21 +3,29 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from meshlab.api.live import arguments
+from meshlab.api.live.assessment import STATUS_KINDS, TIMEOUT_S
+from meshlab.api.live.capture.cluster import open_connections, take_snapshot
+from meshlab.api.live.capture.parallel import Progress
 from meshlab.api.live.drift import DriftReport, drift
+from meshlab.api.live.inventory import Inventory
 from meshlab.api.live.machine import BoundMachine
 from meshlab.api.live.observed import Observed, observe
 from meshlab.api.live.status import Status, status
-from meshlab.api.live.survey import TIMEOUT_S, survey
 from meshlab.live.clients import SYSTEMS, Clients
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.live.target_lookup import target_for
-from meshlab.model import MeshlabError, Topology, extras
+from meshlab.model import LiveError, MeshlabError, Topology, extras
+from meshlab.model.exchange import from_snapshot
+from meshlab.model.exchange.extend import with_workload_gaps
 from meshlab.model.near import near_names
 from meshlab.model.review.interface import stated
+from meshlab.model.snapshot import Snapshot
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, WORKLOAD_KINDS
 
 __all__ = ["Binding", "Observed", "bind"]
 
@@ -29,53 +37,103 @@ class Binding:
     """The live systems of a cluster. Every method reads them again; `timeout` is in seconds, for all systems."""
 
     target: Target
+    stored_credentials: bool = True
+    """Whether reads also use the credentials that meshlab has stored for a cluster of this name."""
+
+    @property
+    def systems(self) -> tuple[str, ...]:
+        """The systems that reads may contact."""
+        return tuple(SYSTEMS) if self.stored_credentials else (self.target.clients or Clients()).systems
 
     @property
     def description(self) -> str:
         """What is bound, in one line. Makes no call and contains no secret."""
         target = self.target
         if target.clients is not None:
-            return f"your clients for {', '.join(SYSTEMS[name] for name in target.clients.systems)}"
+            return _describe_clients(target.clients)
         return f"target {target.name} ({target.region})" if target.real else "the embedded cluster"
 
     def __repr__(self) -> str:
         return f"<Binding to {self.description}>"
 
+    def snapshot(
+        self,
+        topology: Topology,
+        *,
+        timeout: float = TIMEOUT_S,
+        kinds: Collection[str] = KUBERNETES_KINDS,
+        systems: Collection[str] = (),
+        progress: Progress | None = None,
+    ) -> Snapshot:
+        """Read some systems, by default all. `kinds` selects the Kubernetes objects."""
+        with open_connections(self.target, topology.name, timeout) as connections:
+            return take_snapshot(
+                topology,
+                connections,
+                timeout,
+                kinds=kinds,
+                systems=systems or self.systems,
+                progress=progress,
+            )
+
+    def state(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Snapshot:
+        """Read the part of a snapshot that `status` and `drift` need."""
+        return self.snapshot(topology, timeout=timeout, kinds=STATUS_KINDS)
+
     def status(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Status:
         """Read the state of every machine, Raft group, service and workload."""
-        return status(survey(topology, self.target, timeout))
+        return status(topology, self.state(topology, timeout=timeout))
 
     def machine(self, topology: Topology, name: str) -> BoundMachine:
         """Return a machine of the topology with a `status` method. Makes no call."""
-        return BoundMachine.of(topology, name, self.target)
+        return BoundMachine.of(topology, name, self.snapshot)
 
     def drift(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> DriftReport:
         """Compare the spec with the live systems."""
-        return drift(survey(topology, self.target, timeout), self.target, timeout)
+        snapshot = self.state(topology, timeout=timeout)
+        return drift(topology, snapshot, self.target if self.stored_credentials else None, timeout)
 
     def workloads(self, topology: Topology, *, timeout: float = WORKLOADS_TIMEOUT_S) -> Topology:
         """Return the topology with the workloads that run in the cluster."""
-        from meshlab.api.live.workloads import with_live_workloads
-
-        return with_live_workloads(topology, self.target, timeout)
+        snapshot = self.snapshot(topology, timeout=timeout, kinds=WORKLOAD_KINDS, systems=("kubernetes",))
+        if reason := snapshot.why_unread("Pod"):
+            raise LiveError(f"cannot list pods in all namespaces: {reason}")
+        return from_snapshot.with_workloads(topology, snapshot)
 
     def for_analysis(self, topology: Topology) -> Topology:
-        """Add the running workloads if a Kubernetes client is bound and the spec lists no applications.
+        """Mark the Nodes that are NotReady now. If a Kubernetes client is bound, also add missing applications.
 
-        If they cannot be read, the result has a ``workloads`` gap instead.
+        They are added only to a spec that lists none. What cannot be read becomes a gap.
         """
-        if topology.applications or self.target.clients is None or self.target.clients.kubernetes is None:
-            return topology
-        try:
-            return self.workloads(topology)
-        except MeshlabError as error:
-            from meshlab.model.exchange.extend import with_workload_gaps
-
-            return with_workload_gaps(topology, [f"workloads: not read from the bound cluster: {error}"])
+        has_client = self.target.clients is not None and self.target.clients.kubernetes is not None
+        if has_client and not topology.applications:
+            try:
+                return self.workloads(topology)
+            except MeshlabError as error:
+                topology = with_workload_gaps(
+                    topology, [f"workloads: not read from the bound cluster: {error}"]
+                )
+        snapshot = self.snapshot(topology, kinds=("Node",), systems=("kubernetes",))
+        if has_client and (reason := snapshot.why_unread("Node")):
+            return with_workload_gaps(topology, [f"workloads: the Nodes' current state is unknown: {reason}"])
+        states = {name: node.health.state for name, node in Inventory(topology, snapshot).nodes.items()}
+        failed = {name: state == "down" for name, state in states.items() if state != "unknown"}
+        return from_snapshot.with_node_states(topology, failed)
 
     def observe(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Observed:
         """Read the state that a simulation starts from: leaders, and what is already down."""
-        return observe(survey(topology, self.target, timeout))
+        return observe(topology, self.state(topology, timeout=timeout))
+
+
+def _describe_clients(clients: Clients) -> str:
+    names = [SYSTEMS[system] for system in clients.systems]
+    parts = []
+    if arguments.is_kube_context(clients.kubernetes):
+        parts.append(f"context {clients.kubernetes.name} ({clients.kubernetes.server})")
+        names.remove(SYSTEMS["kubernetes"])
+    if names:
+        parts.append(f"your clients for {', '.join(names)}")
+    return " and ".join(parts)
 
 
 def bind(
@@ -100,8 +158,8 @@ def bind(
         Used in the spec's region, or in its own if the spec has none.
     talos : path or (path, context), optional
         A talosconfig. One issued by Omni also needs `omni`.
-    kubernetes : kubernetes.client.ApiClient, optional
-        Or an API object such as ``CoreV1Api``.
+    kubernetes : path, (path, context) or kubernetes.client.ApiClient, optional
+        A kubeconfig, a client, or an API object such as ``CoreV1Api``.
     vault : hvac.Client, optional
     omni : str, (url, key) or OmniClient, optional
         A service account key. The URL defaults to the spec's orchestrator endpoint.

@@ -6,17 +6,29 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from meshlab.api.live.addresses import addresses
+from meshlab.api.live.applications import CONTROLLER_KINDS, desired_pods
+from meshlab.api.live.assessment import Assessment
+from meshlab.api.live.capture.parallel import ParallelReads
 from meshlab.api.live.inventory import Inventory, node_addresses
-from meshlab.api.live.status import Assessment
-from meshlab.api.live.survey import Reads, Survey, addresses
 from meshlab.api.result import Table, frame_of, listed
 from meshlab.live.target import Target
-from meshlab.model import Machine, Topology
+from meshlab.model import Machine, Topology, Workload
+from meshlab.model.exchange.files.kubernetes.controllers import PodSet
+from meshlab.model.reading.shapes import mapping, mappings, text
 from meshlab.model.review.interface import stated
+from meshlab.model.snapshot import Snapshot
 from meshlab.provision.cluster.connections import KUBECONFIG, Connections
 
 RESOURCES_TIMEOUT_FACTOR = 8
-"""Comparing every resource of a bring-up takes many more calls than a survey."""
+"""Comparing every resource of a bring-up takes many more calls than a snapshot."""
+_CONTROL_PLANE_LABELS = {
+    f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master")
+}
+_WITHOUT_STATE = (
+    "Only machines, versions, voters, and the replicas and images of workloads are compared. Networks, machine"
+    " configurations and manifests are compared once meshlab has brought the cluster up."
+)
 
 
 class Comparison(NamedTuple):
@@ -54,46 +66,46 @@ class DriftReport(Table):
         return bool(self.differences or self.unchecked)
 
 
-def drift(survey: Survey, target: Target, timeout_s: float) -> DriftReport:
-    """Compare the inventory with the spec and, if meshlab manages the cluster, every resource of its bring-up."""
-    topology, states = survey.topology, Assessment(survey)
+def drift(
+    topology: Topology, snapshot: Snapshot, target: Target | None = None, timeout_s: float = 0.0
+) -> DriftReport:
+    """Compare a snapshot with the spec and, if meshlab manages the cluster on `target`, every provisioned resource."""
+    states = Assessment(topology, snapshot)
     found = [one for machine in topology.machines for one in _machine(states.inventory, machine)]
     found += _cluster(states)
-    notes, key = list(survey.notes), ("resources",)
-    reads = Reads(timeout_s * RESOURCES_TIMEOUT_FACTOR)
-    reads.start(key, lambda: _resources(topology, target))
-    answers, errors = reads.finish()
-    if errors:
+    found += compare_applications(states.inventory)
+    notes = list(states.notes)
+    if not topology.applications and states.other_applications:
+        notes.append("The spec lists no applications, so none were compared. `import_workloads()` adds them.")
+    resources, failure = _resources_in_time(topology, target, timeout_s) if target else (None, "")
+    if failure:
         found.append(Comparison(topology.name, "resources", "as planned", None, "plan"))
-        notes.append(f"The resources that meshlab provisioned could not be compared: {errors[key]}")
-    elif answers[key] is None:
-        notes.append(
-            "Only machines, versions, voters and replicas are compared. Networks, machine configurations and manifests"
-            " are compared once meshlab has brought the cluster up."
-        )
-    return DriftReport(topology.name, found + (answers.get(key) or []), notes)
+        notes.append(f"The resources that meshlab provisioned could not be compared: {failure}")
+    elif resources is None:
+        notes.append(_WITHOUT_STATE)
+    return DriftReport(topology.name, found + (resources or []), notes)
 
 
 def _machine(inventory: Inventory, machine: Machine) -> Iterator[Comparison]:
-    name, survey, versions = machine.name, inventory.survey, inventory.topology.versions
+    name, versions = machine.name, inventory.topology.versions
     if name in inventory.regions:
         instances = inventory.instances(machine)
         if instances is None or len(instances) != 1:
             yield Comparison(name, "instance", "running", "missing" if instances == [] else None, "aws")
         else:
-            (one,) = instances
-            yield Comparison(name, "instance", "running", one["State"]["Name"], "aws")
+            one = instances[0].status
+            yield Comparison(name, "instance", "running", one.get("phase"), "aws")
             if machine.instance_type and stated(machine, "instance-type"):
-                yield Comparison(name, "instance type", machine.instance_type, one["InstanceType"], "aws")
+                yield Comparison(name, "instance type", machine.instance_type, one.get("type"), "aws")
             if machine.zone and stated(machine, "zone"):
-                yield Comparison(name, "zone", machine.zone, one["Placement"]["AvailabilityZone"], "aws")
+                yield Comparison(name, "zone", machine.zone, one.get("zone"), "aws")
     node = inventory.nodes.get(name)
-    info = (node or {}).get("status", {}).get("nodeInfo", {})
+    info = mapping(node.status.get("nodeInfo")) if node else {}
     if node is None:
-        read = survey.get("kubernetes", "nodes") is not None
+        read = inventory.snapshot.covers("Node")
         yield Comparison(name, "Node", "present", "missing" if read else None, "kubernetes")
     else:
-        control_plane = "node-role.kubernetes.io/control-plane" in node["metadata"].get("labels", {})
+        control_plane = _CONTROL_PLANE_LABELS & node.labels.keys()
         yield Comparison(
             name, "role", machine.role, "control-plane" if control_plane else "worker", "kubernetes"
         )
@@ -101,24 +113,26 @@ def _machine(inventory: Inventory, machine: Machine) -> Iterator[Comparison]:
             actual = ", ".join(sorted(node_addresses(node))) or None
             yield Comparison(name, "address", machine.address, actual, "kubernetes")
         yield _version(name, "Kubernetes", versions.kubernetes, info.get("kubeletVersion"), "kubernetes")
-    talos = survey.get("talos", "machine status", name)
-    if talos is not None and talos.version:
-        yield _version(name, "Talos", versions.talos, talos.version, "talos")
+    talos = inventory.talos.get(name)
+    if talos is not None and talos.status.get("version"):
+        yield _version(name, "Talos", versions.talos, talos.status["version"], "talos")
     else:
-        image = re.sub(r"^Talos \((.*)\)$", r"\1", info.get("osImage", ""))
-        yield _version(name, "Talos", versions.talos, image, "kubernetes")
+        image = re.sub(r"^Talos \((.*)\)$", r"\1", text(info.get("osImage")))
+        # A node with another operating system has no Talos version to compare.
+        yield _version(name, "Talos", versions.talos, image if image.startswith("v") else None, "kubernetes")
 
 
 def _version(machine: str, software: str, expected: str, actual: str | None, source: str) -> Comparison:
     """A spec that names only a minor version accepts all of its patch releases."""
-    same = f"{actual}.".removeprefix("v").startswith(f"{expected.removeprefix('v')}.")
+    release = re.sub(r"(?:\+|-eks|-gke).*", "", actual or "")  # without a distribution's build suffix
+    same = actual == expected or f"{release}.".removeprefix("v").startswith(f"{expected.removeprefix('v')}.")
     return Comparison(machine, f"{software} version", expected, expected if same else actual or None, source)
 
 
 def _cluster(states: Assessment) -> Iterator[Comparison]:
     inventory = states.inventory
     for node in inventory.extra_nodes:
-        yield Comparison(node["metadata"]["name"], "Node", "absent", "present", "kubernetes")
+        yield Comparison(node.name, "Node", "absent", "present", "kubernetes")
     for group in inventory.topology.raft_groups:
         state = states.groups[group.name]
         actual = None if state.voters is None else ", ".join(state.voters)
@@ -134,6 +148,86 @@ def _cluster(states: Assessment) -> Iterator[Comparison]:
         yield Comparison(
             workload.name, "replicas", str(workload.replicas), str(pods) if pods else None, "kubernetes"
         )
+
+
+def compare_applications(inventory: Inventory) -> Iterator[Comparison]:
+    """Compare the applications of the spec with the running ones. Jobs come and go, so they are skipped."""
+    running = inventory.applications
+    variants: dict[int, list[Workload]] = {}
+    for application in (one for one in inventory.topology.applications if one.controller != "job"):
+        if group := running.matches.get(application.name):
+            variants.setdefault(id(group), []).append(application)
+            continue
+        # Without its controller, an application that has no pods may still exist.
+        kind = CONTROLLER_KINDS.get(application.controller, "Pod")
+        known = inventory.snapshot.covers(kind, application.namespace) and not running.why_unobserved(
+            application
+        )
+        yield Comparison(
+            application.name, "application", "present", "missing" if known else None, "kubernetes"
+        )
+    for applications in variants.values():
+        yield from _application(inventory, applications, running.matches[applications[0].name])
+    yield from _unlisted_applications(inventory)
+
+
+def _application(inventory: Inventory, variants: list[Workload], group: PodSet) -> Iterator[Comparison]:
+    first = variants[0]
+    if inventory.applications.why_count_unknown(group):
+        deleted = (
+            inventory.snapshot.covers(group.kind, group.namespace) and group.kind in CONTROLLER_KINDS.values()
+        )
+        yield Comparison(first.name, "application", "present", "missing" if deleted else None, "kubernetes")
+        return
+    autoscaled = any(gap.startswith("autoscaling") for one in variants for gap in one.gaps)
+    desired = desired_pods(group)
+    if group.controller != "daemonset" and not (autoscaled and desired):
+        expected = sum(one.replicas for one in variants)
+        # During a rollout the spec may have been imported with the surge pods.
+        actual = expected if desired and desired < expected == len(group.pods) else desired
+        yield Comparison(first.name, "replicas", str(expected), str(actual), "kubernetes")
+    if first.image:
+        images = _images(group) if inventory.snapshot.covers("Pod", group.namespace) else []
+        image = first.image if first.image.partition("@")[0] in images else next(iter(images), None)
+        yield Comparison(first.name, "image", first.image, image, "kubernetes")
+
+
+def _images(group: PodSet) -> list[str]:
+    """Return the images of the pods, or without pods those of the template. Digests are removed, as on import."""
+    specs = [pod.get("spec") for pod in group.pods] or [mapping(group.spec.get("template")).get("spec")]
+    containers = (one for spec in specs for one in mappings(mapping(spec).get("containers")))
+    return [text(one["image"]).partition("@")[0] for one in containers if one.get("image")]
+
+
+def _unlisted_applications(inventory: Inventory) -> Iterator[Comparison]:
+    """Report other applications in the spec's namespaces. A spec with kube-system describes all namespaces."""
+    namespaces = {one.namespace for one in inventory.topology.applications}
+    everywhere = "kube-system" in namespaces
+    for group in inventory.extra_applications():
+        if everywhere or group.namespace in namespaces:
+            yield Comparison(
+                f"{group.namespace}/{group.name}", "application", "absent", "present", "kubernetes"
+            )
+    scopes = {""} if everywhere else namespaces
+    kinds = ("Pod", *CONTROLLER_KINDS.values())
+    if not all(inventory.snapshot.covers(kind, scope) for kind in kinds for scope in scopes):
+        yield Comparison(inventory.topology.name, "other applications", "absent", None, "kubernetes")
+
+
+def _resources_in_time(
+    topology: Topology, target: Target, timeout_s: float
+) -> tuple[list[Comparison] | None, str]:
+    """Return the result of `_resources`, or why there is none."""
+    results = []
+
+    def compare() -> tuple[()]:
+        results.append(_resources(topology, target))
+        return ()
+
+    reads = ParallelReads(timeout_s * RESOURCES_TIMEOUT_FACTOR)
+    reads.start("resources", "", compare)
+    failure = reads.finish()[0].why_unread("resources")
+    return (None, failure) if failure else (results[0], "")
 
 
 def _resources(topology: Topology, target: Target) -> list[Comparison] | None:

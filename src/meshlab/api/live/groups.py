@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from meshlab.api.live.inventory import Inventory
+from meshlab.api.live.inventory import VAULT_APPS, Inventory
 from meshlab.api.live.readings import UNKNOWN, Reading, joined
-from meshlab.api.live.survey import VAULT_APPS
 from meshlab.model import RaftGroup
+from meshlab.model.reading.shapes import mapping, mappings, number, text, texts
+from meshlab.model.snapshot import Record
 
 
 @dataclass(frozen=True)
@@ -37,90 +38,112 @@ def group_state(inventory: Inventory, group: RaftGroup, machines: Mapping[str, R
 
 
 def _etcd(inventory: Inventory, group: RaftGroup, machines: Mapping[str, Reading]) -> GroupState:
-    survey = inventory.survey
-    listed = {m.id: m for name in group.voters for m in survey.get("talos", "etcd members", name) or ()}
-    names = {
-        id: inventory.machine_at(*m.peer_urls, m.hostname) or m.hostname or f"{id:x}"
-        for id, m in listed.items()
-    }
-    statuses, members, errors = [], {}, []
-    for name in group.voters:
-        service, status = (survey.get("talos", what, name) for what in ("etcd service", "etcd status"))
-        errors += [
-            survey.why("talos", what, name) for what in ("machine status", "etcd service", "etcd status")
-        ]
-        if status is not None:
-            statuses.append(status)
-            names[status.member_id] = name
-            state = "syncing" if status.is_learner else "up" if status.leader else "no-leader"
-            members[name] = Reading(state, "talos", f"Raft term {status.raft_term}")
-        elif service not in (None, "Running"):
-            members[name] = Reading("down", "talos", f"etcd service is {service}")
-    latest = max((one for one in statuses if one.leader), key=lambda one: one.raft_term, default=None)
-    leader = "" if latest is None else names.get(latest.leader, f"{latest.leader:x}")
-    voters = tuple(sorted(names[id] for id, member in listed.items() if not member.is_learner)) or None
-    alarms = joined(error.strip() for one in statuses for error in one.errors if "alarm" in error)
+    records = inventory.snapshot.of("EtcdMember")
+    hosts = {record: _etcd_host(inventory, record) for record in records}
+    responding = [record for record in records if "leader" in record.status]
+    members = _stopped_etcd_services(inventory, group)
+    for record in responding:
+        state = "up" if record.status["leader"] else "no-leader"
+        state = "syncing" if record.status.get("learner") else state
+        state = "down" if record.status.get("stalled") else state
+        members[hosts[record]] = Reading(state, "talos", f"Raft term {record.status.get('term')}")
+    following = [record.status for record in responding if record.status["leader"]]
+    leader_id = text(max(following, key=lambda status: number(status.get("term")), default={}).get("leader"))
+    leader = next(
+        (hosts[one] for one in records if leader_id and one.status.get("id") == leader_id), leader_id
+    )
+    voting = (one for one in records if one.status.get("listed") and not one.status.get("learner"))
+    voters = tuple(sorted(hosts[record] for record in voting)) or None
+    alarms = joined(
+        error for one in responding for error in texts(one.status.get("errors")) if "alarm" in error
+    )
     if leader:
         base = Reading("degraded" if alarms else "up", "talos", alarms)
-    elif len(statuses) >= group.quorum:
+    elif len(responding) >= group.quorum:
         base = Reading("no-leader", "talos", "")
     else:
-        base = Reading(UNKNOWN, "talos", next(filter(None, errors), "no member reports a leader"))
+        failure = inventory.first_failure("TalosMachine", "TalosService", "EtcdMember")
+        base = Reading(UNKNOWN, "talos", failure or "no member reports a leader")
     return _combined(group, base, leader, members, voters, machines)
+
+
+def _etcd_host(inventory: Inventory, member: Record) -> str:
+    return (
+        inventory.machine_at(member.node, *texts(member.status.get("peer_urls")), member.name) or member.name
+    )
+
+
+def _stopped_etcd_services(inventory: Inventory, group: RaftGroup) -> dict[str, Reading]:
+    snapshot = inventory.snapshot
+    stopped = {}
+    for node in sorted({service.node for service in snapshot.of("TalosService")}):
+        service = snapshot.find("TalosService", node, "etcd")
+        if service is not None:
+            phase = text(service.status.get("phase"))
+        else:
+            phase = "absent" if snapshot.covers("TalosService", node) else ""
+        machine = inventory.machine_at(node)
+        if machine in group.voters and phase not in ("", "Running"):
+            stopped[machine] = Reading("down", "talos", f"etcd service is {phase}")
+    return stopped
 
 
 def _vault(inventory: Inventory, group: RaftGroup, machines: Mapping[str, Reading]) -> GroupState:
-    survey = inventory.survey
-    members: dict[str, Reading] = {}
-    leader, voters = "", None
-    errors = [survey.why("vault", "sys/health"), survey.why("kubernetes", "pods")]
-    url, endpoint = survey.get("vault", "sys/health") or ("", None)
-    healths = {}
-    for pod in (p for w in inventory.topology.workloads if w.group == group.name for p in inventory.pods(w)):
-        name, labels, host = pod["metadata"]["name"], pod["metadata"]["labels"], inventory.host_of(pod)
-        errors.append(survey.why("vault", "pod health", name))
-        if (health := survey.get("vault", "pod health", name)) is not None:
-            healths[host or name] = health
-        elif any(labels.get(f"{app}-sealed") == "true" for app in VAULT_APPS):
-            members[host] = Reading("sealed", "kubernetes", f"pod {name} is labelled sealed")
-        elif any(
-            "running" not in one["state"] for one in pod.get("status", {}).get("containerStatuses", ())[:1]
-        ):
-            members[host] = Reading("down", "kubernetes", f"pod {name} is not running")
+    snapshot = inventory.snapshot
+    endpoint = next((one for one in snapshot.of("VaultServer") if one.status.get("endpoint")), None)
+    servers, members = _vault_pods(inventory, group)
     if endpoint is not None and len(group.voters) == 1:
-        healths[group.voters[0]] = endpoint
-    for host, health in healths.items():
-        role = "sealed" if health.sealed else "standby" if health.standby else "active"
-        members[host] = Reading("sealed" if health.sealed else "up", "vault", role)
-        leader = host if health.active else leader
-    if address := (reply := survey.get("vault", "sys/leader") or {}).get("leader_address"):
-        leader = inventory.machine_at(reply.get("leader_cluster_address", ""), address) or leader or address
-    if (autopilot := survey.get("vault", "autopilot state")) is not None and autopilot.servers:
-        hosts = {
-            one.node: inventory.machine_at(one.node, one.address) or one.node for one in autopilot.servers
-        }
-        voters = tuple(sorted(hosts.get(node, node) for node in autopilot.voters))
-        leader = leader if leader in group.voters else hosts.get(autopilot.leader, leader)
-        for server in autopilot.servers:
-            state = "down" if not server.healthy else "up" if server.node in autopilot.voters else "syncing"
-            detail = f"autopilot: {'healthy' if server.healthy else 'unhealthy'} {server.status}"
-            members.setdefault(hosts[server.node], Reading(state, "vault", detail))
-    if endpoint is not None and endpoint.sealed:
-        base = Reading(
-            "sealed", "vault", f"{url} is {'sealed' if endpoint.initialized else 'not initialized'}"
+        servers[group.voters[0]] = endpoint
+    leader = ""
+    for host, server in servers.items():
+        members[host] = Reading(
+            "up" if server.health.state == "up" else "sealed", "vault", server.health.reason
         )
-        if host := inventory.machine_at(url):
+        leader = host if server.health.reason == "active" else leader
+    reply = endpoint.status if endpoint else {}
+    if address := text(reply.get("leader_address")):
+        leader = inventory.machine_at(text(reply.get("leader_cluster_address")), address) or leader or address
+    voters = []
+    for member in snapshot.of("VaultMember"):
+        host = inventory.machine_at(member.name, text(member.status.get("address"))) or member.name
+        state = member.health.state
+        if member.status.get("voter"):
+            voters.append(host)
+        elif state == "up":
+            state = "syncing"
+        if member.status.get("leader") and leader not in group.voters:
+            leader = host
+        members.setdefault(host, Reading(state, "vault", f"autopilot: {member.health.reason}"))
+    if endpoint is not None and endpoint.health.state == "down":
+        base = Reading("sealed", "vault", f"{endpoint.name} is {endpoint.health.reason}")
+        if host := inventory.machine_at(endpoint.name):
             members[host] = base
-    elif leader or (endpoint is not None and endpoint.active):
-        base = Reading("up", "vault", survey.why("vault", "autopilot state"))
-    elif healths and all(health.sealed for health in healths.values()) and len(healths) >= group.quorum:
+    elif leader or (endpoint is not None and endpoint.health.reason == "active"):
+        base = Reading("up", "vault", inventory.first_failure("VaultMember"))
+    elif len(servers) >= group.quorum and all(one.health.state == "down" for one in servers.values()):
         base = Reading("sealed", "vault", "")
-    elif reply or len(healths) == len(group.voters):
+    elif "leader_address" in reply or len(servers) == len(group.voters):
         base = Reading("no-leader", "vault", "")
     else:
-        errors.insert(0, survey.why("vault", "sys/leader"))
-        base = Reading(UNKNOWN, "vault", next(filter(None, errors), "no active Vault server found"))
-    return _combined(group, base, leader, members, voters, machines)
+        failure = inventory.first_failure("VaultServer", "Pod")
+        base = Reading(UNKNOWN, "vault", failure or "no active Vault server found")
+    return _combined(group, base, leader, members, tuple(sorted(voters)) or None, machines)
+
+
+def _vault_pods(inventory: Inventory, group: RaftGroup) -> tuple[dict[str, Record], dict[str, Reading]]:
+    """Return, by machine, the servers that responded and the others that Kubernetes shows to have failed."""
+    servers = {}
+    failed = {}
+    for pod in (p for w in inventory.topology.workloads if w.group == group.name for p in inventory.pods(w)):
+        host = inventory.host_of(pod)
+        containers = mappings(pod.status.get("containerStatuses"))
+        if server := inventory.snapshot.find("VaultServer", "", pod.name):
+            servers[host or pod.name] = server
+        elif any(pod.labels.get(f"{app}-sealed") == "true" for app in VAULT_APPS):
+            failed[host] = Reading("sealed", "kubernetes", f"pod {pod.name} is labelled sealed")
+        elif containers and "running" not in mapping(containers[0].get("state")):
+            failed[host] = Reading("down", "kubernetes", f"pod {pod.name} is not running")
+    return servers, failed
 
 
 def _combined(
@@ -148,7 +171,7 @@ def _combined(
     lost = sum(one.failed and one.state != "no-leader" for one in members.values())
     state = base.state
     if state == "up" and failed:
-        state = "degraded"
+        state = "no-quorum" if lost > group.tolerance and group.engine == "etcd" else "degraded"
     elif state in (UNKNOWN, "no-leader") and lost > group.tolerance:
         state = "no-quorum"
     healthy = sum(one.state == "up" for one in seen.values())

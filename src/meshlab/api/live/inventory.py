@@ -1,125 +1,197 @@
-"""Match instances, Nodes, pods and Raft members to the machines of the spec, by address or name."""
+"""Match the instances, Nodes, pods and Raft members of a snapshot to the machines of the spec."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import Any
 from urllib.parse import urlsplit
 
-from meshlab.api.live.survey import APP_LABEL, Survey, addresses, app_names, aws_regions
-from meshlab.model import Machine, Workload
+from meshlab.api.live.addresses import addresses, aws_regions
+from meshlab.api.live.applications import Applications
+from meshlab.live.clients import SYSTEMS
+from meshlab.model import Machine, Topology, Workload
+from meshlab.model.exchange.files.kubernetes.controllers import PodSet
+from meshlab.model.exchange.files.kubernetes.software import profile_of
+from meshlab.model.reading.shapes import mapping, mappings, text, texts
+from meshlab.model.snapshot import Outcome, Record, Snapshot
+from meshlab.model.snapshot.kinds import system_of
 
-Object = dict[str, Any]
+APP_LABEL = "app.kubernetes.io/name"
+VAULT_APPS = ("vault", "openbao")
 
 
 class Inventory:
-    """Which live object belongs to which machine. No meshlab tag or label is required."""
+    """Which record belongs to which machine, by address or name. No meshlab tag or label is required."""
 
-    def __init__(self, survey: Survey) -> None:
-        self.survey = survey
-        self.topology = survey.topology
-        self.regions = aws_regions(self.topology)
-        self.nodes: dict[str, Object] = {}
+    def __init__(self, topology: Topology, snapshot: Snapshot) -> None:
+        self.snapshot = snapshot
+        self.topology = topology
+        self.regions = aws_regions(topology)
+        self.contacted = {read.system for read in snapshot.reads if read.outcome != Outcome.ABSENT}
+        """The systems that were read, or that failed to answer."""
+        self.nodes = _match_nodes(topology, snapshot)
         """The Node of each machine that has one."""
-        self.extra_nodes: list[Object] = list(survey.get("kubernetes", "nodes") or ())
-        # A replaced machine can leave a stale Node with the same address.
-        self.extra_nodes.sort(key=lambda node: ready_condition(node).get("status") != "True")
-        for matches in (_same_address, _same_name):
-            for machine in self.topology.machines:
-                node = next((node for node in self.extra_nodes if matches(machine, node)), None)
-                if node is not None and machine.name not in self.nodes:
-                    self.nodes[machine.name] = node
-                    self.extra_nodes.remove(node)
-        self._by_node = {node["metadata"]["name"]: name for name, node in self.nodes.items()}
+        by_node = {node.name: name for name, node in self.nodes.items()}
+        self.extra_nodes = [node for node in snapshot.of("Node") if node.name not in by_node]
         self._aliases = {a: name for name, node in self.nodes.items() for a in node_addresses(node)}
-        self._aliases |= {a: m.name for m in self.topology.machines for a in (m.name, *addresses(m))}
-        self._aliases |= self._by_node
-        for workload in self.topology.workloads:
-            for pod in self.pods(workload):
-                for alias in filter(None, (pod["metadata"]["name"], pod.get("status", {}).get("podIP"))):
+        self._aliases |= {a: m.name for m in topology.machines for a in (m.name, *addresses(m))}
+        self._aliases |= by_node
+        self.applications = Applications(topology, snapshot)
+        self._profile_pods = {workload.name: self._find_pods(workload) for workload in topology.workloads}
+        for pods in self._profile_pods.values():
+            for pod in pods:
+                for alias in filter(None, (pod.name, text(pod.status.get("podIP")))):
                     self._aliases.setdefault(alias, self.host_of(pod))
+        self.talos = {self.machine_at(record.name): record for record in snapshot.of("TalosMachine")}
+        """The Talos status of each machine that has one."""
+
+    def why_unread(self, kind: str, scope: str = "") -> str:
+        """Return why a kind was not read, starting with its system; empty if it was."""
+        reason = self.snapshot.why_unread(kind, scope)
+        system = SYSTEMS[system_of(kind)]
+        return reason if not reason or reason.startswith(system) else f"{system}: {reason}"
+
+    def first_failure(self, *kinds: str) -> str:
+        """Return the reason of the first incomplete read of these kinds; empty if there is none."""
+        for kind in kinds:
+            if any(read.kind == kind and not read.complete for read in self.snapshot.reads):
+                return self.why_unread(kind)
+        return ""
 
     def machine_at(self, *names: str) -> str:
         """Return the machine for the first known machine, Node or pod name, address or URL; else an empty string."""
         for name in names:
+            if self._aliases.get(name):
+                return self._aliases[name]
             try:
                 host = urlsplit(name if "//" in name else f"//{name}").hostname or ""
             except ValueError:
                 host = ""
-            for alias in (name, host, host.partition(".")[0]):
+            for alias in (host, host.partition(".")[0]):
                 if self._aliases.get(alias):
                     return self._aliases[alias]
         return ""
 
-    def host_of(self, pod: Object) -> str:
+    def host_of(self, pod: Record) -> str:
         """Return the machine that a pod is scheduled on, or an empty string."""
-        return self.machine_at(pod["spec"].get("nodeName", ""), pod.get("status", {}).get("hostIP", ""))
+        return self.machine_at(pod.node, text(pod.status.get("hostIP")))
 
-    def pods(self, workload: Workload) -> list[Object]:
-        """Return the pods of a workload, without those of Jobs."""
-        names = app_names(workload)
-        shared = sum(other.role == workload.role for other in self.topology.workloads) > 1
-        return [
-            pod
-            for pod in self.survey.get("kubernetes", "pods") or ()
-            if pod["metadata"]["labels"][APP_LABEL] in names
-            and not any(owner["kind"] == "Job" for owner in pod["metadata"].get("ownerReferences", ()))
-            and (not shared or self.host_of(pod) in workload.machines)
+    def pods(self, workload: Workload) -> list[Record]:
+        """Return the unfinished pods of a workload or application."""
+        if workload.name in self._profile_pods:
+            return self._profile_pods[workload.name]
+        group = self.applications.matches.get(workload.name)
+        return group.pods if group else []
+
+    def extra_applications(self) -> list[PodSet]:
+        """Return the pod sets that no workload of the spec describes, without Jobs."""
+        matched = {id(group) for group in self.applications.matches.values()}
+        profile_pods = {pod for pods in self._profile_pods.values() for pod in pods}
+        extra = [
+            group
+            for group in self.applications.running
+            if id(group) not in matched and group.controller != "job" and profile_pods.isdisjoint(group.pods)
         ]
+        return sorted(extra, key=lambda group: (group.namespace, group.name, group.kind))
 
-    def instances(self, machine: Machine) -> list[Object] | None:
+    def _find_pods(self, workload: Workload) -> list[Record]:
+        """Find the pods of a workload with a profile by their label, their controller's name, or their image."""
+        servers = [pod for one in self.applications.running if one.controller != "job" for pod in one.pods]
+        if namespace := workload.labels and workload.namespace:  # imported, so its namespace is known
+            servers = [pod for pod in servers if pod.namespace == namespace]
+        if sum(other.role == workload.role for other in self.topology.workloads) > 1:
+            servers = [pod for pod in servers if self.host_of(pod) in workload.machines]
+        names = _app_names(workload)
+        if labelled := [pod for pod in servers if text(pod.labels.get(APP_LABEL)) in names]:
+            return labelled
+        if group := self.applications.matches.get(workload.name):
+            return group.pods
+        return [pod for pod in servers if profile_of(mapping(pod.get("spec")))[0] == workload.role]
+
+    def instances(self, machine: Machine) -> list[Record] | None:
         """Return the EC2 instances that could be this machine; None if they could not be looked up.
 
         Private addresses repeat across VPCs, so several candidates are narrowed by provider ID and tags.
         """
-        listed = self.survey.get("aws", "instances", self.regions[machine.name])
-        if listed is None or not addresses(machine):
+        region, own = self.regions[machine.name], addresses(machine)
+        if not self.snapshot.covers("EC2Instance", region) or not own:
             return None
         cluster = self.topology.name
+        found = [one for one in self.snapshot.of("EC2Instance") if one.status.get("address") in own]
+        found = [one for one in found if region in ("", one.status.get("region"))]
+        instance_id = self._node_value(machine, "spec", "providerID").rpartition("/")[2]
         found = [
             one
-            for one in listed
-            if one.get("PrivateIpAddress") in addresses(machine)
-            and _tags(one).get("meshlab:cluster", cluster) == cluster
+            for one in found
+            if one.name == instance_id or _tags(one).get("meshlab:cluster", cluster) == cluster
         ]
-        provider = self.nodes.get(machine.name, {}).get("spec", {}).get("providerID", "").rpartition("/")[2]
         ours = {"meshlab:cluster", f"kubernetes.io/cluster/{cluster}"}
-        found = [one for one in found if one["State"]["Name"] != "terminated"] or found[:1]
-        found = [one for one in found if one["InstanceId"] == provider] or found
+        found = [one for one in found if one.status.get("phase") != "terminated"] or found[:1]
+        found = [one for one in found if one.name == instance_id] or found
         found = [one for one in found if ours & _tags(one).keys()] or found
         return [one for one in found if _tags(one).get("Name") == machine.name] or found
 
-    def in_omni(self, machine: Machine) -> Any:
-        """Return Omni's status of a machine, or None. Machines of other clusters are ignored."""
+    def in_omni(self, machine: Machine) -> Record | None:
+        """Return Omni's status of a machine, by UUID or address. Addresses in other clusters are ignored."""
+        uuid = self._node_value(machine, "status", "nodeInfo", "systemUUID")
+        if same := self.snapshot.find("OmniMachine", "", uuid):
+            return same
         found = [
-            one.spec
-            for one in self.survey.get("omni", "machines") or ()
-            if one.spec.cluster in ("", self.topology.name)
-            and addresses(machine) & {address.partition("/")[0] for address in one.spec.network.addresses}
+            one
+            for one in self.snapshot.of("OmniMachine")
+            if one.status.get("cluster") in ("", self.topology.name)
+            and addresses(machine).intersection(texts(one.status.get("addresses")))
         ]
-        return max(found, key=lambda spec: (bool(spec.cluster), spec.connected), default=None)
+        return max(
+            found, key=lambda one: (bool(one.status["cluster"]), one.health.state == "up"), default=None
+        )
+
+    def _node_value(self, machine: Machine, *keys: str) -> str:
+        node = self.nodes.get(machine.name)
+        return text(node.get(*keys)) if node else ""
 
 
-def ready_condition(item: Object) -> Object:
-    """Return the Ready condition of a Node or pod; empty if it has none."""
-    conditions: Iterable[Object] = item.get("status", {}).get("conditions") or ()
-    return next((one for one in conditions if one["type"] == "Ready"), {})
-
-
-def node_addresses(node: Object) -> set[str]:
+def node_addresses(node: Record) -> set[str]:
     """Return the IP addresses of a Node."""
-    return {
-        one["address"] for one in node.get("status", {}).get("addresses") or () if one["type"].endswith("IP")
-    }
+    entries = mappings(node.status.get("addresses"))
+    return {text(one.get("address")) for one in entries if text(one.get("type")).endswith("IP")}
 
 
-def _same_address(machine: Machine, node: Object) -> bool:
-    return bool(addresses(machine) & node_addresses(node))
+def _match_nodes(topology: Topology, snapshot: Snapshot) -> dict[str, Record]:
+    """Assign each Node to at most one machine: by address first, and then by name."""
+    by_address: dict[str, list[Record]] = {}
+    by_name: dict[str, list[Record]] = {}
+    for node in snapshot.of("Node"):
+        for address in node_addresses(node):
+            by_address.setdefault(address, []).append(node)
+        for name in {node.name[:63], node.name.partition(".")[0]}:
+            by_name.setdefault(name, []).append(node)
+    matched: dict[str, Record] = {}
+    taken: set[Record] = set()
+
+    def assign(name: str, candidates: list[Record]) -> None:
+        free = [node for node in candidates if node not in taken]
+        if free and name not in matched:
+            # A replaced machine can leave a stale Node with the same address.
+            matched[name] = min(
+                free, key=lambda node: (names_another_machine(node, name), node.health.state != "up")
+            )
+            taken.add(matched[name])
+
+    def names_another_machine(node: Record, name: str) -> bool:
+        return node.name != name and node.name in topology
+
+    for machine in topology.machines:
+        assign(machine.name, [n for a in sorted(addresses(machine)) for n in by_address.get(a, ())])
+    for machine in topology.machines:
+        assign(machine.name, by_name.get(machine.name, []))
+    return matched
 
 
-def _same_name(machine: Machine, node: Object) -> bool:
-    return machine.name in (node["metadata"]["name"], node["metadata"]["name"].partition(".")[0])
+def _app_names(workload: Workload) -> set[str]:
+    """Return the values of `APP_LABEL` that identify the pods of a workload with a profile."""
+    if workload.role == "vault":
+        return {workload.name, *VAULT_APPS}
+    return {workload.name, workload.role, *(f"{workload.name}-{n}" for n in range(len(workload.machines)))}
 
 
-def _tags(instance: Object) -> dict[str, str]:
-    return {tag["Key"]: tag["Value"] for tag in instance.get("Tags", ())}
+def _tags(instance: Record) -> dict[str, str]:
+    return mapping(instance.status.get("tags"))

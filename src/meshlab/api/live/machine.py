@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import fields
 from functools import partial
 from typing import Any
 
+from meshlab.api.live.assessment import TIMEOUT_S, Assessment
 from meshlab.api.live.readings import machine_readings
-from meshlab.api.live.status import Assessment, Status
-from meshlab.api.live.survey import TIMEOUT_S, survey
-from meshlab.live.target import Target
+from meshlab.api.live.status import Status
 from meshlab.model import Machine, Topology
+from meshlab.model.snapshot import Snapshot
 
 _ROWS = {"aws": "ec2", "kubernetes": "node"}
 
@@ -19,17 +20,17 @@ class BoundMachine(Machine):
     """A `Machine` with a `status` method, equal to the plain one. Copies and pickles are plain machines."""
 
     _topology: Topology
-    _target: Target
+    _read: Callable[..., Snapshot]
 
     def __new__(cls, **values: Any) -> Any:
         """Make `dataclasses.replace` return a plain machine."""
         return Machine(**values)
 
     @classmethod
-    def of(cls, topology: Topology, name: str, target: Target) -> BoundMachine:
-        """Return a machine of a topology, bound to a target."""
+    def of(cls, topology: Topology, name: str, read: Callable[..., Snapshot]) -> BoundMachine:
+        """Return a machine of a topology. `read` is the binding's `snapshot` method."""
         bound = object.__new__(cls)
-        vars(bound).update(_values(Topology.machine(topology, name)), _topology=topology, _target=target)
+        vars(bound).update(_values(Topology.machine(topology, name)), _topology=topology, _read=read)
         return bound
 
     def __eq__(self, other: object) -> bool:
@@ -54,15 +55,15 @@ class BoundMachine(Machine):
             The rows ``ec2``, ``talos``, ``node`` and ``omni`` where they apply, and one for each Raft group that the
             machine votes in. A system that cannot be read is ``unknown``.
         """
-        found = survey(self._topology, self._target, timeout)
-        states = Assessment(found)
+        snapshot = self._read(self._topology, timeout=timeout, kinds=("Node", "Pod"))
+        states = Assessment(self._topology, snapshot)
         rows = {
             _ROWS.get(system, system): one for system, one in machine_readings(states.inventory, self).items()
         }
         for name, group in states.groups.items():
             if (member := group.members.get(self.name)) is not None:
                 rows[name] = member._replace(detail="leader") if group.leader == self.name else member
-        return Status(f"{self.name}: {states.machines[self.name].state}", rows, found.notes)
+        return Status(f"{self.name}: {states.machines[self.name].state}", rows, states.notes)
 
 
 def _values(machine: Machine) -> dict[str, Any]:

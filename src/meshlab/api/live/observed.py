@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.readings import UNKNOWN
-from meshlab.api.live.status import Assessment
-from meshlab.api.live.survey import Survey
 from meshlab.api.result import listed
+from meshlab.model import Topology
+from meshlab.model.snapshot import Snapshot
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
@@ -58,9 +59,9 @@ class Observed:
         return replace(scenario, faults=(*present, *later), initial={**self.leaders, **scenario.initial})
 
 
-def observe(survey: Survey) -> Observed:
+def observe(topology: Topology, snapshot: Snapshot) -> Observed:
     """Return the observed state. Anything that could not be read is assumed healthy, and named in the notes."""
-    topology, states = survey.topology, Assessment(survey)
+    states = Assessment(topology, snapshot)
     down = [name for name, one in states.machines.items() if one.failed]
     unknown = [name for name, one in states.readings.items() if one.state == UNKNOWN]
     members: dict[tuple[str, str], str] = {}
@@ -79,15 +80,15 @@ def observe(survey: Survey) -> Observed:
             down.append(name)
         elif group.leader in running.keys() - lost.keys():
             leaders[name] = group.leader
-    for workload in (one for one in topology.workloads if one.role != "vault"):
-        hosts = [machine for machine in workload.machines[: workload.replicas] if machine not in down]
+    for workload in (one for one in (*topology.workloads, *topology.applications) if one.role != "vault"):
+        hosts = [machine for machine in workload.bound if machine not in down]
         state = states.readings[workload.name].state
-        if state == "down" and hosts:
+        pods = states.inventory.pods(workload)
+        if state == "down" and (hosts or not pods):
             down.append(workload.name)
         elif state == "degraded":
-            members |= {
-                (workload.name, m): "not Ready" for m in hosts if m not in states.ready_hosts(workload)
-            }
+            serving = {states.inventory.host_of(pod) for pod in pods if states.pod_state(pod)[0] != "down"}
+            members |= {(workload.name, host): "not Ready" for host in hosts if host and host not in serving}
     explained = {*down, *(name for name, _ in members)}
     lines = {
         "Already failed, and assumed not to recover": [
@@ -108,4 +109,4 @@ def observe(survey: Survey) -> Observed:
         ],
     }
     notes = [f"{label}: {listed(names, 12)}." for label, names in lines.items() if names]
-    return Observed(tuple(down), leaders, (*notes, *survey.notes), tuple(members))
+    return Observed(tuple(down), leaders, (*notes, *states.notes), tuple(members))

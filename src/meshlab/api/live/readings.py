@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from meshlab.api.live.inventory import Inventory, ready_condition
+from meshlab.api.live.inventory import Inventory
 from meshlab.model import Machine
+from meshlab.model.reading.shapes import text, texts
 
 UNKNOWN = "unknown"
 SERVING = ("up", "degraded")
@@ -34,7 +35,7 @@ def machine_readings(inventory: Inventory, machine: Machine) -> dict[str, Readin
     """Return what each system that applies to a machine reports about it."""
     found = {"aws": _ec2(inventory, machine)} if machine.name in inventory.regions else {}
     found |= {"talos": _talos(inventory, machine), "kubernetes": _node(inventory, machine)}
-    if inventory.topology.orchestrator is not None:
+    if inventory.topology.orchestrator is not None or "omni" in inventory.contacted:
         found["omni"] = _omni(inventory, machine)
     return {system: Reading(state, system, detail) for system, (state, detail) in found.items()}
 
@@ -42,21 +43,23 @@ def machine_readings(inventory: Inventory, machine: Machine) -> dict[str, Readin
 def machine_state(inventory: Inventory, machine: Machine) -> Reading:
     """Combine the readings of a machine.
 
-    An answer from Talos proves that it runs. A stopped instance outranks the Node condition, which lags by the
-    node monitor grace period.
+    A NotReady node has failed, even while Talos runs. A stopped instance outranks the Node condition, which lags by
+    the node monitor grace period. A running instance does not replace a Node that should have been read.
     """
     readings = machine_readings(inventory, machine)
     known = {system: one.state for system, one in readings.items() if one.state != UNKNOWN}
     ec2, talos, node = known.get("aws"), known.get("talos"), known.get("kubernetes")
     if talos and talos != "unreachable":
-        state = "degraded" if talos == "up" and node in ("down", "degraded") else talos
+        state = "down" if talos in SERVING and node == "down" else talos
     elif ec2 and ec2 != "up":
         state = ec2
     elif talos and node == "up":
         state = "degraded"
+    elif node or talos or "kubernetes" in inventory.contacted:
+        state = node or talos or UNKNOWN
     else:
-        state = node or talos or known.get("omni") or ec2 or UNKNOWN
-    asked = [one for system, one in readings.items() if (system,) not in inventory.survey.errors]
+        state = known.get("omni") or ec2 or UNKNOWN
+    asked = [one for system, one in readings.items() if system in inventory.contacted]
     shown = [one for one in asked if one.source != "omni" or not known or inventory.in_omni(machine)]
     details = sorted(shown or readings.values(), key=lambda one: (one.state == UNKNOWN, one.state == "up"))
     return Reading(state, ", ".join(known), joined(one.detail for one in details))
@@ -65,55 +68,54 @@ def machine_state(inventory: Inventory, machine: Machine) -> Reading:
 def _ec2(inventory: Inventory, machine: Machine) -> tuple[str, str]:
     found = inventory.instances(machine)
     if found is None:
-        why = inventory.survey.why("aws", "instances", inventory.regions[machine.name])
+        why = inventory.why_unread("EC2Instance", inventory.regions[machine.name])
         return UNKNOWN, why or "cannot look up the EC2 instance: the spec states no address for this machine"
     if len(found) != 1:
         return UNKNOWN, f"{len(found) or 'no'} EC2 instances have the address {machine.address}"
-    state = found[0]["State"]["Name"]
-    return {"running": "up", "pending": "booting"}.get(
-        state, "down"
-    ), f"EC2 {state} ({found[0]['InstanceId']})"
+    phase = text(found[0].status.get("phase"))
+    state = {"running": "up", "pending": "booting"}.get(phase, "down")
+    return state, f"EC2 {phase} ({found[0].name})"
 
 
 def _talos(inventory: Inventory, machine: Machine) -> tuple[str, str]:
-    survey = inventory.survey
-    found = survey.get("talos", "machine status", machine.name)
+    found = inventory.talos.get(machine.name)
     if found is None:
-        return UNKNOWN, survey.why("talos", "machine status", machine.name)
-    if found.no_response:
+        return UNKNOWN, inventory.why_unread("TalosMachine", machine.name)
+    if error := found.status.get("no_response"):
         # Silence counts only if the same path works for a comparable machine; firewalls often differ by role.
         peers = (m for m in inventory.topology.machines if (m.site, m.role) == (machine.site, machine.role))
-        answers = (survey.get("talos", "machine status", peer.name) for peer in peers)
-        path_works = any(answer is not None and not answer.no_response for answer in answers)
-        return (
-            "unreachable" if path_works else UNKNOWN,
-            f"no response from the Talos API: {found.no_response}",
-        )
-    detail = f"Talos {found.stage}" + (f", waiting for {', '.join(found.unmet)}" if found.unmet else "")
-    if found.stage == "running":
-        return "degraded" if found.unmet else "up", detail
+        answers = (inventory.talos.get(peer.name) for peer in peers)
+        path_works = any(answer and not answer.status.get("no_response") for answer in answers)
+        return "unreachable" if path_works else UNKNOWN, f"no response from the Talos API: {error}"
+    stage = text(found.status.get("stage")) or UNKNOWN
+    unmet = texts(found.status.get("unmet"))
+    detail = f"Talos {stage}" + (f", waiting for {', '.join(unmet)}" if unmet else "")
+    if stage == "running":
+        return "up" if found.health.state == "up" else "degraded", detail
     states = {"shutting down": "down", "resetting": "down", "maintenance": "down", UNKNOWN: UNKNOWN}
-    return states.get(found.stage, "booting"), detail
+    return states.get(stage, "booting"), detail
 
 
 def _node(inventory: Inventory, machine: Machine) -> tuple[str, str]:
     node = inventory.nodes.get(machine.name)
     if node is None:
-        return UNKNOWN, inventory.survey.why("kubernetes", "nodes") or "no Node has this name or address"
-    name, ready = node["metadata"]["name"], ready_condition(node)
-    state, condition = {
-        "True": ("up", "Ready"),
-        "False": ("degraded", f"NotReady ({ready.get('reason') or 'no reason given'})"),
-        "Unknown": ("down", "NotReady (kubelet stopped posting status)"),
-    }.get(ready.get("status", ""), (UNKNOWN, "has no Ready condition"))
-    cordoned = ", cordoned" if node.get("spec", {}).get("unschedulable") else ""
-    return state, f"Node {'' if name == machine.name else f'{name} '}{condition}{cordoned}"
+        return UNKNOWN, inventory.why_unread("Node") or "no Node has this name or address"
+    condition = {
+        "Ready": "Ready",
+        "NotReady": f"NotReady ({node.condition('Ready').get('reason') or 'no reason given'})",
+        "Unknown": "NotReady (kubelet stopped posting status)",
+    }.get(node.health.reason, "has no Ready condition")
+    name = "" if node.name == machine.name else f"{node.name} "
+    cordoned = ", cordoned" if node.get("spec", "unschedulable") else ""
+    return node.health.state, f"Node {name}{condition}{cordoned}"
 
 
 def _omni(inventory: Inventory, machine: Machine) -> tuple[str, str]:
     found = inventory.in_omni(machine)
     if found is None:
-        return UNKNOWN, inventory.survey.why("omni", "machines") or "not registered in Omni"
-    if not found.connected:  # it may be running and have lost only its link to Omni
+        return UNKNOWN, inventory.why_unread("OmniMachine") or "not registered in Omni"
+    if not found.status.get("connected"):  # it may be running and have lost only its link to Omni
         return UNKNOWN, "disconnected from Omni"
-    return ("up", "connected to Omni") if found.cluster else (UNKNOWN, "connected to Omni, in no cluster")
+    if not found.status.get("cluster"):
+        return UNKNOWN, "connected to Omni, in no cluster"
+    return "up", "connected to Omni"

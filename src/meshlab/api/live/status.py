@@ -4,25 +4,20 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from meshlab.api.live.groups import group_state
-from meshlab.api.live.inventory import Inventory, ready_condition
-from meshlab.api.live.readings import UNKNOWN, Reading, joined, machine_state
-from meshlab.api.live.survey import APP_LABEL, Survey
-from meshlab.api.result import Table, frame_of, listed, plotted, shorten
-from meshlab.model.components import Service, Workload
+from meshlab.api.live.assessment import Assessment
+from meshlab.api.live.readings import UNKNOWN, Reading
+from meshlab.api.result import Table, frame_of, plotted, shorten
 from meshlab.model.extras import require
+from meshlab.model.snapshot import Snapshot
 from meshlab.model.states import State
-from meshlab.model.topology import UnknownComponent
+from meshlab.model.topology import Topology, UnknownComponent
 
 if TYPE_CHECKING:
+    import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
-
-CLOCK_SKEW_S = 60.0
-"""How far this computer's clock may be ahead before a renewed Lease looks expired."""
 
 
 class Status(Table):
@@ -43,6 +38,11 @@ class Status(Table):
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._readings)
+
+    def _display_frame(self) -> pd.DataFrame:
+        """Show failures first, because a long table is cut off."""
+        rank = {UNKNOWN: 1, "up": 2}
+        return self.to_frame().loc[sorted(self, key=lambda name: rank.get(self[name].state, 0))]
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw one row per component with its state and detail, on `ax` or on a new figure."""
@@ -68,92 +68,12 @@ class Status(Table):
         return plotted(figure, ax, self.title)
 
 
-class Assessment:
-    """The state of every component that can be observed. Sites, zones and links cannot."""
-
-    def __init__(self, survey: Survey) -> None:
-        topology = survey.topology
-        self._survey = survey
-        self.inventory = Inventory(survey)
-        self.machines = {m.name: machine_state(self.inventory, m) for m in topology.machines}
-        self.groups = {g.name: group_state(self.inventory, g, self.machines) for g in topology.raft_groups}
-        self.readings = {
-            **self.machines,
-            **{name: group.reading for name, group in self.groups.items()},
-            **{service.name: self._service(service) for service in topology.services},
-            **{workload.name: self._workload(workload) for workload in topology.workloads},
-        }
-
-    def _service(self, service: Service) -> Reading:
-        if service.role == "api":
-            return self._api(service)
-        if service.role == "controller":
-            return self._controller(service)
-        if service.role == "mesh":
-            return self._mesh()
-        if self._survey.get("omni", "machines") is None:
-            return Reading(UNKNOWN, "omni", self._survey.why("omni", "machines"))
-        return Reading("up", "omni", "the Omni API responds")
-
-    def _api(self, service: Service) -> Reading:
-        failing = self._survey.get("kubernetes", "readyz")
-        if failing:
-            return Reading("down", "kubernetes", f"/readyz fails: {listed(failing)}")
-        if failing is None and self._survey.get("kubernetes", "nodes") is None:
-            return Reading(UNKNOWN, "kubernetes", self._survey.why("kubernetes", "readyz"))
-        lost = [
-            f"{name} {one.state}"
-            for name, one in self.machines.items()
-            if name in service.members and one.failed
-        ]
-        return Reading("degraded" if lost else "up", "kubernetes", joined(["the API responds", *lost]))
-
-    def _controller(self, service: Service) -> Reading:
-        key = "kubernetes", "leases", service.name
-        lease = (self._survey.get(*key) or {}).get("spec", {})
-        if not lease.get("renewTime"):
-            return Reading(UNKNOWN, "kubernetes", self._survey.why(*key) or "no leader election Lease found")
-        age_s = (datetime.now(UTC) - datetime.fromisoformat(lease["renewTime"])).total_seconds()
-        holder = lease.get("holderIdentity", "").partition("_")[0]
-        if not holder or age_s > lease.get("leaseDurationSeconds", 0) + CLOCK_SKEW_S:
-            return Reading("no-leader", "kubernetes", f"Lease last renewed {age_s:.0f} s ago")
-        return Reading("up", "kubernetes", f"leader {self.inventory.machine_at(holder) or holder}")
-
-    def _mesh(self) -> Reading:
-        survey = self._survey
-        peers = [
-            state for name in self.machines for state in survey.get("talos", "KubeSpan peers", name) or ()
-        ]
-        if not set(peers) - {UNKNOWN}:
-            errors = (
-                survey.why("talos", w, m) for m in self.machines for w in ("machine status", "KubeSpan peers")
-            )
-            return Reading(UNKNOWN, "talos", next(filter(None, errors), "no machine reports KubeSpan peers"))
-        up = peers.count("up")
-        state = "up" if up == len(peers) else "degraded" if up else "down"
-        return Reading(state, "talos", f"{up} of {len(peers)} KubeSpan peer connections up")
-
-    def ready_hosts(self, workload: Workload) -> list[str]:
-        """Return the machine of each Ready pod. A pod stays Ready for a while after its machine has failed."""
-        pods = [pod for pod in self.inventory.pods(workload) if ready_condition(pod).get("status") == "True"]
-        return [
-            host for host in map(self.inventory.host_of, pods) if not (host and self.machines[host].failed)
-        ]
-
-    def _workload(self, workload: Workload) -> Reading:
-        if not self.inventory.pods(workload):
-            why = (
-                self._survey.why("kubernetes", "pods") or f"no pod has the label {APP_LABEL}={workload.role}"
-            )
-            return Reading(UNKNOWN, "kubernetes", why)
-        ready = len(self.ready_hosts(workload))
-        state = "up" if ready >= workload.replicas else "degraded" if ready else "down"
-        return Reading(state, "kubernetes", f"{ready} of {workload.replicas} pods Ready")
-
-
-def status(survey: Survey) -> Status:
-    """Return the state of every machine, Raft group, service and workload."""
-    readings = Assessment(survey).readings
+def status(topology: Topology, snapshot: Snapshot) -> Status:
+    """Return the state of every machine, Raft group, service, workload and running application."""
+    states = Assessment(topology, snapshot)
+    readings = states.readings | states.other_applications
     counts = Counter(one.state for one in readings.values())
     summary = ", ".join(f"{count} {state}" for state, count in counts.most_common())
-    return Status(f"{survey.topology.name}: {summary}", readings, survey.notes)
+    if not snapshot.covers("Pod"):
+        summary += "; not all pods were read"
+    return Status(f"{topology.name}: {summary}", readings, states.notes)

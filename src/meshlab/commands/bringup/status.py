@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -12,10 +13,13 @@ import typer
 from meshlab.commands.bringup.asked import Asked
 from meshlab.commands.bringup.troubles import told
 from meshlab.commands.output import Json, Spec, TargetName, answer, say, target_of, topology_of, working
+from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
 from meshlab.model.errors import InputError, MeshlabError
 from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
+    from meshlab.api.live.assessment import Assessment
+    from meshlab.api.live.readings import Reading
     from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.provision.plan.plan import Plan
@@ -37,21 +41,28 @@ def status(
         ),
     ] = False,
     as_json: Json = False,
+    from_cluster: FromCluster = None,
+    kubeconfig: Kubeconfig = None,
 ) -> None:
     """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`"""
+    from meshlab.api.live.assessment import Assessment
+    from meshlab.api.live.binding import Binding
     from meshlab.commands.bringup.ends import access, authorities, vault_certificate
     from meshlab.provision.cluster.workspace import ClientsRequired
     from meshlab.provision.run import others
     from meshlab.provision.run.standing import standing
 
     topology = topology_of(spec)
+    if from_cluster is not None or kubeconfig is not None:
+        return _show_components(Assessment(topology, read_state(topology, kubeconfig, from_cluster)), as_json)
     where = target_of(target, topology)
     if follow:
         for line in others.following(topology, where):
             say(line)
     now = standing(where, topology.name)
     with working(f"querying the machines of {topology.name}"):
-        up, alarms = _up(topology, where)
+        assessment = Assessment(topology, Binding(where).state(topology))
+        up, alarms = _machine_states(assessment), _alarms(assessment)
         chains, other = _chains(topology, where), others.at_work(topology, where)
         troubles = _troubles(topology, where) if up else {}
     rooted = authorities(topology, where)
@@ -78,6 +89,7 @@ def status(
             for name, states in up.items()
         ]
         lines.append(table(f"{topology.name} on {where.name}", ["machine", "Talos API", *groups], rows))
+        lines += _component_lines(assessment)
     lines += [f"{group} alarms: {', '.join(named)}" for group, named in alarms.items()]
     if any("NOSPACE" in named for named in alarms.values()):
         words = Asked(defragment=True).command(str(spec), target)
@@ -96,6 +108,7 @@ def status(
     document = {
         "run": run,
         "machines": up,
+        **_component_document(assessment),
         "alarms": alarms,
         "at_work_elsewhere": other or None,
         "chains": following,
@@ -105,7 +118,7 @@ def status(
         "vault_certificate": certificate,
         "access": ours,
     }
-    answer(document, as_json, "\n".join(lines))
+    return answer(document, as_json, "\n".join(lines))
 
 
 def _pending_stops(now: Standing) -> str:
@@ -178,31 +191,51 @@ def _chains(topology: Topology, where: Target) -> dict[str, Following]:
             return {}
 
 
-def _up(topology: Topology, where: Target) -> tuple[dict[str, dict[str, str]] | None, dict[str, list[str]]]:
-    """Gives, by machine, whether it answers and has its part in each raft group, and what the groups complain of.
+def _machine_states(assessment: Assessment) -> dict[str, dict[str, str]] | None:
+    """Return, by machine, the state of its Talos API and of its Raft members; None without Talos credentials."""
+    inventory = assessment.inventory
+    if "talos" not in inventory.contacted:
+        return None
+    found = {}
+    for name in assessment.machines:
+        responds = inventory.snapshot.covers("TalosMachine", name)
+        found[name] = {"talos": "up" if responds else "unreachable"}
+        for group, state in assessment.groups.items():
+            found[name][group] = _participation(state.members.get(name), responds)
+    return found
 
-    None in place of the machines without credentials.
-    """
-    from meshlab.provision.cluster.strongbox import StrongboxError
-    from meshlab.provision.guard.observed import Observed
-    from meshlab.provision.systems.session import opened
 
-    with opened(where, topology.name) as context:
-        observed = Observed(topology, context.connections)
-        try:
-            down = observed.down()
-            idle = {group.name: observed.without_part(group) for group in topology.raft_groups}
-            members = {group.name: observed.members(group) for group in topology.raft_groups}
-        except StrongboxError:
-            return None, {}
-    found: dict[str, dict[str, str]] = {}
-    for machine in topology.machines:
-        states = {"talos": "unreachable" if machine.name in down else "up"}
-        for group in topology.raft_groups:
-            if machine.name in group.voters:
-                away = machine.name in down or machine.name in idle[group.name]
-                states[group.name] = ("unknown" if machine.name in down else "no part") if away else "up"
-            else:
-                states[group.name] = ""
-        found[machine.name] = states
-    return found, {name: list(group.alarms) for name, group in members.items() if group.alarms}
+def _participation(member: Reading | None, machine_responds: bool) -> str:
+    if member is None:
+        return ""
+    if not machine_responds:
+        return "unknown"
+    return "no part" if member.failed else member.state
+
+
+def _alarms(assessment: Assessment) -> dict[str, list[str]]:
+    """Return the active alarms by etcd group."""
+    inventory = assessment.inventory
+    errors = " ".join(member.health.message for member in inventory.snapshot.of("EtcdMember"))
+    alarms = sorted(set(re.findall(r"alarm:(\w+)", errors)))
+    return {
+        group.name: alarms for group in inventory.topology.raft_groups if alarms and group.engine == "etcd"
+    }
+
+
+def _show_components(assessment: Assessment, as_json: bool) -> None:
+    answer(_component_document(assessment), as_json, "\n".join(_component_lines(assessment)))
+
+
+def _component_document(assessment: Assessment) -> dict[str, object]:
+    readings = assessment.readings | assessment.other_applications
+    return {"components": {name: one._asdict() for name, one in readings.items()}, "notes": assessment.notes}
+
+
+def _component_lines(assessment: Assessment) -> list[str]:
+    """Count the components and applications that are up, and list the others."""
+    readings = assessment.readings | assessment.other_applications
+    rows = [[name, one.state, one.detail] for name, one in readings.items() if one.state != "up"]
+    rows.sort(key=lambda row: row[1] == "unknown")
+    title = f"{len(readings) - len(rows)} of {len(readings)} components and applications are up"
+    return [table(title, ["component", "state", "detail"], rows) if rows else title, *assessment.notes]

@@ -52,7 +52,7 @@ def redact(value: Any) -> None:
         value.pop("managedFields", None)
         for key, child in value.items():
             if isinstance(child, str):
-                if key in ("message", "note", "url", "repository"):
+                if key in ("message", "note", "url", "path", "repository"):
                     value[key] = _mask_message(child)
                 elif key in ("command", "args"):
                     value[key] = _mask_argument(child)
@@ -99,8 +99,8 @@ def _mask_argument(argument: str) -> str:
     """Mask one argument, which may be a whole shell script. Replicas repeat their arguments, hence the cache."""
     if "\n" not in argument and (assignment := _WHOLE_ASSIGNMENT.match(argument)):
         return assignment[0] + MASK
-    argument = mask_text(argument)
     argument = _INLINE_CREDENTIAL.sub(rf"\1{MASK}", argument)
+    argument = mask_text(argument)
     argument = _URL_USER.sub(MASK, argument)
     return _LONG_WORD.sub(_mask_random_word, argument)
 

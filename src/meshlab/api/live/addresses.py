@@ -1,0 +1,17 @@
+"""Where the spec says that its machines are."""
+
+from __future__ import annotations
+
+from meshlab.model import Machine, Topology
+from meshlab.model.review.interface import stated
+
+
+def addresses(machine: Machine) -> set[str]:
+    """Return the addresses of a machine, without one that an import made up."""
+    return {machine.address if stated(machine, "address") else "", *machine.other_addresses} - {""}
+
+
+def aws_regions(topology: Topology) -> dict[str, str]:
+    """Return the region of each machine on AWS; empty where the spec names none."""
+    sites = {site.name: site.region for site in topology.sites if site.place == "aws-region"}
+    return {machine.name: sites[machine.site] for machine in topology.machines if machine.site in sites}

@@ -1,0 +1,88 @@
+"""Match the workloads of a spec to the controllers and pods of a snapshot."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from meshlab.model import Topology, Workload
+from meshlab.model.exchange.files.kubernetes.controllers import PodSet, pod_sets
+from meshlab.model.exchange.files.kubernetes.objects import Index
+from meshlab.model.exchange.files.texts import name_of
+from meshlab.model.snapshot import Snapshot
+from meshlab.model.snapshot.health import replica_counts
+
+CONTROLLER_KINDS = {"deployment": "Deployment", "statefulset": "StatefulSet", "daemonset": "DaemonSet"}
+"""The kind that states the desired number of pods, by controller type."""
+_IMPORT_SUFFIX = re.compile(r"-(?:\d+|application)$")
+"""What the importer appends to a name that is already taken."""
+
+
+class Applications:
+    """The running pod sets, and which of them each workload of the spec describes."""
+
+    def __init__(self, topology: Topology, snapshot: Snapshot) -> None:
+        self._snapshot = snapshot
+        self.running = [group for group in pod_sets(Index(snapshot)) if not self._is_deleted(group)]
+        self._by_name: dict[str, list[PodSet]] = {}
+        for group in self.running:
+            for name in {name_of(group.name), name_of(f"{group.namespace}-{group.name}")}:
+                self._by_name.setdefault(name, []).append(group)
+        self.matches: dict[str, PodSet] = {}
+        """By workload name. Pods of one controller with different requests are several workloads."""
+        workloads = (*topology.workloads, *topology.applications)
+        for workload in workloads:
+            self._match(workload, self._by_name.get(workload.name, ()))
+        taken = {id(group) for group in self.matches.values()}
+        for workload in workloads:
+            if workload.name not in self.matches:
+                is_variant = any(gap.startswith("variants") for gap in workload.gaps)
+                candidates = self._by_name.get(_IMPORT_SUFFIX.sub("", workload.name), ())
+                self._match(workload, (one for one in candidates if is_variant or id(one) not in taken))
+
+    def _is_deleted(self, group: PodSet) -> bool:
+        """Return whether the pods have outlived their controller."""
+        if group.kind not in CONTROLLER_KINDS.values() or not self._snapshot.covers(
+            group.kind, group.namespace
+        ):
+            return False
+        return all(pod.get("metadata", "deletionTimestamp") for pod in group.pods) and not group.owner
+
+    def _match(self, workload: Workload, candidates: Iterable[PodSet]) -> None:
+        named = list(candidates)
+        found = [group for group in named if group.namespace == workload.namespace]
+        same_type = [group for group in found if group.controller == workload.controller]
+        if not namespace_scope(workload):
+            same_type = same_type or found or (named if len(named) == 1 else [])
+        if same_type:
+            self.matches[workload.name] = same_type[0]
+
+    def why_unobserved(self, workload: Workload) -> str:
+        """Return why a workload without a pod set may exist nevertheless; empty if it is known to be missing."""
+        scope = namespace_scope(workload)
+        if not scope and workload.name in self._by_name:
+            return "several namespaces have a workload of this name: set `namespace` in the spec"
+        return self._snapshot.why_unread("Pod", scope)
+
+    def why_count_unknown(self, group: PodSet) -> str:
+        """Return why the desired number of pods of a pod set is unknown; empty if it is known."""
+        if group.owner and group.kind in CONTROLLER_KINDS.values():
+            return ""
+        if group.kind in CONTROLLER_KINDS.values():
+            unread = self._snapshot.why_unread(group.kind, group.namespace)
+            return unread or f"the {group.kind} does not exist"
+        return self._snapshot.why_unread("Pod", group.namespace)
+
+
+def namespace_scope(workload: Workload) -> str:
+    """Return the workload's namespace; empty for one written by hand, which has neither a namespace nor labels."""
+    return "" if workload.namespace == "default" and not workload.labels else workload.namespace
+
+
+def desired_pods(group: PodSet) -> int:
+    """Return how many pods the controller wants, or without one how many pods exist."""
+    if group.owner is None or group.controller == "job" or group.owner.kind != group.kind:
+        return len(group.pods)
+    if group.kind == "DaemonSet":
+        return max(len(group.pods), replica_counts(group.kind, group.owner.data)[1])
+    return replica_counts(group.kind, {"spec": group.spec})[1]

@@ -1,0 +1,134 @@
+"""Read all bound systems in parallel, within one deadline."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+
+from meshlab.api.live.addresses import aws_regions
+from meshlab.api.live.capture import infrastructure, kubernetes, talos, vault
+from meshlab.api.live.capture.parallel import ParallelReads, Progress, error_message, failed_read
+from meshlab.live.clients import SYSTEMS, Clients, not_bound
+from meshlab.live.target import Target
+from meshlab.model import MeshlabError, Topology
+from meshlab.model.snapshot import Coverage, Outcome, Snapshot
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, system_of
+from meshlab.provision.cluster.connections import Connections
+
+_MAX_CALL_S = 30.0
+
+
+@contextmanager
+def open_connections(target: Target, cluster: str, timeout_s: float) -> Iterator[Connections]:
+    """Open read-only connections whose calls fit within a timeout."""
+    if isinstance(timeout_s, bool) or not isinstance(timeout_s, (int, float)) or not 0 < timeout_s <= 3600:
+        raise MeshlabError(f"timeout must be a number of seconds between 0 and 3600, got {timeout_s!r}")
+    patience = replace(target.patience, call=min(timeout_s / 3, _MAX_CALL_S), read_lag=0.0, retries=1.0)
+    with Connections.read_only(replace(target, patience=patience), cluster) as connections:
+        yield connections
+
+
+def take_snapshot(
+    topology: Topology,
+    connections: Connections,
+    timeout_s: float,
+    *,
+    kinds: Collection[str] = KUBERNETES_KINDS,
+    systems: Collection[str] = SYSTEMS,
+    progress: Progress | None = None,
+) -> Snapshot:
+    """Read those of `systems` that there are credentials for. A failed read is recorded in the coverage, not raised.
+
+    `topology` tells which machines to ask, and `kinds` which Kubernetes objects to list.
+    """
+    available, notes = _available_systems(topology, connections, systems)
+    coverage = []
+    for kind in (*kinds, *SYSTEM_KINDS):
+        system = system_of(kind)
+        if system not in available:
+            reason = _why_unavailable(system, topology, connections.target)
+            coverage.append(Coverage(kind, Outcome.ABSENT, source=SYSTEMS[system], detail=reason))
+    if "kubernetes" in available:
+        try:
+            # A login in a browser can take longer than the deadline, which therefore starts afterwards.
+            connections.kubernetes.authenticate()
+        except (MeshlabError, ModuleNotFoundError) as error:
+            available.remove("kubernetes")
+            coverage += [failed_read(kind, "", error) for kind in (*kinds, "ApiServer")]
+    reads = ParallelReads(timeout_s)
+    _start_reads(reads, topology, connections, available, kinds)
+    parts = reads.finish(progress)
+    records = [record for part in parts for record in part if record.kind != "EtcdMember"]
+    records += talos.merge_etcd_members(record for part in parts for record in part.of("EtcdMember"))
+    coverage[:0] = [read for part in parts for read in part.reads]
+    return Snapshot(records, coverage, topology.name, notes)
+
+
+def used_systems(topology: Topology) -> set[str]:
+    """Return the systems that know the state of some component."""
+    used = {
+        "aws": bool(aws_regions(topology)),
+        "vault": any(group.engine != "etcd" for group in topology.raft_groups),
+        "omni": topology.orchestrator is not None,
+    }
+    return {system for system in SYSTEMS if used.get(system, True)}
+
+
+def _available_systems(
+    topology: Topology, connections: Connections, wanted: Collection[str]
+) -> tuple[set[str], list[str]]:
+    """Return the systems to read, and notes on their credentials."""
+    bound = set((connections.target.clients or Clients()).systems).intersection(wanted)
+    used = used_systems(topology)
+    notes = [f"{SYSTEMS[system]} is bound, but the spec does not use it." for system in sorted(bound - used)]
+    try:
+        stored = used.intersection(connections.systems, wanted) - bound
+    except (MeshlabError, ModuleNotFoundError) as error:
+        stored = set()
+        notes.append(f"The stored credentials cannot be read: {error_message('', error)}")
+    if bound and stored:
+        names = ", ".join(name for system, name in SYSTEMS.items() if system in stored)
+        notes.append(f"{names}: read with this cluster's credentials in {connections.target.directory}.")
+    return bound | stored, notes
+
+
+def _why_unavailable(system: str, topology: Topology, target: Target) -> str:
+    if target.clients is not None:
+        return not_bound(system)
+    if system not in used_systems(topology):
+        return f"the spec does not use {SYSTEMS[system]}"
+    return f"{SYSTEMS[system]}: no credentials for this cluster yet"
+
+
+def _start_reads(
+    reads: ParallelReads,
+    topology: Topology,
+    connections: Connections,
+    systems: set[str],
+    kinds: Collection[str],
+) -> None:
+    target = connections.target
+    vault_client = (target.clients or Clients()).vault
+
+    def read_vault_pods(pods: Snapshot) -> None:
+        if "vault" in systems and vault_client is None:
+            vault.start_pod_reads(reads, connections, pods)
+
+    if "kubernetes" in systems:
+        kubernetes.start_reads(reads, connections.kubernetes, kinds, read_vault_pods)
+    if "talos" in systems:
+        for machine in topology.machines:
+            talos.MachineReader(reads, connections, machine).start()
+    if "aws" in systems:
+        for region in set(aws_regions(topology).values()):
+            reads.start(
+                "EC2Instance", region, partial(infrastructure.read_instances, topology, target, region)
+            )
+    if "vault" in systems and vault_client is not None:
+        reads.start(
+            "VaultServer", "", partial(vault.read_endpoint, reads, vault_client, target.patience.call)
+        )
+    if "omni" in systems:
+        reads.start("OmniMachine", "", partial(infrastructure.read_omni_machines, topology, connections))

@@ -1,0 +1,62 @@
+"""Read the EC2 instances and Omni machines that have the addresses of a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from typing import Any
+
+from meshlab.api.live.addresses import addresses, aws_regions
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.model.snapshot import Health, Record, system_record
+from meshlab.provision.cluster.connections import Connections
+
+_FILTER_VALUES = 200
+"""EC2's limit for one request."""
+_IDENTIFYING_TAGS = ("Name", "meshlab:cluster", "kubernetes.io/cluster/")
+
+
+def read_instances(topology: Topology, target: Target, region: str) -> Iterator[Record]:
+    """Read the instances of one region, or of the target's region if it is empty."""
+    from meshlab.live.aws.session import AwsSession
+
+    machines = [topology.machine(name) for name in aws_regions(topology)]
+    wanted = sorted({address for machine in machines for address in addresses(machine)})
+    with closing(AwsSession.to(replace(target, region=region or target.region), attempts=2)) as aws:
+        for start in range(0, len(wanted), _FILTER_VALUES):
+            filters = [{"Name": "private-ip-address", "Values": wanted[start : start + _FILTER_VALUES]}]
+            for reservation in aws.rows("ec2", "describe_instances", "Reservations", Filters=filters):
+                yield from (_instance(one, region or target.region) for one in reservation["Instances"])
+
+
+def _instance(instance: dict[str, Any], region: str) -> Record:
+    phase = instance["State"]["Name"]
+    tags = {tag["Key"]: tag["Value"] for tag in instance.get("Tags", ())}
+    return system_record(
+        "EC2Instance",
+        instance["InstanceId"],
+        Health({"running": "up", "terminated": "finished"}.get(phase, "down"), phase),
+        "AWS",
+        phase=phase,
+        region=region,
+        zone=instance["Placement"]["AvailabilityZone"],
+        address=instance.get("PrivateIpAddress", ""),
+        type=instance["InstanceType"],
+        tags={key: value for key, value in tags.items() if key.startswith(_IDENTIFYING_TAGS)},
+    )
+
+
+def read_omni_machines(topology: Topology, connections: Connections) -> Iterator[Record]:
+    """Read the machines that have this cluster's name or one of its addresses."""
+    wanted = {address for machine in topology.machines for address in addresses(machine)}
+    with connections.omni() as client:
+        machines = client.machines()
+    for machine in machines:
+        spec = machine.spec
+        own = [address.partition("/")[0] for address in spec.network.addresses]
+        if spec.cluster == topology.name or wanted.intersection(own):
+            health = Health("up", "connected") if spec.connected else Health("down", "disconnected from Omni")
+            status = {"cluster": spec.cluster, "connected": spec.connected, "addresses": own}
+            yield system_record("OmniMachine", machine.id, health, "Omni", **status)

@@ -1,0 +1,107 @@
+"""Run reads in parallel within one deadline, and record the outcome of each."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from meshlab.live import permission
+from meshlab.live.clients import SYSTEMS, client_raised, without_userinfo
+from meshlab.model import LiveError, MeshlabError, extras
+from meshlab.model.plain_text import plain
+from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
+from meshlab.model.snapshot.kinds import system_of
+
+Progress = Callable[[int, int, str], None]
+"""Called with the number of finished reads, the number of all reads, and the current activity."""
+_PROGRESS_INTERVAL_S = 0.2
+_DENIED = {"401", "403", "PERMISSION_DENIED", "UNAUTHENTICATED", "denied", "forbidden"}
+"""The `code` or `kind` with which the clients' errors report missing permissions."""
+
+
+@dataclass
+class _Read:
+    kind: str
+    scope: str
+    result: Snapshot | None = None
+
+
+class ParallelReads:
+    """Runs reads in daemon threads, so that a client that hangs blocks neither the caller nor Ctrl-C."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self.activity = ""
+        self._timeout_s = timeout_s
+        self._deadline = time.monotonic() + timeout_s
+        self._changed = threading.Condition()
+        self._reads: list[_Read] = []
+        self._abandoned = False
+
+    def start(self, kind: str, scope: str, read: Callable[[], Iterable[Record]]) -> None:
+        """Start a read, which may start further ones. If it returns a `Snapshot`, that snapshot's coverage is used."""
+        entry = _Read(kind, scope)
+        with self._changed:
+            self._reads.append(entry)
+        threading.Thread(target=self._run, args=(entry, read), name=f"read-{kind}", daemon=True).start()
+
+    def finish(self, progress: Progress | None = None) -> list[Snapshot]:
+        """Wait for all reads or for the deadline. Return one snapshot per read, sorted by kind and scope."""
+        with self._changed:
+            try:
+                self._wait(progress)
+            finally:
+                self._abandoned = True
+            late = LiveError(f"no response within {self._timeout_s:g} s")
+            reads = sorted(self._reads, key=lambda read: (read.kind, read.scope))
+            return [read.result or Snapshot((), [failed_read(read.kind, read.scope, late)]) for read in reads]
+
+    def _wait(self, progress: Progress | None) -> None:
+        while True:
+            finished = sum(read.result is not None for read in self._reads)
+            if progress is not None:
+                progress(finished, len(self._reads), self.activity)
+            remaining_s = self._deadline - time.monotonic()
+            if finished == len(self._reads) or remaining_s <= 0:
+                return
+            self._changed.wait(min(remaining_s, _PROGRESS_INTERVAL_S))
+
+    def _permit(self) -> None:
+        if self._abandoned:
+            raise LiveError("the read was abandoned after a timeout or interrupt")
+
+    def _run(self, entry: _Read, read: Callable[[], Iterable[Record]]) -> None:
+        try:
+            with permission.given_by(self._permit):
+                result = read()
+                if not isinstance(result, Snapshot):
+                    records = list(result)
+                    source = SYSTEMS[system_of(entry.kind)]
+                    coverage = Coverage(entry.kind, Outcome.READ, entry.scope, time.time(), source)
+                    result = Snapshot(records, [coverage])
+        except Exception as error:
+            result = Snapshot((), [failed_read(entry.kind, entry.scope, error)])
+        with self._changed:
+            entry.result = result
+            self._changed.notify_all()
+
+
+def failed_read(kind: str, scope: str, error: Exception) -> Coverage:
+    """Return the coverage of a read that raised."""
+    system = system_of(kind)
+    denied = any(str(getattr(error, name, "")) in _DENIED for name in ("code", "kind"))
+    outcome = Outcome.DENIED if denied else Outcome.FAILED
+    return Coverage(kind, outcome, scope, time.time(), SYSTEMS[system], error_message(system, error))
+
+
+def error_message(system: str, error: Exception) -> str:
+    """Describe an error in one line that contains no credential."""
+    if isinstance(error, ModuleNotFoundError):
+        try:
+            return str(extras.missing(error))
+        except ModuleNotFoundError:
+            return f"the package {error.name} is not installed"
+    if isinstance(error, MeshlabError):
+        return plain(without_userinfo(str(error)), line=True).removeprefix(f"{SYSTEMS.get(system)}: ")[:400]
+    return client_raised(system, error) if system in SYSTEMS else type(error).__name__

@@ -1,0 +1,36 @@
+"""Describe what a snapshot does not cover."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from meshlab.api.result import listed
+from meshlab.live.clients import SYSTEMS
+from meshlab.model.snapshot import Outcome, Snapshot
+from meshlab.model.snapshot.kinds import SYSTEM_KINDS
+
+
+def coverage_notes(
+    snapshot: Snapshot, kinds: Collection[str], systems: Collection[str] = SYSTEMS
+) -> list[str]:
+    """Return a line for each system with failed reads, then for what is absent. `kinds` selects Kubernetes kinds."""
+    failures = []
+    absences = []
+    for system in (system for system in SYSTEMS if system in systems):
+        name = SYSTEMS[system]
+        reads = [read for read in snapshot.reads if read.system == system]
+        reads = [read for read in reads if read.kind in kinds or read.kind in SYSTEM_KINDS]
+        failed = [read for read in reads if read.outcome in (Outcome.DENIED, Outcome.FAILED)]
+        absent = [read for read in reads if read.outcome == Outcome.ABSENT]
+        if failed:
+            names = listed(dict.fromkeys(read.kind for read in failed))
+            failures.append(f"{name}: cannot read {names}: {failed[0].detail}")
+        if absent and absent[0].source == name:  # a live system without credentials
+            absences.append(absent[0].detail)
+        elif absent:
+            absences.append(
+                f"{name}: the source has no {listed(dict.fromkeys(r.kind for r in absent))} objects."
+            )
+    if snapshot.of("Pod") and (reason := snapshot.why_unread("Pod")):
+        failures.insert(0, f"Other applications may exist: {reason}.")
+    return [*failures, *absences, *snapshot.source_notes]

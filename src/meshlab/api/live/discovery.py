@@ -1,0 +1,95 @@
+"""Discover a running cluster from its Kubernetes API, without a spec."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
+
+from meshlab.api.live import arguments
+from meshlab.api.live.binding import Binding, bind
+from meshlab.api.live.capture.cluster import open_connections, take_snapshot
+from meshlab.api.live.capture.parallel import Progress
+from meshlab.live.kube_context import KubeContext
+from meshlab.model import LiveError, Topology
+from meshlab.model.exchange.files.texts import name_of
+from meshlab.model.exchange.from_snapshot import topology_of
+from meshlab.model.snapshot import Outcome, Snapshot
+
+if TYPE_CHECKING:
+    from meshlab.planning.usage.series import Usage
+
+TIMEOUT_S = 120.0
+ROLE_HINT = "`meshlab snapshot --print-role` prints the read-only ClusterRole that is needed"
+
+
+@dataclass(frozen=True)
+class Discovered:
+    """A running cluster as a topology, with the snapshot and the usage that were read for it."""
+
+    topology: Topology
+    snapshot: Snapshot
+    usage: Usage
+
+
+def bind_running(kubeconfig: object, context: str | None, **clients: Any) -> tuple[Topology, Binding]:
+    """Return an empty topology with the cluster's name, and a binding to only the given systems. Makes no call."""
+    client = arguments.kubernetes_client(
+        kubeconfig if kubeconfig is not None and context is None else (kubeconfig, context)
+    )
+    if isinstance(client, KubeContext):
+        name = client.cluster_name.rpartition("/")[2]  # EKS names a cluster by its ARN
+    else:
+        name = urlsplit(client.configuration.host).hostname or ""
+    topology = Topology(name_of(name) or "cluster", ())
+    return topology, replace(bind(topology, kubernetes=client, **clients), stored_credentials=False)
+
+
+def discover(
+    empty: Topology, binding: Binding, prometheus: Any, timeout_s: float, progress: Progress | None = None
+) -> Discovered:
+    """Read the machines, workloads and usage of the cluster from `bind_running`.
+
+    Raises
+    ------
+    LiveError
+        The Nodes cannot be listed.
+    """
+    from meshlab.api.live.usage import read_usage
+
+    with open_connections(binding.target, empty.name, timeout_s) as connections:
+        snapshot = take_snapshot(empty, connections, timeout_s, systems=("kubernetes",), progress=progress)
+        require_nodes(snapshot, binding)
+        topology = topology_of(snapshot)
+        usage = read_usage(snapshot, connections.kubernetes, prometheus, progress=progress)
+    return Discovered(topology, snapshot, usage)
+
+
+def snapshot_running(
+    empty: Topology, binding: Binding, timeout_s: float, progress: Progress | None
+) -> Snapshot:
+    """Read every system of the cluster from `bind_running`. Its Nodes tell which machines to ask.
+
+    Raises
+    ------
+    LiveError
+        The Nodes are needed but cannot be listed, or no object could be read at all.
+    """
+    topology = empty
+    if binding.systems != ("kubernetes",):
+        nodes = binding.snapshot(empty, timeout=timeout_s, kinds=("Node",), systems=("kubernetes",))
+        require_nodes(nodes, binding)
+        topology = topology_of(nodes)
+    snapshot = binding.snapshot(topology, timeout=timeout_s, progress=progress)
+    if not snapshot.of("Pod"):
+        require_nodes(snapshot, binding)
+    return snapshot
+
+
+def require_nodes(snapshot: Snapshot, binding: Binding) -> None:
+    """Raise `LiveError` if the Nodes could not be listed."""
+    for read in snapshot.reads:
+        if read.kind == "Node" and not read.complete:
+            forbidden = read.outcome == Outcome.DENIED and "forbidden" in read.detail
+            hint = ROLE_HINT if forbidden else "check that `kubectl get nodes` works"
+            raise LiveError(f"cannot list nodes with {binding.description}: {read.detail} - {hint}")

@@ -1,0 +1,101 @@
+"""The `drift` command."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import typer
+
+from meshlab.commands.bringup import options
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    TargetName,
+    answer,
+    say,
+    table,
+    target_of,
+    topology_of,
+    working,
+)
+from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
+from meshlab.model.errors import CheckFailed, LiveError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from meshlab.api.live.drift import Comparison
+    from meshlab.provision.bringup import Drift
+
+
+def drift(
+    spec: Spec,
+    target: TargetName = "embedded",
+    mode: options.By = None,
+    as_json: Json = False,
+    from_cluster: FromCluster = None,
+    kubeconfig: Kubeconfig = None,
+) -> None:
+    """Compare the live systems with the spec. Example: `meshlab drift cluster.yaml`
+
+    Exits with 1 if they differ, or with 3 if no difference was found but something could not be checked.
+    With `--from-cluster`, only Nodes and workloads are compared.
+    """
+    from meshlab.api.live import drift as live
+    from meshlab.api.live.binding import Binding
+    from meshlab.api.live.inventory import Inventory
+    from meshlab.provision import bringup
+
+    topology = topology_of(spec)
+    if from_cluster is not None or kubeconfig is not None:
+        report = live.drift(topology, read_state(topology, kubeconfig, from_cluster))
+        compared = (one for one in (*report.differences, *report.unchecked) if one.source == "kubernetes")
+        found = _extended(bringup.Drift((), ()), compared)
+        say("Comparing only Nodes and workloads")
+    else:
+        where = target_of(target, topology)
+        with working(f"comparing {where.name} with {spec.name}"):
+            found = bringup.drift(topology, where, mode)
+            if topology.applications:
+                snapshot = Binding(where).state(topology)
+                found = _extended(found, live.compare_applications(Inventory(topology, snapshot)))
+    document = {
+        "drift": [{"step": d.step, "title": d.title, "difference": d.text} for d in found.differences],
+        "unseen": [{"step": d.step, "title": d.title, "reason": d.text} for d in found.unseen],
+        "below": [{"step": d.step, "title": d.title, "reason": d.text} for d in found.below],
+    }
+    answer(document, as_json, _describe(found))
+    if found:
+        raise typer.Exit(CheckFailed.exit_code if found.differences else LiveError.exit_code)
+
+
+def _extended(found: Drift, comparisons: Iterable[Comparison]) -> Drift:
+    """Add the comparisons that differ or could not be made."""
+    from meshlab.provision.bringup import Difference
+
+    differences, unseen = list(found.differences), list(found.unseen)
+    for one in comparisons:
+        if one.actual is None:
+            unseen.append(Difference(one.component, one.field, "unreachable", "not observed"))
+        elif one.actual != one.expected:
+            text = f"{one.actual}; expected {one.expected}"
+            differences.append(Difference(one.component, one.field, "change", text))
+    return replace(found, differences=tuple(differences), unseen=tuple(unseen))
+
+
+def _describe(found: Drift) -> str:
+    if not found:
+        return "no drift"
+    rows = [[d.step, d.title, d.text] for d in found.differences]
+    count = len(rows)
+    lines = [f"{count} difference{'' if count == 1 else 's'}" if rows else "no differences found"]
+    if rows:
+        lines = [table(lines[0], ["step", "description", "difference"], rows)]
+    if found.below:
+        names = ", ".join(d.step for d in found.below[:4]) + (" …" if len(found.below) > 4 else "")
+        lines.append(f"{len(found.below)} dependent steps could not be checked: {names}")
+    if found.unseen:
+        rows = [[d.step, d.title, d.text] for d in found.unseen]
+        lines.append(table("not checked", ["step", "description", "reason"], rows))
+    return "\n".join(lines)

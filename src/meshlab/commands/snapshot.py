@@ -1,0 +1,126 @@
+"""The `snapshot` command, and the options of commands that read a cluster through a kubeconfig."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from meshlab.commands.output import Json, answer, hand_over, progress_bar, ready, say, span, working
+from meshlab.model.errors import InputError
+
+if TYPE_CHECKING:
+    from meshlab.api.live.binding import Binding
+    from meshlab.model import Topology
+    from meshlab.model.snapshot import Snapshot as ClusterState
+
+Kubeconfig = Annotated[
+    Path | None, typer.Option("--kubeconfig", metavar="FILE", help="default: $KUBECONFIG or ~/.kube/config")
+]
+FromCluster = Annotated[
+    str | None,
+    typer.Option(
+        "--from-cluster",
+        metavar="[CONTEXT]",
+        help="read the running cluster of a kubeconfig context; default: the current context",
+    ),
+]
+Timeout = Annotated[
+    str, typer.Option("--timeout", metavar="DURATION", help="how long to wait for the cluster")
+]
+
+
+def snapshot(
+    output: Annotated[
+        Path | None, typer.Option("-o", "--output", metavar="FILE", help="the zip to write")
+    ] = None,
+    context: Annotated[str | None, typer.Option("--context", help="default: the current context")] = None,
+    kubeconfig: Kubeconfig = None,
+    talosconfig: Annotated[
+        Path | None,
+        typer.Option("--talosconfig", metavar="FILE", help="also read Talos services and etcd members"),
+    ] = None,
+    timeout: Timeout = "2m",
+    print_role: Annotated[
+        bool, typer.Option("--print-role", help="print the read-only ClusterRole and exit")
+    ] = False,
+    as_json: Json = False,
+) -> None:
+    """Save the state of a running cluster, without Secrets. Example: `meshlab snapshot -o prod.zip`
+
+    Only reads are sent. `import`, `init --from` and `triage` accept the file.
+    """
+    if print_role:
+        return _print_role(as_json)
+    if output is None:
+        raise InputError.single("snapshot", "no output file", "pass `-o prod.zip`, or `--print-role`")
+    from meshlab.api.live.discovery import snapshot_running
+    from meshlab.api.snapshots import Snapshot
+    from meshlab.model.snapshot.storage import check_destination
+
+    check_destination(output)
+    ready(output)
+    timeout_s = timeout_seconds(timeout)
+    empty, binding = bind_context(kubeconfig, context, talos=talosconfig)
+    with progress_bar("reading the cluster") as progress:
+        taken = Snapshot._of(snapshot_running(empty, binding, timeout_s, progress))
+    taken.save(output)
+    lines = [taken.title, *unread_notes(taken, binding)]
+    document = {
+        "file": str(output),
+        "cluster": taken.name,
+        "objects": len(list(taken)),
+        "coverage": [asdict(read) for read in taken.reads],
+    }
+    return answer(document, as_json, "\n".join([*lines, f"Wrote {output}"]))
+
+
+def bind_context(kubeconfig: Path | None, context: str | None, **clients: Any) -> tuple[Topology, Binding]:
+    """Bind a kubeconfig context, and say which."""
+    from meshlab.api.live.discovery import bind_running
+
+    empty, binding = bind_running(kubeconfig, context or None, **clients)
+    say(f"Using {binding.description}")
+    return empty, binding
+
+
+def unread_notes(state: ClusterState, binding: Binding) -> list[str]:
+    """Describe the failed reads of the bound systems, and how to get the missing permissions."""
+    from meshlab.api.live.coverage import coverage_notes
+    from meshlab.api.live.discovery import ROLE_HINT
+    from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+
+    notes = coverage_notes(state, KUBERNETES_KINDS, binding.systems)
+    if any(read.outcome == "denied" and read.system == "kubernetes" for read in state.reads):
+        notes.append(ROLE_HINT)
+    return notes
+
+
+def read_state(topology: Topology, kubeconfig: Path | None, context: str | None) -> ClusterState:
+    """Read what `status` and `drift` need through a kubeconfig context."""
+    from meshlab.api.live.discovery import TIMEOUT_S, require_nodes
+
+    _, binding = bind_context(kubeconfig, context)
+    with working("reading the cluster"):
+        state = binding.state(topology, timeout=TIMEOUT_S)
+    require_nodes(state, binding)
+    return state
+
+
+def timeout_seconds(text: str) -> float:
+    """Parse the value of ``--timeout``."""
+    return span("--timeout", text, "for example 5m")
+
+
+def _print_role(as_json: bool) -> None:
+    from meshlab.live import yaml_text
+    from meshlab.live.kubernetes_snapshot import ROLE_NAME, reader_role
+
+    if as_json:
+        return answer(reader_role(), as_json, "")
+    grant = f"kubectl create clusterrolebinding {ROLE_NAME} --clusterrole={ROLE_NAME} --user=NAME"
+    return hand_over(
+        f"# Apply this role, then grant it:\n# {grant}\n{yaml_text.dump(reader_role()).rstrip()}"
+    )

@@ -1,0 +1,175 @@
+"""`connect`, `snapshot` and `init --from-cluster` on a real kube-apiserver, with the role that meshlab prints."""
+
+import json
+import subprocess
+import sys
+import zipfile
+from pathlib import Path
+
+import pytest
+import yaml
+from kubernetes import config
+
+import meshlab
+import needs
+import user_clients
+from meshlab.live import kubernetes
+from meshlab.live.kube_context import load_context
+from meshlab.live.kubernetes_bound import BoundKubernetesApi
+from meshlab.live.kubernetes_snapshot import list_kind
+from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
+from own_time import until
+from running_objects import running, servers, shop
+
+state = user_clients.state
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("state")]
+
+
+def run(*arguments, code=0):
+    done = subprocess.run(
+        [sys.executable, "-m", "meshlab", *map(str, arguments)], capture_output=True, text=True
+    )
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def plane(tmp_path_factory):
+    if not servers.find("kube-apiserver"):
+        needs.skip("kube-apiserver")
+    audit_log = tmp_path_factory.mktemp("audit") / "log"
+    with servers.control_plane(scheduler=False, audit_log=audit_log) as made:
+        made.audit_log = audit_log
+        made.reader = made.kubeconfigs["reader"]
+        made.grant(yaml.safe_load(run("snapshot", "--print-role")))
+        for item in [{"kind": "Namespace", "metadata": {"name": "shop"}}, *shop()]:
+            made.create(item)
+        until(
+            lambda: len(made.call("GET", "/apis/scheduling.k8s.io/v1/priorityclasses")["items"]) == 2,
+            "classes",
+        )
+        yield made
+
+
+def with_user(source, path, change):
+    document = json.loads(Path(source).read_text())
+    document["users"][0]["user"] = change(document["users"][0]["user"])
+    path.write_text(json.dumps(document))
+    return path
+
+
+def test_live_saved_and_dumped_give_the_same_records_and_answers(plane, tmp_path):
+    live = meshlab.connect(plane.reader)
+    taken = live.snapshot()
+    kinds = ",".join(resource.plural for resource in WORKLOAD_KINDS.values())
+    kubectl = [servers.find("kubectl"), f"--kubeconfig={plane.reader}", f"--cache-dir={tmp_path}/cache"]
+    files = [taken.save(tmp_path / "saved.zip")]
+    for form in ("json", "yaml"):
+        files.append(tmp_path / f"dump.{form}")
+        files[-1].write_bytes(subprocess.check_output([*kubectl, "get", kinds, "-A", "-o", form]))
+
+    def records(snapshot):
+        return {one.key: (one.data, snapshot.health(one)) for one in snapshot if one.kind in WORKLOAD_KINDS}
+
+    def answers(cluster):
+        return (
+            dict(cluster.status().to_frame().state),
+            cluster.drift().differences,
+            dict(cluster.fail("node-5").to_frame().state),
+            cluster.capacity(samples=50, on="2026-06-01").title.replace(cluster.name, ""),
+            cluster.applications,
+        )
+
+    expected = answers(live)
+    assert (expected[0]["web"], expected[1]) == ("up", ())
+    for file in files:
+        loaded = meshlab.load_snapshot(file)
+        assert records(loaded) == records(taken)
+        assert answers(loaded.cluster()) == expected
+
+
+def test_the_commands_only_read_and_keep_no_credential_or_state(plane, tmp_path, state):
+    project = tmp_path / "project"
+    access = ("--kubeconfig", plane.reader, "--json")
+    created = json.loads(run("init", project, "--from-cluster", *access))["created"]
+    coverage = json.loads(run("snapshot", "-o", project / "now.zip", *access))["coverage"]
+    status = json.loads(run("status", project / "cluster.yaml", "--from-cluster", "lab", *access))
+    drift = json.loads(run("drift", project / "cluster.yaml", "--from-cluster", *access))
+    run("init", project, "--from-cluster", *access, code=2)
+
+    assert {"cluster.yaml", "snapshot.zip"} <= set(created)
+    outcomes = {read["kind"]: read["outcome"] for read in coverage}
+    assert [outcomes[kind] for kind in ("Pod", "PodMetrics", "EtcdMember")] == [
+        "read",
+        "not-served",
+        "absent",
+    ]
+    assert not {"denied", "failed"} & set(outcomes.values())
+    assert (status["components"]["web"]["state"], drift["drift"]) == ("up", [])
+    with zipfile.ZipFile(project / "now.zip") as saved:
+        written = b"".join(map(saved.read, saved.namelist())) + (project / "cluster.yaml").read_bytes()
+    assert b"--name=web" in written
+    assert running.PASSWORD.encode() not in written
+    events = [json.loads(line) for line in plane.audit_log.read_text().split("\n")[:-1]]
+    assert {event["verb"] for event in events} == {"get", "list"}
+    assert not {"secrets", "configmaps"} & {event.get("objectRef", {}).get("resource") for event in events}
+    assert not state.exists()
+
+
+def test_lists_are_paged_with_progress(plane, monkeypatch):
+    monkeypatch.setattr(kubernetes, "PAGE_SIZE", 4)
+    pages = []
+    api = BoundKubernetesApi(load_context(plane.reader), kubernetes.Timeouts(60, 60))
+    listed = list_kind(api, "Node", progress=lambda _, count: pages.append(count))
+    assert (pages, len(listed.of("Node"))) == ([4, 6], 6)
+
+
+def test_denied_pods_are_unknown_and_denied_nodes_are_an_error(plane, tmp_path):
+    rules = [{"apiGroups": [""], "resources": ["nodes"], "verbs": ["list"]}]
+    file = with_user(plane.kubeconfigs["admin"], tmp_path / "config", lambda user: {**user, "as": "intern"})
+    with pytest.raises(meshlab.LiveError, match="--print-role"):
+        meshlab.connect(file)
+    plane.grant({"metadata": {"name": "nodes-only"}, "rules": rules}, "intern")
+    limited = meshlab.connect(file)
+    assert limited.snapshot().coverage().set_index("kind").outcome["Pod"] == "denied"
+    assert limited.capacity(samples=50).headroom.status == "unknown"
+    assert meshlab.connect(plane.reader).bind(kubernetes=file).status()["web"].state == "unknown"
+
+
+@pytest.mark.parametrize("expiry", ["2999-01-01T00:00:00Z", "2001-01-01T00:00:00Z"])
+def test_the_credential_plugin_runs_once_for_all_parallel_reads(plane, tmp_path, expiry):
+    version, runs = "client.authentication.k8s.io/v1", tmp_path / "runs"
+
+    def plugin(user):
+        reply = {
+            "apiVersion": version,
+            "kind": "ExecCredential",
+            "status": {**user, "expirationTimestamp": expiry},
+        }
+        script = f"echo run >> '{runs}'; echo '{json.dumps(reply)}'"
+        return {"exec": {"apiVersion": version, "command": "sh", "args": ["-c", script]}}
+
+    file = with_user(plane.reader, tmp_path / "config", plugin)
+    live = meshlab.connect(file)
+    assert runs.read_text().count("run") == 1
+    for bound in (live, live.bind(kubernetes=config.new_client_from_config(str(file)))):
+        runs.write_text("")
+        assert bound.status()["web"].state == "up"
+        assert runs.read_text().count("run") == (expiry < "2026")
+
+
+def test_analyses_use_the_current_node_conditions(plane):
+    def set_ready(status):
+        plane.call(
+            "PATCH", "nodes/node-0/status", {"status": {"conditions": [{"type": "Ready", "status": status}]}}
+        )
+
+    healthy = meshlab.connect(plane.reader)
+    set_ready("False")
+    try:
+        broken = meshlab.connect(plane.reader)
+        assert healthy.status()["node-0"].state == "down"
+        assert healthy.fail("node-1").to_frame().state["etcd"] == "no-quorum"
+    finally:
+        set_ready("True")
+    assert broken.fail("node-1").to_frame().state["etcd"] == "degraded"

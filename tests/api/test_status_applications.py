@@ -1,0 +1,115 @@
+"""Applications in `status`, `drift` and the observed state, also when parts of the snapshot are missing."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+import meshlab
+from meshlab.model.snapshot import Coverage, Outcome, kubernetes_record
+from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
+from running_objects import running, shop
+
+NAMESPACES = ("kube-system", "shop")
+
+
+def snapshot(items):
+    records = [kubernetes_record(item["kind"], item, "test") for item in items]
+    return meshlab.Snapshot(records, map(Coverage, WORKLOAD_KINDS), "shop")
+
+
+def observed(items):
+    """Return the spec of the healthy cluster, with these objects as its state."""
+    return replace(snapshot(shop()).cluster(), captured=snapshot(items))
+
+
+def select(items, app, *kinds):
+    return [one for one in items if one["metadata"]["labels"].get("app") == app and one["kind"] in kinds]
+
+
+def differences(cluster):
+    return {(one.component, one.field, one.actual) for one in cluster.drift().differences}
+
+
+@pytest.mark.parametrize("app", ["web", "web-2"])
+def test_a_deleted_deployment_is_down_and_missing(app):
+    deleted = select(shop(), app, "Deployment", "ReplicaSet", "Pod")
+    cluster = observed([one for one in shop() if one not in deleted])
+    assert cluster.status()[app].state == "down"
+    assert differences(cluster) == {(app, "application", "missing")}
+    assert cluster.fail().to_frame().state[app] == "down"
+    assert cluster.simulate(fail="node-0", duration="10m", replicates=2).to_frame().downtime_p50_s[app] > 590
+
+
+def test_pods_that_outlive_their_deployment_do_not_hide_its_deletion():
+    cluster = observed([one for one in shop() if one not in select(shop(), "web", "Deployment")])
+    assert differences(cluster) == {("web", "application", "missing")}
+
+
+def test_scaling_a_new_image_and_a_new_application_are_drift():
+    items = [*shop(), *running.deployment("tools", "miner", ["node-3"])]
+    select(items, "web", "Deployment")[0]["spec"]["replicas"] = 5
+    select(items, "web-2", "Pod")[0]["spec"]["containers"][0]["image"] = "other:2"
+    cluster = observed(items)
+    assert differences(cluster) == {
+        ("web", "replicas", "5"),
+        ("web-2", "image", "other:2"),
+        ("tools/miner", "application", "present"),
+    }
+    assert [cluster.status()[name].state for name in ("web", "tools/miner")] == ["degraded", "up"]
+
+
+def test_a_failure_starts_from_the_pods_that_are_not_ready():
+    items = shop()
+    select(items, "coredns", "Pod")[0]["status"]["conditions"][0]["status"] = "False"
+    cluster = observed(items)
+    assert cluster.status()["coredns"].state == "degraded"
+    assert cluster.fail().to_frame().state["coredns"] == "degraded"
+    assert (
+        cluster.simulate(fail="node-4", duration="10m", replicates=2).to_frame().downtime_p50_s["coredns"] > 0
+    )
+
+
+def test_pods_of_different_sizes_are_compared_as_one_deployment():
+    items = shop()
+    select(items, "coredns", "Pod")[0]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "1"
+    cluster = snapshot(items).cluster()
+    assert len(cluster.applications) == 4
+    assert differences(cluster) == set()
+
+
+def with_random_faults(random):
+    items = [one for one in shop() if random.random() > 0.05]
+    for item in random.sample(items, 4):
+        if item["kind"] in ("Node", "Pod"):
+            item["status"]["conditions"][0]["status"] = "False"
+        else:
+            item["spec"]["replicas"] += 1
+    return [*items, *running.deployment("shop", "new", ["node-3"])] if random.random() < 0.3 else items
+
+
+def without_random_parts(whole, random):
+    parts = [("Node", "")]
+    parts += [(kind, scope) for kind in ("Pod", "Deployment", "ReplicaSet") for scope in ("", *NAMESPACES)]
+    removed = random.sample(parts, random.randint(1, 3))
+    records = [one for one in whole if not {(one.kind, ""), (one.kind, one.namespace)} & set(removed)]
+    outcome = random.choice([Outcome.DENIED, Outcome.FAILED, Outcome.ABSENT])
+    reads = [read for read in whole.reads if (read.kind, "") not in removed]
+    return meshlab.Snapshot(records, [*reads, *(Coverage(kind, outcome, scope) for kind, scope in removed)])
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_removing_parts_of_a_snapshot_never_improves_status_or_drift(seed):
+    random = Random(seed)
+    whole = observed(with_random_faults(random))
+    partial = replace(whole, captured=without_random_parts(whole.captured, random))
+
+    def up(cluster):
+        return set(cluster.status().to_frame().query("state == 'up'").index)
+
+    assert up(partial) <= up(whole)
+    assert differences(partial) <= differences(whole)
+    report = partial.drift()
+    mentioned = {one.component for one in (*report.differences, *report.unchecked)}
+    for component, _, actual in differences(whole):
+        assert component in mentioned or (actual == "present" and whole.name in mentioned)
