@@ -6,7 +6,9 @@ from collections.abc import Iterator
 from dataclasses import fields
 
 from meshlab.model import Topology
+from meshlab.model.observed import desired
 from meshlab.provision.systems.talos.node_metadata import applied_labels, applied_taints
+from meshlab.provision.systems.talos.sizes import size_notices
 
 _FIELDS = {
     "machine": "unschedulable reserved_cores reserved_memory max_pods",
@@ -31,6 +33,7 @@ def unapplied_settings(topology: Topology) -> Iterator[str]:
     for keys, names in components.items():
         yield f"this plan does not apply these settings of {first_few(names)}: {keys}"
     yield from _node_notices(topology)
+    yield from size_notices(topology)
     if notice := unencrypted_volumes(topology):
         yield notice
     if topology.applications:
@@ -41,7 +44,7 @@ def _node_notices(topology: Topology) -> Iterator[str]:
     from meshlab.model.scheduling.redundancy import first_few
 
     notices: dict[str, list[str]] = {}
-    for machine in topology.machines:
+    for machine in map(desired, topology.machines):
         taints, found = applied_taints(machine, topology), []
         if labels := sorted(dict(machine.labels).keys() - applied_labels(machine).keys()):
             found.append(

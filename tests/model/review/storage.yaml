@@ -8,6 +8,9 @@ disk-too-small:
     <<: *chain
     machines: {worker-1: {disks: {nvme0n1: {size: 1TB}}}}
   sound: *chain
+volume-size-unstated:
+  warning: {workloads: {ethereum: {role: ethereum, machines: [worker-1]}}}
+  sound: *chain
 disk-endurance-unknown:
   warning:
     <<: *chain

@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 
 import typer
 
-from meshlab.commands.output import Json, Spec, answer, ready, topology_of, writing
+from meshlab.commands.output import Json, Spec, answer, ready, say, topology_of, writing
 
 
 def export(
@@ -25,9 +25,13 @@ def export(
     """
     from meshlab.live.target import Target
     from meshlab.provision.export.files import exported
+    from meshlab.provision.systems.talos.sizes import size_notices
 
     ready(output, folder=True)
-    files = exported(topology_of(spec), Target.live(), mode)
+    topology = topology_of(spec)
+    files = exported(topology, Target.live(), mode)
+    for notice in size_notices(topology):
+        say(f"warning: {notice}")
     with writing(output):
         for name, text in files.items():
             (output / name).parent.mkdir(parents=True, exist_ok=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.model.review import not_judged
+from meshlab.model.review import import_incomplete, not_judged
 from meshlab.model.review.addresses import (
     etcd_address_open,
     pods_network_too_small,
@@ -31,6 +31,7 @@ from meshlab.model.review.machines import (
     hardly_ever_up,
     host_overcommitted,
     machine_overcommitted,
+    node_not_ready,
     solana_sysctls,
     time_server_alone,
 )
@@ -75,6 +76,7 @@ from meshlab.model.review.storage import (
     etcd_shares_its_disk,
     grace_too_short,
     single_replica_local_disk,
+    volume_size_unstated,
 )
 from meshlab.model.review.vault import (
     autopilot_removes_too_soon,
@@ -135,6 +137,7 @@ RULES: tuple[Rule, ...] = (
     too_many_voters,
     disk_endurance_unknown,
     disk_too_small,
+    volume_size_unstated,
     etcd_disk_too_few_iops,
     etcd_disk_too_slow,
     etcd_quota,
@@ -178,6 +181,8 @@ RULES: tuple[Rule, ...] = (
     replicas_share_failure_domain,
     tolerates_lost_node,
     not_judged,
+    node_not_ready,
+    import_incomplete,
 )
 
 

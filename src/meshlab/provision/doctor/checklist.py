@@ -26,6 +26,7 @@ from meshlab.provision.systems.kubernetes.images import image_checks
 from meshlab.provision.systems.omni.checks import omni_checks
 from meshlab.provision.systems.talos.disks import OccupiedDisk
 from meshlab.provision.systems.talos.layout import check_volume_sizes
+from meshlab.provision.systems.talos.sizes import assumed_sizes
 from meshlab.provision.systems.vault.seal import seal_checks
 from meshlab.provision.unapplied import unencrypted_volumes
 
@@ -168,6 +169,9 @@ def _spec_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
             name if name in ("vault", "openbao") else topology.versions.vault, written(version)
         )
     yield from filter(None, (check_volume_sizes(draft, machine) for machine in topology.machines))
+    for assumed in assumed_sizes(topology):
+        creates_volumes = context.target.real and not cluster_exists(context)
+        yield assumed if creates_volumes else replace(assumed, status="unknown")
     if notice := unencrypted_volumes(topology):
         yield CheckResult("volume.encryption", "unknown", notice, "use disks that are encrypted below Talos")
 

@@ -35,7 +35,7 @@ def system_volume(machine: Machine) -> dict[str, Any]:
     if kind == "io2" and not iops:  # it is sold by them, and none can be made without
         iops = round(prices()["io2-provisioned"].mid)
     throughput = round(system.throughput / MIB) if kind == "gp3" else 0
-    volume = Volume.of(int(system.size / GIB) or 50, kind, iops, throughput)
+    volume = Volume.of(int((system.size or DEFAULT.size) / GIB), kind, iops, throughput)
     said = {"gib": volume.gib, **({"type": kind} if kind != "gp3" else {}), **volume.bought}
     return {f"volume_{key}": value for key, value in said.items()}
 

@@ -110,7 +110,7 @@ def size(workload: Workload) -> dict[str, Any]:
     """Gives a workload's sizes for its manifest; without a stated memory, as much as a small pod takes."""
     return {
         "image": workload.image,
-        "storage": max(1, int(workload.storage / MIB)),
+        "storage": int(workload.storage / MIB),
         "cores": workload.cores or 0.1,
         "memory": int(workload.memory / MIB) or 256,
         **({"grace_s": int(workload.grace_period)} if workload.grace_period else {}),

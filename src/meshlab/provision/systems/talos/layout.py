@@ -113,7 +113,7 @@ def _system_size(draft: Draft, machine: Machine) -> float:
 
 
 def _mib(size: float) -> str:
-    return f"{max(1, int(size / MIB))}MiB"
+    return f"{int(size / MIB)}MiB"
 
 
 def size_of(text: str | None) -> int:
@@ -162,6 +162,10 @@ def check_volume_sizes(draft: Draft, machine: Machine) -> CheckResult | None:
     if not needs["user_volumes"]:
         return None
     check = f"volume.size/{machine.name}"
+    if unsized := [w.name for w in draft.topology.workloads if machine.name in w.machines and not w.storage]:
+        return CheckResult(
+            check, "fail", f"no volume size is stated for {', '.join(unsized)}", "set `storage` in the spec"
+        )
     total = sum(size_of(volume["min_size"]) for volume in needs["user_volumes"])
     volumes = f"{total / GIB:,.0f} GiB of volumes ({', '.join(v['name'] for v in needs['user_volumes'])})"
     sizes = [disk.size for disk in data] or [int(_system_size(draft, machine))]

@@ -9,6 +9,7 @@ from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.talos.layout import check_volume_sizes, disk_needs
 from meshlab.provision.systems.talos.settings import cluster_settings, node_settings
+from meshlab.provision.systems.talos.sizes import require_volume_sizes
 
 BOOT = Takes(70.0, 0.3, 2.0)
 BOOTSTRAP = Takes(20.0, 0.4, 2.0)
@@ -29,6 +30,7 @@ def talos_steps(draft: Draft) -> None:
         The topology says too little of its machines.
     """
     _check(draft.topology)
+    require_volume_sizes(draft)
     for machine in draft.cloud:
         # Bare-metal disks are inspected instead; the AWS preflight checks instance storage.
         if (sizes := check_volume_sizes(draft, machine)) and sizes.status == "fail":
