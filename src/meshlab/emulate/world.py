@@ -37,6 +37,7 @@ from meshlab.live import private_file
 from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
+from meshlab.live.talos.extensions import OFFICIAL_AMI, Extensions
 from meshlab.live.target import DialRule, Patience, ReachRule, Target
 from meshlab.model import Disk, Topology
 from meshlab.model import Machine as Planned
@@ -416,6 +417,7 @@ def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -
         instance_type=planned.instance_type,
         instance_id=instance.id if instance else "",
         installed=instance is not None,
+        extensions=OFFICIAL_AMI if instance else Extensions(),
         talos=(instance and instance.talos) or topology.versions.talos,
         disks=disks,
         memory_bytes=_size(topology, planned)[1],

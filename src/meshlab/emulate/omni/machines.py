@@ -177,6 +177,7 @@ class Machines(Mapping[str, Host]):
         built_in = self.schematics.get(uuid, hardware.kernel_arguments)
         spec = specs.MachineStatusSpec(
             schematic={
+                "invalid": bool(machine.disk.extensions.names) and not machine.disk.schematic,
                 "kernel_args": built_in,
                 "full_id": hashlib.sha256(repr(built_in).encode()).hexdigest(),
             },

@@ -11,6 +11,7 @@ from typing import Any
 
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.live import private_file
+from meshlab.live.talos.extensions import Extensions
 
 BASE62 = string.digits + string.ascii_letters
 
@@ -76,7 +77,8 @@ class Disk:
 
     def _image(self) -> dict[str, Any]:
         if not self._record.exists():
-            return {"version": self._hardware.talos} if self._hardware.installed else {}
+            preinstalled = {"version": self._hardware.talos, "schematic": self._hardware.extensions.schematic}
+            return preinstalled if self._hardware.installed else {}
         image: dict[str, Any] = json.loads(self._record.read_text())
         return image
 
@@ -94,6 +96,14 @@ class Disk:
     def schematic(self) -> str:
         """The id of the extensions that are booted; nothing where there are none."""
         return str(self._image().get("schematic", ""))
+
+    @property
+    def extensions(self) -> Extensions:
+        """The booted extensions. Their names are known only for the schematic of the preinstalled image."""
+        preinstalled = self._hardware.extensions
+        if not self._record.exists() or (self.schematic and self.schematic == preinstalled.schematic):
+            return preinstalled
+        return Extensions(schematic=self.schematic)
 
     @property
     def device(self) -> str:

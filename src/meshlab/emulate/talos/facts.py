@@ -28,6 +28,7 @@ from meshlab.live._generated import (
 )
 from meshlab.live.talos import resources as types
 from meshlab.live.talos.config_view import ConfigView
+from meshlab.live.talos.extensions import SCHEMATIC_ENTRY, Extensions
 
 if TYPE_CHECKING:
     from meshlab.emulate.talos.site import Host
@@ -86,12 +87,24 @@ def publish(machine: Host) -> None:
     servers = network_pb.TimeServerStatusSpec(ntp_servers=time_servers(machine))
     store.put(types.TIME_SERVER_STATUS, "timeservers", servers)
     publish_disks(machine)
+    _publish_extensions(store, machine.disk.extensions)
     if config is None:
         return
     store.put(types.NODENAME, "nodename", k8s_pb.NodenameSpec(nodename=machine.hostname))
     store.put(types.IDENTITY, "local", cluster_pb.IdentitySpec(node_id=machine.node_id))
     info = cluster_pb.InfoSpec(cluster_id=config.cluster_id, cluster_name=config.cluster_name)
     store.put(types.INFO, "current", info)
+
+
+def _publish_extensions(store: ResourceStore, extensions: Extensions) -> None:
+    versions = dict.fromkeys(extensions.names, "emulated")
+    if extensions.schematic:
+        versions[SCHEMATIC_ENTRY] = extensions.schematic
+    for number, (name, version) in enumerate(versions.items()):
+        spec = runtime_pb.ExtensionStatusSpec(
+            image=f"{number}.sqsh", metadata={"name": name, "version": version}
+        )
+        store.put(types.EXTENSION_STATUS, str(number), spec)
 
 
 def time_servers(machine: Host) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
+from meshlab.live.talos.extensions import Extensions
 from meshlab.live.talos.settings import TALOS_VERSION
 
 
@@ -55,6 +56,8 @@ class Hardware:
         The version of that image.
     kernel_arguments
         Of the medium or the image, as ``siderolink.api=…``.
+    extensions
+        The system extensions of the preinstalled image.
     """
 
     name: str
@@ -76,6 +79,7 @@ class Hardware:
     disks: tuple[DiskSpec, ...] = (DiskSpec("nvme0n1", 100 * 10**9),)
     memory_bytes: int = 8 * 2**30
     kernel_arguments: tuple[str, ...] = field(default=(), repr=False)
+    extensions: Extensions = field(default_factory=Extensions)
 
     @property
     def told_addresses(self) -> list[str]:

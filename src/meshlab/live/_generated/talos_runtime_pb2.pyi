@@ -91,3 +91,19 @@ class DiagnosticSpec(_message.Message):
     message: str
     details: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, message: _Optional[str] = ..., details: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ExtensionMetadata(_message.Message):
+    __slots__ = ("name", "version")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    version: str
+    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ...) -> None: ...
+
+class ExtensionStatusSpec(_message.Message):
+    __slots__ = ("image", "metadata")
+    IMAGE_FIELD_NUMBER: _ClassVar[int]
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    image: str
+    metadata: ExtensionMetadata
+    def __init__(self, image: _Optional[str] = ..., metadata: _Optional[_Union[ExtensionMetadata, _Mapping]] = ...) -> None: ...

@@ -194,6 +194,14 @@ MACHINE_STATUS = ResourceType(
     "MachineStatusSpec",
     columns=(("Stage", "{.stage}"), ("Ready", "{.status.ready}")),
 )
+EXTENSION_STATUS = ResourceType(
+    "ExtensionStatuses.runtime.talos.dev",
+    "runtime",
+    "talos_runtime",
+    "ExtensionStatusSpec",
+    aliases=("extensions",),
+    columns=(("Name", "{.metadata.name}"), ("Version", "{.metadata.version}")),
+)
 SERVICE = ResourceType(
     "Services.v1alpha1.talos.dev",
     "runtime",
@@ -339,6 +347,7 @@ TALOS_TYPES: Mapping[str, ResourceType] = {
         TIME_SERVER_STATUS,
         HOSTNAME_STATUS,
         MACHINE_STATUS,
+        EXTENSION_STATUS,
         SERVICE,
         PLATFORM_METADATA,
         SYSTEM_INFORMATION,

@@ -18,6 +18,16 @@ from meshlab.model.errors import MeshlabError
 
 TOKEN_ALPHABET = string.digits + string.ascii_lowercase
 
+_DOCUMENTS_SINCE_1_14 = frozenset(
+    {
+        "DiscoveryIdentityConfig",
+        "KubeAggregatorCAConfig",
+        "KubeAPIServerCAConfig",
+        "KubeEtcdEncryptionConfig",
+        "KubeServiceAccountConfig",
+    }
+)
+
 
 class SecretsBundleError(MeshlabError, ValueError):
     """A secrets bundle cannot be read; the message names the entry, never its value."""
@@ -25,6 +35,10 @@ class SecretsBundleError(MeshlabError, ValueError):
 
 Authority = Literal["os", "kubernetes"]
 """The authorities that can be followed by another one: that of the Talos API, and that of Kubernetes."""
+
+
+class UnsupportedConfiguration(SecretsBundleError):
+    """The configuration was read, but keeps its keys in a form that meshlab does not support."""
 
 
 @dataclass(frozen=True)
@@ -127,10 +141,16 @@ class SecretsBundle:
             An entry is missing, as in a worker's, or not what it should be.
         """
         documents = yaml_text.load_all(text.reveal())
+        kinds = {str(one.get("kind")) for one in documents if isinstance(one, Mapping)}
+        if newer := sorted(kinds & _DOCUMENTS_SINCE_1_14):
+            raise UnsupportedConfiguration(
+                f"this cluster keeps its keys in documents of Talos 1.14 or later ({', '.join(newer)}),"
+                " which meshlab cannot import yet"
+            )
         main = next((one for one in documents if isinstance(one, Mapping) and "machine" in one), {})
         machine, cluster = main.get("machine") or {}, main.get("cluster") or {}
         if cluster.get("aescbcEncryptionSecret"):
-            raise SecretsBundleError(
+            raise UnsupportedConfiguration(
                 "the API server of this cluster encrypts Secrets with aescbc; meshlab supports only secretbox"
             )
         bundle = {

@@ -68,7 +68,11 @@ class Rollout:
         """Whether a machine gets another Talos before it gets its configuration."""
         installed = machine.config is not None and machine.disk.installed
         booted = machine.talos_version, machine.disk.schematic
-        return installed and booted != (self._wanted, schematic_of(self.installer))
+        return installed and booted != (self._wanted, schematic_of(self._installer_for(machine)))
+
+    def _installer_for(self, machine: Host) -> str:
+        """Unless the cluster lists extensions, a machine keeps those that it joined with."""
+        return self.installer.replace(PLAIN, machine.hardware.extensions.schematic or PLAIN)
 
     @property
     def installer(self) -> str:
@@ -140,7 +144,7 @@ class Rollout:
                 "machine.LifecycleService" not in minor(version).lacking_services
                 for version in (machine.talos_version, self._wanted)
             )
-            image = self.installer
+            image = self._installer_for(machine)
             boot = machine.boot_id
             if beside:
                 await self._install(machine, image)

@@ -11,14 +11,15 @@ from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.live._generated import lifecycle_pb2
 from meshlab.live.talos.accepted.minors import UnknownTalos, minor
+from meshlab.live.talos.extensions import EMPTY_SCHEMATIC
+from meshlab.live.talos.extensions import schematic_of as schematic_of
 
 if TYPE_CHECKING:
     from meshlab.emulate.talos.site import Host
 
 pb: Any = lifecycle_pb2
 
-PLAIN = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
-"""The Image Factory's schematic without extensions."""
+PLAIN = EMPTY_SCHEMATIC
 
 
 def version_of(image: str) -> str:
@@ -39,12 +40,6 @@ def version_of(image: str) -> str:
     except UnknownTalos as error:
         raise Fault("UNKNOWN", f"error validating installer image {image!r}: {error}") from None
     return tag
-
-
-def schematic_of(image: str) -> str:
-    """Give the id of the extensions that an installer of the Image Factory has; nothing for one without any."""
-    found = image.partition(":")[0].rpartition("/")[2]
-    return found if image.startswith("factory.talos.dev/") and found != PLAIN else ""
 
 
 class ImageCalls:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from meshlab.model.errors import MeshlabError
-from meshlab.model.review.versions.known import numbers, spans, written
+from meshlab.model.review.versions.known import numbers, span, spans, written
 
 Number = tuple[int, int]
 
@@ -104,6 +104,19 @@ def mismatch(talos: str, kubernetes: str) -> str:
     return ""
 
 
+def unmanaged(software: str, version: str) -> str:
+    """Explain why `apply` cannot manage a version of ``talos`` or ``kubernetes``; empty if it can."""
+    supported = span("meshlab", software)
+    assert supported is not None
+    if supported.has(numbers(version)[:2]):
+        return ""
+    name = software.capitalize()
+    return (
+        f"meshlab manages {name} {written(supported.lowest)} to {written(supported.highest)}. On {name} {version},"
+        " `meshlab apply` could no longer replace a machine or unseal Vault"
+    )
+
+
 def minor(version: str) -> Minor:
     """Gives what a version of Talos, such as ``v1.13.9``, is like.
 
@@ -120,5 +133,6 @@ def minor(version: str) -> Minor:
     why = f": {LATER}" if number > max(MINORS) else ""
     raise UnknownTalos(
         f"Talos {version or '(no version)'} cannot be brought up{why}. meshlab writes configurations for Talos {known};"
-        " name a release of one of them in the spec (versions: talos)"
+        " name a release of one of them in the spec (versions: talos). If the cluster already runs another version,"
+        " keep that version in the spec and configure it with talosctl or Omni"
     )

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_text import with_entries
 from meshlab.live.talos.secrets_bundle import newest, turn_of, turned
 from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import Context
@@ -138,9 +139,7 @@ class Followed(Operation):
         )
         if authorities_in(part) == authorities_in(wanted):
             return None
-        part.pop("acceptedCAs", None)
-        part.update(wanted)
-        return Secret(yaml_text.dump_all(documents), name="machine configuration")
+        return with_entries(config, PARTS[self._which], {"acceptedCAs": None, **wanted})
 
     def _speaks(self, context: Context, before: Mapping[str, str]) -> Probe:
         """Whether it does what its configuration says; `before`: the processes that did not know of it."""

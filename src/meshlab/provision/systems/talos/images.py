@@ -7,6 +7,7 @@ from typing import Any
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_text import with_scalar
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
@@ -29,6 +30,8 @@ class ImageVersion(Operation):
         with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
             image = text_at(client, str(self.settings["place"]))
         wanted = retagged(image, str(self.settings["version"]))
+        if not image and self.settings["place"] == INSTALLER:
+            return Found({"said": "the machine config names no installer image"})
         if not image:
             return Absent(f"the machine config does not set {self.settings['place']}")
         return Found(
@@ -50,8 +53,9 @@ class ImageVersion(Operation):
                 raise StepFailed(f"{self.step.title}: the machine config has no image at {place}")
             wanted = retagged(image, str(self.settings["version"]))
             if image != wanted:
+                edited = with_scalar(config, place, wanted)
                 self.before(client, wanted, context)
-                client.apply_configuration(_with(config, place, wanted), mode="no-reboot")
+                client.apply_configuration(edited, mode="no-reboot")
         return {"image": wanted}
 
 
@@ -62,15 +66,6 @@ def text_at(client: Any, place: str, config: Secret[str] | None = None) -> str:
     text = config or client.machine_configuration()
     documents = [document for document in yaml_text.load_all(text.reveal()) if document]
     return str(ConfigView(documents).at(place) or "")
-
-
-def _with(config: Secret[str], place: str, value: str) -> Secret[str]:
-    from meshlab.live.talos.patch import patched
-
-    patch: Any = value
-    for key in reversed(place.split(".")):
-        patch = {key: patch}
-    return Secret(patched(config.reveal(), [yaml_text.dump_all([patch])]), name="machine configuration")
 
 
 def retagged(image: str, version: str) -> str:
