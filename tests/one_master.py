@@ -33,6 +33,7 @@ def told(
     step: Step,
     story: Callable[[Cluster, Context, Step], Any],
     talos: str = "v1.13.9",
+    **hardware: Any,
 ) -> None:
     """Runs a story about one master that has the configuration of a step of the plan, and runs this Talos."""
 
@@ -43,7 +44,7 @@ def told(
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
                 config = wanted_config(context, step.settings)
                 master = site.machine(
-                    "master-2", 21, user_data=config, installed=True, platform="aws", talos=talos
+                    "master-2", 21, user_data=config, installed=True, platform="aws", talos=talos, **hardware
                 )
                 await master.power_on()
                 at = moved(step, site.address(21))

@@ -167,6 +167,11 @@ class HealthyCluster:
         chains = {w.name: w.machines[0] for w in self.topology.workloads if w.role != "vault"}
         return [_pod(f"{name}-0", machine, not self.away(machine)) for name, machine in chains.items()]
 
+    def pages(self, path: str, selectors: Any = None) -> Iterator[Any]:
+        *_, namespace, resource = path.split("/")
+        items = self.list("v1", {"nodes": "Node", "pods": "Pod"}[resource], namespace)
+        yield {"items": items}
+
     # -- Vault
 
     @contextmanager

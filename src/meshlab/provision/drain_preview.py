@@ -1,4 +1,6 @@
-"""What a reboot, upgrade or removal does to pods, predicted from the spec node by node in plan order.
+"""What a reboot, upgrade or removal does to pods, predicted node by node in plan order.
+
+It starts from the running pods if they were read when the plan was made, and otherwise from the spec.
 
 The preview is not part of the plan and does not affect its hash. After a blocked drain, it continues as if the blocked
 pods had stayed on their node.
@@ -8,14 +10,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any, Literal
 
+from meshlab.model.errors import MeshlabError
 from meshlab.model.failover import failover_assumptions, initial_placement
 from meshlab.model.plain_text import listed
 from meshlab.model.serving import dependencies
 
 if TYPE_CHECKING:
+    from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.model.scheduling.scheduler import Pod, Scheduler
     from meshlab.provision.plan.plan import Plan
@@ -73,8 +77,31 @@ class NodeDrain:
         return f"{self.action} {listed(self.machines)}: {'; '.join(parts) or 'no pods to move'}"
 
 
+def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
+    """Return the plan with the cluster's workloads for its preview; unchanged if a part of them cannot be read."""
+    from meshlab.live.kubernetes_snapshot import read_kubernetes
+    from meshlab.model.exchange.from_snapshot import with_workloads
+    from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
+    from meshlab.provision.systems.session import opened
+
+    if not any(_turns(plan, topology)):
+        return plan
+    try:
+        with opened(target, topology.name) as context:
+            api = context.connections.kubernetes
+            if not api.ready():  # each list would wait for its timeout
+                return plan
+            snapshot = read_kubernetes(api, WORKLOAD_KINDS)
+        if not all(snapshot.covers(kind) for kind in WORKLOAD_KINDS):
+            return plan
+        return replace(plan, observed=with_workloads(topology, snapshot))
+    except MeshlabError:  # a reboot must be possible without Kubernetes; the preview names its source
+        return plan
+
+
 def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
     """Return the predicted effect of each drain and reboot. DaemonSet and static pods stay and are not listed."""
+    topology = plan.observed or topology
     turns = list(_turns(plan, topology))
     if not turns or not topology.all_workloads:
         return ()
@@ -92,13 +119,15 @@ def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
 
 def drain_notices(plan: Plan, topology: Topology) -> list[str]:
     """Summarise the preview in a few lines, worst nodes first, with its assumptions."""
+    topology = plan.observed or topology
+    source = "the running cluster" if plan.observed else "the spec"
     drains = [drain for drain in preview_drains(plan, topology) if drain.pods]
     if not drains:
-        return []
+        return _missing_waits(plan)
     drains.sort(key=lambda d: (not d.count("blocked"), not d.count("pending"), not d.interrupted))
     total = Counter(pod.outcome for drain in drains for pod in drain.pods)
     lines = [
-        f"pods, predicted from the spec: {total['moves']} moving, {total['waits']} waiting for their node, "
+        f"pods, predicted from {source}: {total['moves']} moving, {total['waits']} waiting for their node, "
         f"{total['pending']} Pending, {total['blocked']} blocking a drain",
         *map(str, drains[:_MAX_LINES]),
     ]
@@ -110,7 +139,15 @@ def drain_notices(plan: Plan, topology: Topology) -> list[str]:
         for p in d.pods
     ):
         lines.append("a reboot does not drain the node, so PodDisruptionBudgets do not delay it")
-    return [*lines, *failover_assumptions(topology)]
+    return [*lines, *failover_assumptions(topology), *_missing_waits(plan)]
+
+
+def _missing_waits(plan: Plan) -> list[str]:
+    """Warn about a reboot without a Kubernetes client, and about a resumed plan of an earlier release."""
+    operations = {step.operation for step in plan}
+    if operations & {"talos.reboot", "talos.upgrade"} and "kubernetes.recovered" not in operations:
+        return ["this plan does not wait for workloads: run it step by step, and check them after each node"]
+    return []
 
 
 def _turns(plan: Plan, topology: Topology) -> Iterator[tuple[tuple[str, ...], tuple[str, ...], Action]]:

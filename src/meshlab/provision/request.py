@@ -27,7 +27,7 @@ OPTION_NAMES = {
     "make_room": "wipe_ephemeral",
 }
 """The option for each field of `Asked` that is named differently."""
-_MODIFIERS = ("lost", "snapshot", "leave_out", "aws_only")
+_MODIFIERS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image")
 
 
 def _flag(field: str) -> str:
@@ -72,6 +72,10 @@ class Asked:
         Whether to take everything away, and the dead machines that this does not wait for.
     aws_only
         Whether a destroy removes only the AWS resources, without contacting Omni or any machine.
+    installer_image
+        Installer images for a Talos upgrade, each as ``[MACHINE=]IMAGE``.
+    adopt
+        Whether to take ownership of existing resources that this state did not create.
     """
 
     reboot: tuple[str, ...] = ()
@@ -92,6 +96,8 @@ class Asked:
     destroy: bool = False
     leave_out: tuple[str, ...] = ()
     aws_only: bool = False
+    installer_image: tuple[str, ...] = ()
+    adopt: bool = False
 
     def __post_init__(self) -> None:
         if not (self.recover or self.save) and str(self.snapshot) in get_args(Recovered):
@@ -116,6 +122,10 @@ class Asked:
                 "applies only when retiring a machine or recovering etcd",
                 "add --retire MACHINE or --recover etcd",
             )
+        if self.installer_image and self.upgrade != "talos":
+            raise InputError.single(
+                "--installer-image", "applies only to a Talos upgrade", "add --upgrade talos"
+            )
         if self.snapshot and not self.recover:
             raise InputError.single(
                 "--snapshot", "expected etcd or vault", "to restore from a file, add --recover etcd or vault"
@@ -138,6 +148,8 @@ class Asked:
         from meshlab.provision.maintenance.recovery import etcd, vault_copy
         from meshlab.provision.maintenance.rotation import authority, jwt, seal, shares
 
+        if any(step.operation == "strongbox.adopt" for step in plan):
+            return cls(adopt=True)
         if plan.aws_only:
             return cls(destroy=True, aws_only=True)
         if plan.purpose == "destroy":
@@ -181,7 +193,13 @@ class Asked:
         looked
             Whether a new plan is compared with the live systems.
         """
-        from meshlab.provision.bringup import destroy, plan_bringup
+        from meshlab.provision.drain_preview import with_running_pods
+
+        plan = self._select(topology, target, mode, looked)
+        return with_running_pods(plan, topology, target) if looked else plan
+
+    def _select(self, topology: Topology, target: Target, mode: Mode | None, looked: bool) -> Plan:
+        from meshlab.provision.bringup import destroy, plan_adoption, plan_bringup
         from meshlab.provision.maintenance import (
             clocks,
             defragment,
@@ -195,6 +213,8 @@ class Asked:
         from meshlab.provision.maintenance.recovery import etcd, vault, vault_copy
         from meshlab.provision.maintenance.rotation import authority, jwt, seal, shares
 
+        if self.adopt:
+            return plan_adoption(topology, target, mode)
         if self.destroy:
             return destroy(
                 topology, target, mode, leave_out=self.leave_out, aws_only=self.aws_only, looked=looked
@@ -228,7 +248,9 @@ class Asked:
         if self.recover:
             return etcd.plan_recovery(topology, target, self.lost, self.snapshot)
         if self.upgrade:
-            return upgrade.plan_upgrade(topology, target, self.upgrade, looked=looked)
+            return upgrade.plan_upgrade(
+                topology, target, self.upgrade, looked=looked, installer_images=self.installer_image
+            )
         return plan_bringup(topology, target, mode, looked=looked)
 
     def command(self, spec: str, target: str = "embedded") -> str:

@@ -46,17 +46,18 @@ def test_a_sealed_pod_is_seen_although_the_first_list_of_pods_is_lost(cluster: T
 
     def listed(*_: object) -> list[dict[str, Any]]:
         if next(failures, None) is not None:
-            raise KubernetesError(429, "TooManyRequests", "try again later")
-        return [
+            raise KubernetesError("try again later", 429, "TooManyRequests")
+        pods = [
             {"metadata": {"name": f"vault-{n}"}, "spec": {"nodeName": f"master-{n + 1}"}} for n in range(3)
         ]
+        return [{"items": pods}]
 
     @contextmanager
     def vault(pod: str) -> Iterator[object]:
         yield SimpleNamespace(health=lambda: SimpleNamespace(initialized=True, sealed=pod == "vault-1"))
 
     asking: Any = SimpleNamespace(
-        machines_down=lambda _: (), kubernetes=SimpleNamespace(list=listed), vault=vault, strongbox=()
+        machines_down=lambda _: (), kubernetes=SimpleNamespace(pages=listed), vault=vault, strongbox=()
     )
     asking.target = SimpleNamespace(clients=None)
     (group,) = [one for one in cluster.raft_groups if one.name == "vault"]
@@ -78,7 +79,7 @@ def test_pods_are_listed_only_if_etcd_has_quorum_or_the_api_is_ready(
     calls = []
     connections = SimpleNamespace(
         machines_down=lambda _: down,
-        kubernetes=SimpleNamespace(ready=lambda: ready, list=lambda *call: calls.append(call) or []),
+        kubernetes=SimpleNamespace(ready=lambda: ready, pages=lambda *call: calls.append(call) or []),
         target=SimpleNamespace(clients=None),
         strongbox=(),
     )

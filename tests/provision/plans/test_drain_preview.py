@@ -18,7 +18,7 @@ from workload_clusters import app, rack
 
 ONE_AT_A_TIME = DisruptionBudget(max_unavailable=1)
 STEPS = {
-    "upgrade": lambda draft, machine, before: upgrade._talos(draft, machine, "v1.14.0", before),
+    "upgrade": lambda draft, machine, before: upgrade._talos(draft, machine, None, "", before),
     "remove": lambda draft, machine, before: [retire._leave(draft, machine, False, (), before)],
     "reboot": lambda draft, machine, before: [reboot.reboot_step(draft, machine, before)],
     "reboot-at-once": lambda draft, machine, before: [reboot.reboot_step(draft, machine, ())],

@@ -57,7 +57,7 @@ def test_an_open_run_is_matched_by_its_work_and_not_its_wording(
     cluster: Topology, target: Target, change: dict[str, Any], resumed: bool
 ) -> None:
     plan = plan_reboot(cluster, target, ["worker-1"])
-    steps = (replace(plan.steps[0], **change), *plan.steps[1:])
+    steps = tuple(replace(step, **change) if step.operation == "talos.reboot" else step for step in plan)
     old = begin(replace(plan, name="an older name", steps=steps), target)
     assert (plan_reboot(cluster, target, ["worker-1"]).run == old.run) is resumed
 

@@ -34,7 +34,9 @@ def given(
     patched.setattr(Situation, "troubles", {"master-1": first} if first else {})
     patched.setattr(Situation, "silent", frozenset())
     patched.setattr(Situation, "etcd", Roll(MASTERS[1], voters, voters, ()))
-    patched.setattr(Connections, "kubernetes", SimpleNamespace(list=lambda *_: list(volumes)))
+    patched.setattr(
+        Connections, "kubernetes", SimpleNamespace(list=lambda *_: list(volumes), ready=lambda: False)
+    )
 
 
 def test_a_master_is_emptied_after_a_copy_and_taken_out_by_the_others(
@@ -42,7 +44,7 @@ def test_a_master_is_emptied_after_a_copy_and_taken_out_by_the_others(
 ) -> None:
     given(monkeypatch, FULL, [volume("/var/mnt/vault", "master-1"), volume("/var/local/db", "master-2")])
     plan = ROOM.plan(cluster, target)
-    save, empty = plan.steps[:2]
+    save, _, empty = plan.steps[:3]
     assert save.settings["address"] == MASTERS[1] and save.id in plan.ancestors(empty.id)
     assert list(empty.settings["control_plane"]) == list(MASTERS[1:])
     assert "vault/voters-after-master-1" in plan.descendants(empty.id) and Asked.of(plan, cluster) == ROOM
@@ -53,7 +55,7 @@ def test_a_clock_is_seen_to_be_right_before_anything_goes_on(
 ) -> None:
     given(monkeypatch, Troubles({}, -573.0))
     plan = CLOCKS.plan(cluster, target)
-    assert [step.operation for step in plan][:3] == ["talos.reboot", "talos.clock", "talos.etcd-voters"]
+    assert [step.operation for step in plan][1:4] == ["talos.reboot", "talos.clock", "talos.etcd-voters"]
     assert Asked.of(plan, cluster) == CLOCKS
 
 

@@ -113,7 +113,7 @@ def test_what_can_still_go_wrong_is_said_before_an_upgrade_through_omni_is_appro
     cluster: Topology, target: Target
 ) -> None:
     """Talos drains by itself before 1.13, and reboots after 5 minutes whatever the budget says."""
-    older = replace(cluster, versions=replace(cluster.versions, talos="v1.12.11"))
+    older = replace(cluster, versions=replace(cluster.versions, talos="v1.12.11", kubernetes="v1.35.4"))
     sealed_by_a_key = tuple(
         replace(one, seal="awskms") if isinstance(one, Workload) else one for one in cluster.components
     )
@@ -126,7 +126,9 @@ def test_what_can_still_go_wrong_is_said_before_an_upgrade_through_omni_is_appro
         plan = plan_upgrade(topology, replace(target, mode="omni"), "talos", looked=False)
         told[name] = cautions(plan)
         assert Plan.from_dict(plan.to_dict()).hash == plan.hash
-    assert told["held"] != told["late"] and "5 minutes" in told["late"][0] and told["none"] == []
+    assert told["held"] != told["late"] and "5 minutes" in told["late"][0]
+    assert "Vault" not in told["none"][0]
+    assert all("Omni controls the order" in lines[0] for lines in told.values())
 
 
 def test_a_plan_tells_the_command_that_goes_on_with_it(cluster: Topology, target: Target) -> None:

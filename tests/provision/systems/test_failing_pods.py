@@ -54,6 +54,9 @@ class Failing:
     def list(self, version: str, kind: str, namespace: str = "") -> Any:
         return [next(self.pods)] if kind == "Pod" else []
 
+    def pages(self, path: str, selectors: Any = None) -> Any:
+        return [{"items": [next(self.pods)] if path.endswith("/pods") else []}]
+
     def pod_logs(self, namespace: str, name: str, *, previous: bool, **_: object) -> str:
         return LOG if previous else ""
 

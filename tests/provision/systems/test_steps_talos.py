@@ -201,7 +201,7 @@ def test_a_reboot_whose_end_nobody_recorded_is_found_by_the_boot_id(
 
     async def story(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
-        again = moved(reboot, site.address(21))
+        again = moved(replace(reboot, needs=()), site.address(21))
         plan, journal = plan_of(again, purpose="maintenance"), context.journal
         assert journal is not None
         journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)

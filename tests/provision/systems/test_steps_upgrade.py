@@ -12,6 +12,8 @@ import pytest
 
 import talos_site
 from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.talos.config_text import with_entries
+from meshlab.live.talos.extensions import Extensions, read_extensions
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
@@ -25,6 +27,7 @@ from meshlab.provision.systems.kubernetes.upgrading import proxy_runs
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos.configuration import wanted_config
 from meshlab.provision.systems.talos.images import INSTALLER, retagged, text_at
 from meshlab.provision.systems.talos.rebooting import Reboot
 from message_values import absent, values
@@ -70,6 +73,50 @@ def test_a_talos_is_installed_beside_the_running_one_and_booted_after(
         assert (await call(text_at, site.client(21), INSTALLER)).endswith("installer:v1.13.9")
 
     told(tmp_path, target, configure, story, talos="v1.13.7")
+
+
+def test_a_machine_keeps_the_extensions_of_its_disk_image(
+    tmp_path: Path, target: Target, configure: Step, upgrade: Plan
+) -> None:
+    extensions = Extensions(("iscsi-tools",), "a1" * 32)
+
+    async def story(site: Cluster, context: Context, step: Step) -> None:
+        await looked(step, context, Found)
+        machine = site.site.machines["master-2"]
+        for kind in ("install", "upgrade"):
+            unchecked = moved(upgrade[f"talos/{kind}-master-2"], site.address(21))
+            with pytest.raises(StepFailed, match="iscsi-tools"):
+                await call(operation_for(unchecked).perform, context)
+            assert machine.boots == 1
+            image = f"factory.talos.dev/installer/{extensions.schematic}:v1.13.9"
+            explicit = replace(unchecked, settings={**unchecked.settings, "image": image})
+            await call(operation_for(explicit).perform, context)
+        assert machine.talos_version == "v1.13.9"
+        assert await call(read_extensions, site.client(21)) == extensions
+
+    told(tmp_path, target, configure, story, talos="v1.13.7", extensions=extensions)
+
+
+def test_apply_stages_a_change_that_would_reboot_a_worker(
+    tmp_path: Path, target: Target, cluster: Topology
+) -> None:
+    plan = plan_bringup(cluster, target, looked=False)
+
+    async def story(site: Cluster, context: Context, step: Step) -> None:
+        await looked(step, context, Found)
+        configure = moved(plan["talos/worker-1-config"], site.address(22))
+        configure.settings["node"]["user_volumes"] = []
+        configure.settings["cluster"]["endpoint"] = f"https://{site.address(21)}:6443"
+        edited = with_entries(
+            wanted_config(context, configure.settings), "machine", {"env": {"no_proxy": "a"}}
+        )
+        worker = site.machine("worker-1", 22, user_data=edited, installed=True, platform="aws")
+        await worker.power_on()
+        await looked(configure, context, Found, lambda probe: probe.differs)
+        result = await call(operation_for(configure).perform, context)
+        assert result["staged"] and worker.boots == 1
+
+    told(tmp_path, target, plan["talos/master-2-config"], story)
 
 
 def test_a_talos_that_was_never_published_ends_the_upgrade_before_anything_stops(
@@ -197,9 +244,9 @@ class Api:
     def cordon(self, node: str, on: bool = True) -> None:
         self.node["spec"]["unschedulable"] = on
 
-    def list(self, *_: str, fields: str) -> list[dict[str, Any]]:
-        assert fields == "spec.nodeName=master-2"
-        return list(self.pods.values())
+    def pages(self, path: str, selectors: Any = None) -> list[dict[str, Any]]:
+        assert selectors == {"fieldSelector": "spec.nodeName=master-2"}
+        return [{"items": list(self.pods.values())}]
 
     def evict(self, namespace: str, pod: str) -> None:
         if pod == self.held:
@@ -209,7 +256,11 @@ class Api:
 
 
 def pod(name: str, **metadata: Any) -> dict[str, Any]:
-    return {"metadata": {"name": name, "namespace": "vault", **metadata}, "status": {"phase": "Running"}}
+    return {
+        "metadata": {"name": name, "namespace": "vault", **metadata},
+        "spec": {"nodeName": "master-2"},
+        "status": {"phase": "Running"},
+    }
 
 
 def test_pods_leave_within_their_budgets_and_what_belongs_to_the_machine_stays(

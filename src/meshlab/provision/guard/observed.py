@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from meshlab.live.no_way import NoWay
 from meshlab.live.target import Target
 from meshlab.model import RaftGroup, Topology
+from meshlab.model.snapshot import Outcome, Record
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members, Membership, raft_groups
@@ -123,11 +124,7 @@ class Observed:
         planned, listed = Members.as_planned(group), self._pods()
         if listed is None:
             return planned
-        pods = {
-            str(pod["metadata"]["name"]): str(pod["spec"].get("nodeName", ""))
-            for pod in listed
-            if str(pod["metadata"]["name"]).startswith(f"{SET}-")
-        }
+        pods = {pod.name: pod.node for pod in listed if pod.name.startswith(f"{SET}-")}
         up = sorted(pod for pod, machine in pods.items() if machine in set(group.voters) - self.down())
         state = self._autopilot(up)
         healthy = {server.node for server in state.servers if server.healthy} if state else set()
@@ -139,27 +136,30 @@ class Observed:
         voters = frozenset(pods.get(pod, pod) for pod in state.voters)
         return Members(voters & planned.voters, idle & voters, voters - planned.voters)
 
-    def _pods(self) -> list[dict[str, Any]] | None:
+    def _pods(self) -> list[Record] | None:
         """Lists Vault's pods. One lost answer must not hide a sealed one: a server that is there is asked again."""
         from meshlab.live.kubernetes import KubernetesError
+        from meshlab.live.kubernetes_snapshot import list_kind
         from meshlab.provision.cluster.strongbox import StrongboxError
         from meshlab.provision.manifests.vault import NAMESPACE
 
+        denied = "the quorum guard was denied access to Vault"
+        try:
+            api = self._connections.kubernetes
+        except StrongboxError:
+            return None
+        except KubernetesError as error:  # the kubeconfig cannot be used
+            raise StepFailed(f"{denied}: {error}", "needs-you") from None
         until = time.monotonic() + LOOK_S
         for _ in range(TRIES):
-            try:
-                api = self._connections.kubernetes
-                # Without etcd, a list hangs until it times out on every API server; /readyz fails at once.
-                if self._etcd_lost() and not api.ready():
-                    break
-                return api.list("v1", "Pod", NAMESPACE)
-            except StrongboxError:
+            # Without etcd, a list hangs until it times out on every API server; /readyz fails at once.
+            if self._etcd_lost() and not api.ready():
                 break
-            except KubernetesError as error:
-                if error.status == 403:
-                    raise StepFailed(
-                        f"the quorum guard was denied access to Vault: {error}", "needs-you"
-                    ) from None
+            snapshot = list_kind(api, "Pod", NAMESPACE)
+            if snapshot.covers("Pod", NAMESPACE):
+                return snapshot.of("Pod")
+            if any(read.outcome is Outcome.DENIED for read in snapshot.reads):
+                raise StepFailed(f"{denied}: {snapshot.why_unread('Pod', NAMESPACE)}", "needs-you")
             if time.monotonic() > until:
                 break
         return None

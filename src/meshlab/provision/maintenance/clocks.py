@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.maintenance.back import control_plane_back, pods_back
+from meshlab.provision.maintenance.back import machine_recovered, record_workloads
 from meshlab.provision.maintenance.reboot import reboot_step
 from meshlab.provision.maintenance.retire import CALL
 from meshlab.provision.plan.draft import CannotPlan, Draft
@@ -39,6 +39,7 @@ def _write(draft: Draft, situation: Situation) -> None:
     told, ends = situation.troubles, list[str]()
     for machine in draft.topology.machines:
         if machine.name in told and told[machine.name].clock_is_off:
+            recorded = record_workloads(draft, [machine], *ends, repair=True)
             right = draft.add(
                 f"talos/clock-{machine.name}",
                 "talos.clock",
@@ -46,10 +47,10 @@ def _write(draft: Draft, situation: Situation) -> None:
                 f"The clock is {told[machine.name].clock}, which affects leases and certificates. Talos sets it at"
                 " boot.",
                 CALL,
-                reboot_step(draft, machine, ends),
+                reboot_step(draft, machine, [recorded]),
                 settings={"address": machine.address},
             )
-            ends = pods_back(draft, machine, control_plane_back(draft, machine, right))
+            ends = [machine_recovered(draft, machine, right)]
     if ends:
         return
     if cut_off := [name for name, one in told.items() if one.ahead is None]:

@@ -10,7 +10,13 @@ from collections.abc import Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.maintenance.back import control_plane_back, pods_back
+from meshlab.provision.maintenance.back import (
+    control_plane_back,
+    machine_ready,
+    pods_back,
+    record_workloads,
+    workloads_recovered,
+)
 from meshlab.provision.maintenance.retire import CALL
 from meshlab.provision.maintenance.room import insist_on_nothing_to_lose
 from meshlab.provision.maintenance.saving import save_etcd
@@ -52,15 +58,18 @@ def _write(draft: Draft, situation: Situation) -> None:
     last = save_etcd(draft, roll.serving)
     for stranger in roll.strangers:
         last = _taken_out(draft, roll, stranger, last)
-    ends = [last]
+    # The workloads are awaited once, at the end: the waits for etcd and Vault need all these nodes.
+    ends = [record_workloads(draft, voteless, last, repair=True) if voteless else last]
     for master in voteless:
-        ends = [_joined(draft, roll, master, ends)]
+        ends = [machine_ready(draft, master, _joined(draft, roll, master, ends))]
     if not voteless:
         why = "Confirms that the remaining etcd members agree on the member list."
         title, group = f"Wait for {len(roll.voters)} etcd voters", {"control_plane": draft.control_plane}
         draft.add("talos/etcd-voters", "talos.etcd-voters", title, why, VOTERS, last, settings=group)
     for master in voteless:
         ends = pods_back(draft, master, control_plane_back(draft, master, ends[0]))
+    if voteless:
+        workloads_recovered(draft, voteless, *ends)
 
 
 def _insist(draft: Draft, situation: Situation, roll: Roll, voteless: Sequence[Machine]) -> None:

@@ -3,10 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
-from meshlab.provision.maintenance.back import control_plane_back, pods_back
+from meshlab.provision.maintenance.back import (
+    control_plane_back,
+    machine_ready,
+    machine_recovered,
+    pods_back,
+    record_workloads,
+    workloads_recovered,
+)
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
@@ -20,7 +28,7 @@ def plan_reboot(
 ) -> Plan:
     """Gives the plan that reboots machines, one after the other, and brings back what a reboot leaves undone.
 
-    After each machine: etcd has all its voters again, Vault's pods are unsealed and vote, chain nodes serve.
+    After each machine, the run waits for etcd, the Node, Vault and the workloads that the machine ran.
     Where a run of the very same steps was begun and is not finished, its plan is given again.
 
     Parameters
@@ -41,14 +49,57 @@ def plan_reboot(
         if name in machines[:number]:
             raise InputError.single("--reboot", f"{name} is listed twice", "list each machine once")
 
-    def write(draft: Draft, _: Situation) -> None:
-        before: list[str] = []
-        for name in machines:
-            machine = topology.machine(name)
-            last = reboot_step(draft, machine, () if at_once else before)
-            before = pods_back(draft, machine, control_plane_back(draft, machine, last))
+    selected = [topology.machine(name) for name in machines]
+    alone = len(selected) == 1
 
-    return planned(topology, target, f"Reboot {', '.join(machines)}", write, fresh=fresh)
+    def write(draft: Draft, situation: Situation) -> None:
+        if alone and _only_talos_is_bound(situation):
+            _without_kubernetes(draft, selected[0])
+        elif at_once and not alone:
+            _together(draft, selected)
+        else:
+            before: list[str] = []
+            for machine in selected:
+                recorded = record_workloads(draft, [machine], *before, repair=alone)
+                before = [
+                    machine_recovered(draft, machine, reboot_step(draft, machine, [recorded]), alone=alone)
+                ]
+
+    def same(plan: Plan) -> bool:
+        """Compare only the reboots, because plans of earlier releases have fewer waits."""
+        reboots = [step for step in plan if step.operation == "talos.reboot"]
+        wanted = Draft(topology, target)
+        for machine in selected:
+            reboot_step(wanted, machine, ())
+        together = len({step.needs for step in reboots}) == 1
+        return (
+            [replace(step, needs=()).work for step in reboots] == [step.work for step in wanted.steps]
+            and together == (at_once or alone)
+            and not any(step.operation == "talos.clock" for step in plan)
+        )
+
+    return planned(topology, target, f"Reboot {', '.join(machines)}", write, same=same, fresh=fresh)
+
+
+def _only_talos_is_bound(situation: Situation) -> bool:
+    if situation.context.target.clients is None:
+        return False
+    systems = situation.context.connections.systems
+    return "talos" in systems and "kubernetes" not in systems
+
+
+def _without_kubernetes(draft: Draft, machine: Machine) -> None:
+    last = control_plane_back(draft, machine, reboot_step(draft, machine, ()))
+    pods_back(draft, machine, machine_ready(draft, machine, last, alone=True, kubernetes=False))
+
+
+def _together(draft: Draft, machines: Sequence[Machine]) -> None:
+    recorded = record_workloads(draft, machines, repair=True)
+    ends: list[str] = []
+    for machine in machines:
+        last = control_plane_back(draft, machine, reboot_step(draft, machine, [recorded]))
+        ends += pods_back(draft, machine, machine_ready(draft, machine, last))
+    workloads_recovered(draft, machines, *ends)
 
 
 def rebooted(plan: Plan) -> list[str]:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
+from meshlab.provision.maintenance.back import record_workloads, workloads_recovered
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
@@ -53,7 +54,11 @@ def plan_retirement(
         masters = _members(situation) if any(m.role == "control-plane" for m in leaving) else ()
         before: Sequence[str] = ()
         for machine in leaving:
-            before = [_leave(draft, machine, machine.name in lost, masters, before)]
+            before = [
+                _leave(
+                    draft, machine, machine.name in lost, masters, before, rolling=machine is not leaving[-1]
+                )
+            ]
 
     return planned(topology, target, f"Retire {', '.join(machines)}", write, same=same)
 
@@ -108,13 +113,24 @@ def _members(situation: Situation) -> tuple[str, ...]:
     return situation.etcd.members
 
 
-def _leave(draft: Draft, machine: Machine, lost: bool, masters: Sequence[str], before: Sequence[str]) -> str:
+def _leave(
+    draft: Draft,
+    machine: Machine,
+    lost: bool,
+    masters: Sequence[str],
+    before: Sequence[str],
+    *,
+    rolling: bool = False,
+) -> str:
     """Adds one machine's steps and gives the last of them; `masters` are those in etcd now."""
     name, last = machine.name, list(before)
     others = [address for address in masters if address != machine.address]
     if machine.role == "control-plane" and draft.cloud and own_name(draft):
         last = [leaves_name_step(draft, machine, others, *last)]
-    if not lost:
+    if rolling and not lost:
+        drained = _drained(draft, machine, [record_workloads(draft, [machine], *last)])
+        last = [workloads_recovered(draft, [machine], drained)]
+    elif not lost:
         last = [_drained(draft, machine, last)]
     if draft.mode == "omni":
         last = [_released(draft, machine, lost, last)]

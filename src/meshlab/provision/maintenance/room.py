@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.maintenance.back import control_plane_back, pods_back
+from meshlab.provision.maintenance.back import machine_recovered, record_workloads
 from meshlab.provision.maintenance.saving import save_etcd
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
@@ -102,11 +102,11 @@ def _write(draft: Draft, situation: Situation, machine: Machine) -> None:
         f"The volume is {used[OF_THE_SYSTEM]:.0%} full. Images are pulled again and any etcd data is resynced from"
         " peers. User volumes are kept.",
         REBOOT,
-        *before,
+        record_workloads(draft, [machine], *before, repair=True),
         settings=settings,
         natural_key=f"boot ID of {machine.address}",
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.BOOTING),),
         caution="Destroys all logs and pod data outside user volumes. `meshlab incident collect` saves the logs.",
     )
-    pods_back(draft, machine, control_plane_back(draft, machine, last))
+    machine_recovered(draft, machine, last, alone=True)

@@ -9,7 +9,7 @@ from meshlab.model import LiveError, Machine, Topology
 from meshlab.model.review.versions.known import numbers
 from meshlab.provision.situation import insisted, of_each
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.reading import read_kinds
 from meshlab.provision.systems.kubernetes.upgrading import own_pods
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 
@@ -52,12 +52,8 @@ def running(context: Context, topology: Topology) -> Running:
             f"{', '.join(silent)}: Talos API unreachable. An upgrade needs every node up; check `meshlab status`"
         )
 
-    def nodes() -> dict[str, str]:
-        with kubernetes_errors("reading the nodes"):
-            found = context.connections.kubernetes.list("v1", "Node")
-        return {node["metadata"]["name"]: str(node["status"]["nodeInfo"]["kubeletVersion"]) for node in found}
-
-    known = insisted(nodes)
+    nodes = insisted(lambda: read_kinds(context, "reading the nodes", "Node")).of("Node")
+    known = {node.name: str(node.get("status", "nodeInfo", "kubeletVersion")) for node in nodes}
     missing = [machine.name for machine in topology.machines if machine.name not in known]
     if missing:
         raise LiveError(f"{', '.join(missing)}: not in the cluster yet; run `meshlab apply` before upgrading")

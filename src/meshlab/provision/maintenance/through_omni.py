@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from meshlab.model import Machine, State
+from meshlab.provision.maintenance.back import chain_settings, record_workloads, workloads_recovered
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.durations import Takes
@@ -21,6 +22,10 @@ MACHINE_S, EMBEDDED_S = 360.0, 8.0
 """Installed, drained, rebooted, and ready again: one machine."""
 PROGRAM_S = 30.0
 
+_OMNI_ORDER = (
+    "Omni controls the order and does not wait for workloads between nodes, so only PodDisruptionBudgets protect"
+    " them. meshlab checks them after the last node."
+)
 _SEALED = (
     "Vault pods restart sealed, and Omni does not unseal them. This run does so within seconds; until then Vault"
     " cannot tolerate another failure. "
@@ -62,19 +67,22 @@ def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, 
         ]
     beside = all(installs_beside(version) for version in (wanted, *runs.values()))
     count = len(machines)
+    caution = _OMNI_ORDER
+    if workload and workload.seal != "awskms":
+        caution += f" {_SEALED}{_HELD if beside else _LATE}"
     asked = draft.add(
         "omni/talos-version",
         "omni.version",
         f"Upgrade Talos to {wanted} through Omni",
         "Omni upgrades, drains and reboots one node at a time, control plane first, when all others are ready.",
         CALL,
-        *before,
+        record_workloads(draft, machines, *before),
         settings={"software": "talos", "version": wanted},
         natural_key=f"the cluster {draft.topology.name} in Omni",
         preconditions=("etcd and Vault keep quorum with any one node down",),
         effects=tuple(Effect(machine.name, during=State.BOOTING) for machine in machines),
         until="omni/talos-upgraded",
-        caution=_SEALED + (_HELD if beside else _LATE) if workload and workload.seal != "awskms" else "",
+        caution=caution,
     )
     ends = [
         draft.add(
@@ -102,6 +110,7 @@ def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, 
         why = "Confirms that every Vault pod is a healthy voter again."
         ends.append(_vault_voters(draft, "after", why, (*ends, kept)))
     _whole(draft, ends)
+    workloads_recovered(draft, machines, *draft.ends)
 
 
 def upgrade_kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
@@ -199,5 +208,5 @@ def _whole(draft: Draft, needs: Sequence[str]) -> None:
                 "The chain node restarts with its existing data, then catches up on missed blocks.",
                 SERVES[chain.role],
                 *needs,
-                settings={"pods": {f"{called}-0": machine}},
+                settings=chain_settings(draft, called, machine),
             )

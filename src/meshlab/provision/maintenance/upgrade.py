@@ -2,16 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Literal, get_args
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.maintenance.back import control_plane_back, pods_back
+from meshlab.provision.maintenance.back import (
+    control_plane_back,
+    machine_ready,
+    pods_back,
+    record_workloads,
+    workloads_recovered,
+)
+from meshlab.provision.maintenance.installers import (
+    explicit_images,
+    extension_caution,
+    read_installations,
+    refuse_lost_extensions,
+)
 from meshlab.provision.maintenance.running import Running, running
 from meshlab.provision.maintenance.through_omni import upgrade_kubernetes, upgrade_talos
-from meshlab.provision.maintenance.upgrade_path import refuse_pair, refuse_path
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.maintenance.upgrade_path import (
+    refuse_newer_talos,
+    refuse_pair,
+    refuse_path,
+    refuse_unmanaged,
+)
+from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
@@ -19,6 +36,7 @@ from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation
 from meshlab.provision.systems.kubernetes.upgrading import PLACES
 from meshlab.provision.systems.talos.images import INSTALLER
+from meshlab.provision.systems.talos.installer import Installation
 from meshlab.provision.systems.talos.planned import REBOOT
 
 Software = Literal["talos", "kubernetes"]
@@ -33,7 +51,13 @@ PROGRAM = Takes(30.0, 0.5, 4.0)
 
 
 def plan_upgrade(
-    topology: Topology, target: Target, software: Software, *, fresh: bool = False, looked: bool = True
+    topology: Topology,
+    target: Target,
+    software: Software,
+    *,
+    fresh: bool = False,
+    looked: bool = True,
+    installer_images: Sequence[str] = (),
 ) -> Plan:
     """Gives the plan that upgrades every machine that does not run the version of the spec yet.
 
@@ -45,41 +69,54 @@ def plan_upgrade(
         Make a new plan although one is open.
     looked
         Whether to ask the machines what they run, and who leads; without it all are upgraded, in the spec's order.
+    installer_images
+        Talos installers as ``[MACHINE=]IMAGE``. They are used even if their extensions differ from the running ones.
 
     Raises
     ------
     CannotPlan
-        It is no supported path.
+        The path is unsupported, `apply` cannot manage the version, or a machine would lose system extensions.
     LiveError
         A machine does not answer.
     """
     wanted = topology.versions.talos if software == "talos" else topology.versions.kubernetes
+    images = explicit_images(topology, installer_images)
 
     def write(draft: Draft, situation: Situation) -> None:
+        refuse_unmanaged(software, wanted)
+        if images and draft.mode == "omni":
+            raise CannotPlan("Omni selects the installer image: omit --installer-image")
+        if not looked:
+            refuse_newer_talos(topology.versions.talos)
+            refuse_pair(topology.versions.talos, topology.versions.kubernetes)
         runs = running(situation.context, topology) if looked else Running({}, {})
         machines = _behind(topology, runs, software, wanted) if looked else topology.machines
-        _steps(draft, machines, runs, software, wanted)
+        if software == "kubernetes":
+            add_steps = upgrade_kubernetes if draft.mode == "omni" else _kubernetes
+            add_steps(draft, machines, wanted)
+            return
+        installations = read_installations(situation.context, machines, draft.mode) if looked else {}
+        refuse_lost_extensions(installations, images, wanted, draft.mode)
+        if draft.mode == "omni":
+            upgrade_talos(draft, machines, runs.talos, wanted)
+            return
+        last: list[str] = []
+        for machine in machines:
+            last = _talos(draft, machine, installations.get(machine.name), images.get(machine.name, ""), last)
 
     def same(plan: Plan) -> bool:
-        return upgraded(plan) == (software, wanted)
+        # Without the option, an unfinished run resumes with the images that were approved.
+        return upgraded(plan) == (software, wanted) and (not images or _installs(plan, images))
 
     return planned(
         topology, target, f"Upgrade {software.capitalize()} to {wanted}", write, same=same, fresh=fresh
     )
 
 
-def _steps(draft: Draft, machines: Sequence[Machine], runs: Running, software: Software, wanted: str) -> None:
-    if draft.mode == "omni":
-        if software == "talos":
-            upgrade_talos(draft, machines, runs.talos, wanted)
-        else:
-            upgrade_kubernetes(draft, machines, wanted)
-    elif software == "talos":
-        last: list[str] = []
-        for machine in machines:
-            last = _talos(draft, machine, wanted, last)
-    else:
-        _kubernetes(draft, machines, wanted)
+def _installs(plan: Plan, images: Mapping[str, str]) -> bool:
+    """Return whether a plan has these explicit images for the machines that it upgrades."""
+    upgrades = (step for step in plan if step.operation == "talos.upgrade")
+    return all(step.settings.get("image") == images.get(step.effects[0].component) for step in upgrades)
 
 
 def upgraded(plan: Plan) -> tuple[Software, str] | None:
@@ -99,21 +136,29 @@ def _behind(topology: Topology, runs: Running, software: Software, wanted: str) 
         if software == "talos":
             refuse_pair(wanted, runs.kubernetes[machine.name])
         else:
+            refuse_newer_talos(runs.talos[machine.name])
             refuse_pair(runs.talos[machine.name], wanted)
     return [machine for machine in runs.in_turn(topology) if there[machine.name] != wanted]
 
 
-def _talos(draft: Draft, machine: Machine, wanted: str, before: Sequence[str]) -> list[str]:
+def _talos(
+    draft: Draft, machine: Machine, installation: Installation | None, explicit: str, before: Sequence[str]
+) -> list[str]:
     """Adds one machine's steps and gives those after which the next machine may go."""
-    name, settings = machine.name, {"address": machine.address, "version": wanted}
+    name, wanted = machine.name, draft.topology.versions.talos
+    settings = {"address": machine.address, "version": wanted}
+    if explicit:
+        settings["image"] = explicit
+    image = explicit or (installation.image(wanted) if installation else "an image with the same extensions")
     installed = draft.add(
         f"talos/install-{name}",
         "talos.install",
         f"Install Talos {wanted} on {name} for the next boot",
-        "The node keeps running during the install. The current version is kept for rollback.",
+        f"Installs {image} while the node keeps running. The current version is kept for rollback.",
         PULL,
         *before,
         settings=settings,
+        caution=extension_caution(name, installation, explicit),
     )
     last = draft.add(
         f"kubernetes/drain-{name}",
@@ -121,7 +166,7 @@ def _talos(draft: Draft, machine: Machine, wanted: str, before: Sequence[str]) -
         f"Drain {name}",
         "Stops pods gracefully: a chain node that is killed loses unflushed data and must replay it.",
         DRAIN,
-        installed,
+        record_workloads(draft, [machine], installed),
         settings={"node": name},
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.DOWN),),
@@ -156,7 +201,7 @@ def _talos(draft: Draft, machine: Machine, wanted: str, before: Sequence[str]) -
         last,
         settings={"address": machine.address, "place": INSTALLER, "version": wanted},
     )
-    last = control_plane_back(draft, machine, noted)
+    last = machine_ready(draft, machine, control_plane_back(draft, machine, noted))
     last = draft.add(
         f"kubernetes/uncordon-{name}",
         "kubernetes.uncordon",
@@ -166,7 +211,7 @@ def _talos(draft: Draft, machine: Machine, wanted: str, before: Sequence[str]) -
         last,
         settings={"node": name},
     )
-    return pods_back(draft, machine, last)
+    return [workloads_recovered(draft, [machine], *pods_back(draft, machine, last))]
 
 
 def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from meshlab.live.talos.accepted.minors import mismatch
-from meshlab.model.review.versions.known import Version, numbers
+from meshlab.live.talos.accepted.minors import MINORS, mismatch, unmanaged
+from meshlab.model.review.versions.known import numbers
 from meshlab.provision.plan.draft import CannotPlan
 
 
@@ -50,5 +50,15 @@ def refuse_pair(talos: str, kubernetes: str) -> None:
         raise CannotPlan(f"{why}: order the Talos and Kubernetes upgrades so that they stay compatible")
 
 
-def _minor(version: str) -> Version:
-    return numbers(version)[:2]
+def refuse_unmanaged(software: str, wanted: str) -> None:
+    """Raise `CannotPlan` unless `apply` can manage this version of ``talos`` or ``kubernetes``."""
+    if problem := unmanaged(software, wanted):
+        raise CannotPlan(f"cannot upgrade: {problem}. Set `versions.{software}` to a supported version")
+
+
+def refuse_newer_talos(version: str) -> None:
+    """Raise `CannotPlan` for a Kubernetes upgrade on a Talos whose configuration format meshlab does not know."""
+    if numbers(version)[:2] > max(MINORS):
+        raise CannotPlan(
+            f"meshlab cannot upgrade Kubernetes on Talos {version} yet: use `talosctl upgrade-k8s` or Omni"
+        )

@@ -27,6 +27,10 @@ class ChainServes(WaitsOnPods, Waiting):
 
     def look(self, context: Context) -> Probe:
         places = dict(self.settings["pods"])
+        baseline = context.known(self.settings.get("baseline", ""), "baseline") or {}
+        workloads = {f"StatefulSet/{NAMESPACE}/{pod.removesuffix('-0')}" for pod in places}
+        if baseline and workloads <= set(baseline["degraded"]):
+            return Found({"said": "not awaited: the chain node was not Ready before the reboot"})
         with kubernetes_errors(self.step.title):
             wrong = list(filter(None, trouble(context.connections.kubernetes, places).values()))
         return Absent("; ".join(wrong)) if wrong else Found({"places": places})

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
+from meshlab.model.snapshot import Record
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.reading import MIRROR as MIRROR
+from meshlab.provision.systems.kubernetes.reading import is_static, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.rights import Right, on_kubernetes
 from meshlab.provision.systems.talos.group import patiently
-
-MIRROR = "kubernetes.io/config.mirror"
-"""The annotation of a pod that the machine itself runs, whatever the API says."""
 
 
 class Drain(Operation):
@@ -35,16 +35,16 @@ class Drain(Operation):
             node = api.find("v1", "Node", str(self.settings["node"]))
             if node is None:
                 return Found({"said": "the node is not in the cluster"})
-            left = _leaving(api, str(self.settings["node"]))
+        left = self._evictable(context)
         if not node["spec"].get("unschedulable"):
             return Absent("the node is not cordoned")
-        return Absent(f"pods to evict: {', '.join(pod['name'] for pod in left)}") if left else Found()
+        return Absent(f"pods to evict: {', '.join(pod.name for pod in left)}") if left else Found()
 
     def perform(self, context: Context) -> Result:
         name = str(self.settings["node"])
         with kubernetes_errors(self.step.title):
             api = context.connections.kubernetes
-            alone = [pod["name"] for pod in _leaving(api, name) if not pod.get("ownerReferences")]
+            alone = [pod.name for pod in self._evictable(context) if pod.owner is None]
             if alone:
                 raise StepFailed(
                     f"{self.step.title}: no controller would recreate these pods: {', '.join(alone)}. Delete them or"
@@ -56,16 +56,25 @@ class Drain(Operation):
         def empty() -> Probe:
             with kubernetes_errors(self.step.title):
                 api = context.connections.kubernetes
-                left = _leaving(api, name)
-                staying = [pod for pod in left if "deletionTimestamp" not in pod]
-                kept = [pod["name"] for pod in staying if not _evicted(api, pod["namespace"], pod["name"])]
+                left = self._evictable(context)
+                staying = [pod for pod in left if not pod.get("metadata", "deletionTimestamp")]
+                kept = [pod.name for pod in staying if not _evicted(api, pod.namespace, pod.name)]
             if kept:
                 return Absent(f"a PodDisruptionBudget blocks eviction of {', '.join(kept)}")
-            return Absent(f"terminating: {', '.join(pod['name'] for pod in left)}") if left else Found()
+            return Absent(f"terminating: {', '.join(pod.name for pod in left)}") if left else Found()
 
         return context.wait_until(
             lambda: patiently(empty), context.target.patience.pods_running, self.step.title
         )
+
+    def _evictable(self, context: Context) -> list[Record]:
+        return [
+            pod
+            for pod in read_kinds(context, self.step.title, "Pod", node=self.settings["node"]).of("Pod")
+            if not is_static(pod)
+            and pod.health.state != "finished"
+            and not any(kind == "DaemonSet" for kind, _, _ in pod.owners)
+        ]
 
     def undo(self, context: Context) -> Result:
         with kubernetes_errors(self.step.title):
@@ -113,17 +122,6 @@ class Node(Operation):
         with kubernetes_errors(self.step.title):
             context.connections.kubernetes.delete("v1", "Node", str(self.settings["node"]))
         return {}
-
-
-def _leaving(api: Any, node: str) -> list[dict[str, Any]]:
-    """Gives the metadata of each pod that a drain lets go."""
-    return [
-        pod["metadata"]
-        for pod in api.list("v1", "Pod", fields=f"spec.nodeName={node}")
-        if MIRROR not in (pod["metadata"].get("annotations") or {})
-        and pod.get("status", {}).get("phase") not in ("Succeeded", "Failed")
-        and not any(o["kind"] == "DaemonSet" for o in pod["metadata"].get("ownerReferences") or ())
-    ]
 
 
 def _evicted(api: Any, namespace: str, pod: str) -> bool:

@@ -9,7 +9,6 @@ from typing import Any
 from meshlab.model import LiveError
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
-from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors
 from meshlab.provision.systems.kubernetes.failures import (
     SYSTEM,
     ContainerState,
@@ -17,6 +16,7 @@ from meshlab.provision.systems.kubernetes.failures import (
     WaitsOnPods,
     wait_for_pods,
 )
+from meshlab.provision.systems.kubernetes.reading import node_of, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.rights import Right, on_kubernetes
 from meshlab.provision.systems.talos.calls import LOOK_S
@@ -88,19 +88,18 @@ class NodesReady(WaitsOnPods, Waiting):
         return _is_network_pod(pod) and pod["spec"].get("nodeName") in self.settings["machines"]
 
     def look(self, context: Context) -> Probe:
-        with kubernetes_errors(self.step.title):
-            nodes = {n["metadata"]["name"]: n for n in context.connections.kubernetes.list("v1", "Node")}
-        for name, address in self.settings.get("addresses", {}).items():  # Nodes that meshlab did not name
-            for node in list(nodes.values()):
-                if any(one.get("address") == address for one in node.get("status", {}).get("addresses", ())):
-                    nodes.setdefault(name, node)
+        snapshot = read_kinds(context, self.step.title, "Node")
+        nodes = {node.name: node for node in snapshot.of("Node")}
+        for name, address in self.settings.get("addresses", {}).items():
+            if node := node_of(snapshot, name, address):
+                nodes[name] = node
         missing = [name for name in self.settings["machines"] if name not in nodes]
         if missing:
             return Absent(
                 f"nodes not registered yet: {', '.join(missing)}",
                 "If a Node object was deleted, reboot its machine with `meshlab apply --reboot`",
             )
-        late = [name for name in self.settings["machines"] if not is_true(nodes[name], "Ready")]
+        late = [name for name in self.settings["machines"] if nodes[name].health.state != "up"]
         return Absent(f"nodes not Ready: {', '.join(late)}") if late else Found({"nodes": sorted(nodes)})
 
 
@@ -117,9 +116,8 @@ class PodNetwork(WaitsOnPods, Waiting):
         return _is_network_pod(pod)
 
     def look(self, context: Context) -> Probe:
-        with kubernetes_errors(self.step.title):
-            nodes = context.connections.kubernetes.list("v1", "Node")
-        if any(is_true(node, "Ready") for node in nodes):
+        nodes = read_kinds(context, self.step.title, "Node").of("Node")
+        if any(node.health.state == "up" for node in nodes):
             return Found()
         return Absent(
             f"no node is Ready: install {self.settings['plugin']} now; get the kubeconfig with `meshlab credentials`"
@@ -145,11 +143,8 @@ class PodsRunning(WaitsOnPods, Waiting):
 
     def look(self, context: Context) -> Probe:
         wanted: dict[str, str] = dict(self.settings["pods"])
-        with kubernetes_errors(self.step.title):
-            pods = {
-                p["metadata"]["name"]: p
-                for p in context.connections.kubernetes.list("v1", "Pod", self.namespace)
-            }
+        snapshot = read_kinds(context, self.step.title, "Pod", namespace=self.namespace)
+        pods = {pod.name: pod.data for pod in snapshot.of("Pod")}
         late = [name for name in wanted if phase(pods.get(name)) != "Running"]
         if late:
             return Absent(

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from meshlab.live.talos.accepted.minors import unmanaged
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
@@ -27,6 +28,11 @@ ROLLING = 1
 """Of the strategies of a machine set; by any other one a single machine goes at a time."""
 TRIES = 2
 """After so many reboots with the Talos that it had, a machine does not boot the other one."""
+NOT_FROM_FACTORY = (
+    "Omni upgrades an image that was not built by Image Factory with the stock installer, which has no extensions."
+    " Reinstall the machine from an Image Factory image first"
+)
+"""Source: Omni b1ea5df2, ``internal/backend/installimage``."""
 
 
 class Version(Operation):
@@ -53,6 +59,23 @@ class Version(Operation):
         return found
 
     def unmet(self, context: Context) -> tuple[str, ...]:
+        if problem := unmanaged(self.settings["software"], self.settings["version"]):
+            return (problem,)
+        return (*self._parallel_control_plane(context), *self._lost_extensions(context))
+
+    def _lost_extensions(self, context: Context) -> Iterator[str]:
+        if self.settings["software"] != "talos":
+            return
+        with asking_omni(context, self.step.title) as omni:
+            members = [one for one in omni.machines() if one.spec.cluster == context.cluster]
+        for member in members:
+            name = member.spec.network.hostname or member.id
+            if member.spec.schematic.invalid:
+                yield f"{name}: {NOT_FROM_FACTORY}"
+            elif not member.spec.schematic.full_id:
+                yield f"Omni has not read the system extensions of {name}"
+
+    def _parallel_control_plane(self, context: Context) -> tuple[str, ...]:
         """Refuses where Omni would take several masters down at once: somebody has allowed it that."""
         from meshlab.live.omni import resources as types
 

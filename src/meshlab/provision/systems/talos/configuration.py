@@ -104,8 +104,13 @@ class ApplyConfiguration(Operation):
             if any(edit.place == "machine.install.disk" for edit in changed) and installing(context, address):
                 problem = f"{address} is installing Talos on another disk, and the new one was not inspected"
                 raise StepFailed(f"{problem}: let it finish, or reboot it into maintenance mode", "needs-you")
-            self._send(context, maintenance=False)
-            if any(edit.place.startswith("cluster.etcd.") for edit in changed):
+            if self._send(context, maintenance=False):
+                name = self.settings["node"]["hostname"]
+                said = {
+                    "staged": True,
+                    "said": f"the new config takes effect after `meshlab apply --reboot {name}`",
+                }
+            elif any(edit.place.startswith("cluster.etcd.") for edit in changed):
                 said = {"said": "the new etcd settings take effect after `meshlab apply --reboot`"}
         back = context.wait_until(
             lambda: patiently(lambda: self.probe(context)), patience.machine_running, self.step.title
@@ -136,7 +141,8 @@ class ApplyConfiguration(Operation):
             raise StepFailed(not_heard(context, address, known, fresh).reason, "needs-you")
         return Absent(f"the Talos API on {address} is unreachable (the node may be rebooting)")
 
-    def _send(self, context: Context, *, maintenance: bool) -> None:
+    def _send(self, context: Context, *, maintenance: bool) -> bool:
+        """Send the configuration, and return whether it was only staged for the next boot."""
         address = str(self.settings["address"])
         meant = ""
         if maintenance:
@@ -151,10 +157,12 @@ class ApplyConfiguration(Operation):
             talos_errors(self.step.title, changing=True),
             context.connections.talos(address, maintenance=maintenance, fingerprint=meant) as client,
         ):
+            config = wanted_config(context, self.settings)
+            if not maintenance and self.settings["node"]["role"] == "worker":
+                return _apply_or_stage(client, config)
             in_place = self._in_place and not maintenance
-            client.apply_configuration(
-                wanted_config(context, self.settings), mode="no-reboot" if in_place else "auto"
-            )
+            client.apply_configuration(config, mode="no-reboot" if in_place else "auto")
+        return False
 
     def undo(self, context: Context) -> Result:
         """Resets the machine: its state and data are wiped, and it comes back in maintenance mode."""
@@ -182,6 +190,21 @@ class ApplyConfiguration(Operation):
             return not_heard(context, address, known, fresh)
 
         return context.wait_until(back, context.target.patience.machine_running, self.step.title)
+
+
+def _apply_or_stage(client: Any, config: Secret[str]) -> bool:
+    """Workers are configured in parallel, so a change that needs a reboot is staged. Return whether it was."""
+    from meshlab.live.talos.errors import TalosError
+
+    try:
+        client.apply_configuration(config, mode="no-reboot")
+    except TalosError as error:
+        if error.code != "INVALID_ARGUMENT":
+            raise
+    else:
+        return False
+    client.apply_configuration(config, mode="staged")  # an invalid config is rejected again
+    return True
 
 
 def installing(context: Context, address: str) -> bool:

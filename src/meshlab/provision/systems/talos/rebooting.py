@@ -5,14 +5,16 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from meshlab.live.talos.accepted.minors import UnknownTalos, minor
+from meshlab.live.talos.accepted.minors import unmanaged
+from meshlab.model.review.versions.known import numbers
 from meshlab.provision.cluster.records import SETTLED, Kind
+from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 from meshlab.provision.systems.talos.group import patiently
-from meshlab.provision.systems.talos.images import INSTALLER, retagged, text_at
+from meshlab.provision.systems.talos.installer import Installation
 
 
 class Reboot(Operation):
@@ -94,10 +96,11 @@ class Upgrade(Reboot):
         return Absent(f"the node runs Talos {runs}")
 
     def go_down(self, client: Any) -> None:
+        image = _installer(self.step, client)  # also refuses what an earlier release has staged
         if installs_beside(client.talos_version()):
             client.reboot()
         else:
-            client.upgrade_at_once(retagged(text_at(client, INSTALLER), str(self.settings["version"])))
+            client.upgrade_at_once(image)
 
     def perform(self, context: Context) -> Result:
         result = super().perform(context)
@@ -125,7 +128,7 @@ class Install(Operation):
             talos_errors(self.step.title, changing=True),
             context.connections.talos(str(self.settings["address"])) as client,
         ):
-            image = retagged(text_at(client, INSTALLER), str(self.settings["version"]))
+            image = _installer(self.step, client)
             client.upgrade(image, timeout_s=context.target.patience.machine_running)
         return {"image": image}
 
@@ -156,11 +159,22 @@ def version_of(context: Context, what: str, address: str) -> str:
 
 
 def installs_beside(version: str) -> bool:
-    """Whether a Talos can install another one while it runs; one that nobody here knows is later, and can."""
-    try:
-        return "machine.LifecycleService" not in minor(version).lacking_services
-    except UnknownTalos:
-        return True
+    """Return whether a Talos version has ``LifecycleService``, which installs an upgrade while the node runs."""
+    return numbers(version)[:2] >= (1, 13)
+
+
+def _installer(step: Step, client: Any) -> str:
+    """Return the step's explicit image, or one that keeps the extensions that the machine runs now."""
+    version = str(step.settings["version"])
+    if problem := unmanaged("talos", version):
+        raise StepFailed(f"{step.title}: {problem}", "needs-you")
+    if "image" in step.settings:
+        return str(step.settings["image"])
+    installation = Installation.read(client)
+    image = installation.image(version)
+    if image is None:
+        raise StepFailed(f"{step.title}: {installation.refusal}", "needs-you")
+    return image
 
 
 OPERATIONS = (Reboot, Upgrade, Install, Forfeit)

@@ -1,0 +1,121 @@
+"""Record which workloads are Ready before nodes go down, and compare a later snapshot with that record."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+
+from meshlab.model.reading.shapes import dig
+from meshlab.model.snapshot import Record, Snapshot
+from meshlab.model.snapshot.health import replica_counts
+from meshlab.provision.systems.kubernetes.reading import is_static
+
+CONTROLLERS = ("ReplicaSet", "Deployment", "StatefulSet", "DaemonSet")
+KINDS = ("Node", "Pod", *CONTROLLERS)
+
+
+@dataclass(frozen=True)
+class Baseline:
+    """The workloads of some nodes, as plain JSON for the journal.
+
+    A workload is named ``KIND/NAMESPACE/NAME``. A DaemonSet counts once per node, with the suffix ``/NODE``.
+
+    Attributes
+    ----------
+    ready
+        The cluster-wide number of Ready pods of each workload that has a Ready pod on the nodes.
+    degraded
+        The workloads that already have an unready pod, on any node.
+    boot_ids
+        The boot ID of each of the nodes.
+    containers
+        A digest of the running containers of each Ready pod on the nodes.
+    """
+
+    ready: dict[str, int] = field(default_factory=dict)
+    degraded: list[str] = field(default_factory=list)
+    boot_ids: dict[str, str] = field(default_factory=dict)
+    containers: list[str] = field(default_factory=list)
+
+    @classmethod
+    def of(cls, snapshot: Snapshot, nodes: Collection[Record]) -> Baseline:
+        """Record the workloads of these Nodes from a snapshot that covers `KINDS`."""
+        boot_ids = {node.name: boot_id(node) for node in nodes}
+        counts: Counter[str] = Counter()
+        affected, degraded, containers = set(), set(), []
+        for workload, pod in _serving_pods(snapshot):
+            if snapshot.health(pod).state != "up":
+                degraded.add(workload)
+                continue
+            counts[workload] += 1
+            if pod.node in boot_ids:
+                containers.append(_container_digest(pod))
+                if _is_replaced(pod):
+                    affected.add(workload)
+        return cls({name: counts[name] for name in sorted(affected)}, sorted(degraded), boot_ids, containers)
+
+    def missing(self, snapshot: Snapshot, nodes: Collection[Record]) -> dict[str, str]:
+        """Return the workloads that have not recovered, each with the reason."""
+        names = {node.name for node in nodes}
+        rebooted = {node.name for node in nodes if boot_id(node) != self.boot_ids.get(node.name)}
+        containers, degraded = set(self.containers), set(self.degraded)
+        counts: Counter[str] = Counter()
+        reasons, missing = {}, {}
+        for workload, pod in _serving_pods(snapshot):
+            health = snapshot.health(pod)
+            # After a quick reboot, a pod stays Ready in the API until the kubelet reports it again.
+            stale = pod.node in rebooted and _container_digest(pod) in containers
+            if health.state == "up" and not stale:
+                counts[workload] += 1
+                continue
+            reasons[workload] = f"{pod.name}: {'not reported since the reboot' if stale else health.reason}"
+            if pod.node in names and workload not in degraded:
+                missing[workload] = reasons[workload]
+        for workload, before in self.ready.items():
+            needed = _pods_needed(snapshot, workload, before)
+            if counts[workload] < needed:
+                reason = reasons.get(workload, "no replacement pod yet")
+                missing[workload] = f"{counts[workload]} of {needed} pods Ready; {reason}"
+        return dict(sorted(missing.items()))
+
+
+def boot_id(node: Record) -> str:
+    """Return the boot ID that a Node's kubelet last reported."""
+    return str(node.get("status", "nodeInfo", "bootID") or "")
+
+
+def _serving_pods(snapshot: Snapshot) -> Iterator[tuple[str, Record]]:
+    """Yield each pod that should be Ready, with its workload. Talos reports the readiness of static pods."""
+    for pod in snapshot.of("Pod"):
+        key = pod.owner or pod.key
+        leaving = pod.health.state == "finished" or pod.get("metadata", "deletionTimestamp")
+        if leaving or is_static(pod) or key[0] == "Job":
+            continue
+        if key[0] == "ReplicaSet" and (replica_set := snapshot.find(*key)):
+            key = replica_set.owner or key
+        # A DaemonSet's desired count drops while a node is tainted as not ready, so it cannot be the goal.
+        yield "/".join((*key, pod.node) if key[0] == "DaemonSet" else key), pod
+
+
+def _is_replaced(pod: Record) -> bool:
+    """Return whether a successor is expected. Pods that run to completion are awaited only while they exist."""
+    return pod.owner is not None and pod.get("spec", "restartPolicy") in (None, "Always")
+
+
+def _pods_needed(snapshot: Snapshot, workload: str, before: int) -> int:
+    """Return the earlier count, or fewer if the workload was scaled down or deleted since."""
+    kind, namespace, name = workload.split("/")[:3]
+    if kind not in CONTROLLERS:
+        return before
+    controller = snapshot.find(kind, namespace, name)
+    if controller is None:
+        return 0
+    return 1 if kind == "DaemonSet" else min(before, replica_counts(kind, controller.data)[1])
+
+
+def _container_digest(pod: Record) -> str:
+    statuses = pod.status.get("containerStatuses") or ()
+    runs = [(one.get("containerID"), dig(one, "state", "running", "startedAt")) for one in statuses]
+    return hashlib.sha256(repr((pod.key, runs)).encode()).hexdigest()[:12]

@@ -1,0 +1,151 @@
+"""The waits between two nodes of a rolling operation: for the machine, its Node and its workloads."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+
+from meshlab.live.talos.resources import MACHINE_STATUS
+from meshlab.model.plain_text import listed
+from meshlab.model.snapshot import Record, Snapshot
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.interface import Waiting
+from meshlab.provision.systems.kubernetes.baseline import KINDS, Baseline, boot_id
+from meshlab.provision.systems.kubernetes.reading import node_of, read_kinds, rights_to_read
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right
+from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
+
+SKIP_LABEL = "meshlab/skip-workload-wait"
+"""A Node label that ends the wait for its workloads. Its value is part of the boot ID, so it applies to one boot."""
+_NOSPACE = 1
+_READ_ONLY = "etcd has a NOSPACE alarm, so Kubernetes cannot record whether nodes and pods are Ready"
+
+
+class MachineReady(Waiting):
+    """Wait until Talos is running and ready, and the kubelet has reported Ready since this boot.
+
+    Settings: `address`; `node`, unless Kubernetes is not checked; `control_plane`; `alone` if no other machine follows.
+    """
+
+    name = "talos.machine-ready"
+    patience = "nodes_ready"
+
+    def rights(self) -> set[Right]:
+        return rights_to_read("Node") if "node" in self.settings else set()
+
+    def look(self, context: Context) -> Probe:
+        address = str(self.settings["address"])
+        with talos_errors(self.step.title), context.connections.talos(address, timeout_s=LOOK_S) as client:
+            booted = client.boot_id()
+            machine = next((one.data for one in client.list(MACHINE_STATUS)), None)
+        if machine is None or machine["stage"] != "running":
+            return Absent(f"the machine's stage is {machine['stage'] if machine else 'unknown'}")
+        if self.settings.get("control_plane") and self._etcd_is_full(context):
+            # A larger quota takes effect only at a reboot, so that reboot must be able to finish.
+            if self.settings.get("alone"):
+                return Found({"unverified": True, "said": f"not verified: {_READ_ONLY}"})
+            raise StepFailed(f"{_READ_ONLY}: use --defragment, or reboot one machine per run", "needs-you")
+        if not machine["status"]["ready"]:
+            unmet = (
+                f"{one['name']}: {one['reason']}" for one in machine["status"].get("unmetConditions") or ()
+            )
+            return Absent(f"the machine is not ready ({'; '.join(unmet)})")
+        if "node" not in self.settings:
+            return Found()
+        node = node_of(read_kinds(context, self.step.title, "Node"), self.settings["node"], address)
+        if node is None:
+            return Absent("the Node is not registered")
+        if boot_id(node) != booted:
+            return Absent("the kubelet has not reported since the reboot")
+        if node.health.state != "up":
+            return Absent(f"the Node is not Ready: {node.health.message or node.health.reason}")
+        return Found({"boot_id": booted})
+
+    def _etcd_is_full(self, context: Context) -> bool:
+        from meshlab.live.talos.errors import TalosError
+
+        with talos_errors(self.step.title):
+            try:
+                with context.connections.talos(self.settings["address"], timeout_s=LOOK_S) as client:
+                    return any(alarm.alarm == _NOSPACE for alarm in client.etcd_alarms())
+            except TalosError:  # without a known alarm, all checks apply
+                return False
+
+
+class _WorkloadCheck(Waiting):
+    """Settings: `machines`, the address of each by name."""
+
+    def rights(self) -> set[Right]:
+        return rights_to_read(*KINDS)
+
+    def read(self, context: Context) -> tuple[Snapshot, list[Record]]:
+        """Return the workloads of the cluster, and the Nodes of the machines that have one."""
+        snapshot = read_kinds(context, self.step.title, *KINDS)
+        nodes = (node_of(snapshot, name, address) for name, address in self.settings["machines"].items())
+        return snapshot, [node for node in nodes if node is not None]
+
+
+class RecordWorkloads(_WorkloadCheck):
+    """Record a `Baseline` as the step's result. With the setting `repair`, an unreachable API does not stop the run."""
+
+    name = "kubernetes.baseline"
+
+    def look(self, context: Context) -> Probe:
+        baseline = Baseline.of(*self.read(context))
+        summary = f"workloads to wait for: {len(baseline.ready)}"
+        if baseline.degraded:
+            summary += f"; already degraded: {listed(baseline.degraded, 5)}"
+        return Found({"baseline": asdict(baseline), "said": summary})
+
+    def perform(self, context: Context) -> Result:
+        if not self.settings.get("repair"):
+            return super().perform(context)
+        try:
+            return self.wait_until(context, lambda: self.probe(context), context.target.patience.call)
+        except StepFailed as error:
+            if context.stop.is_set():
+                raise
+            probe = self.probe(context)  # raises again if access was denied
+            if isinstance(probe, Found):
+                return probe.result
+            return {
+                "baseline": {},
+                "said": f"workloads unknown, so all pods on the node must become Ready. {error}",
+            }
+
+
+class WorkloadsRecovered(_WorkloadCheck):
+    """Wait until the workloads are as available as before.
+
+    Settings: `baseline` and optionally `ready`, the ids of the earlier steps; `chains` if a chain node must catch up.
+    """
+
+    name = "kubernetes.recovered"
+
+    def look(self, context: Context) -> Probe:
+        if context.known(self.settings.get("ready", ""), "unverified"):
+            return Found({"unverified": True, "said": f"not verified: {_READ_ONLY}"})
+        baseline = Baseline(**context.result(self.settings["baseline"])["baseline"])
+        snapshot, nodes = self.read(context)
+        if gone := sorted(baseline.boot_ids.keys() - {node.name for node in nodes}):
+            return Absent(f"nodes not registered: {listed(gone)}")
+        missing = baseline.missing(snapshot, nodes)
+        if not missing:
+            return Found({"workloads": len(baseline.ready)})
+        if any(node.labels.get(SKIP_LABEL) == boot_id(node)[:8] for node in nodes):
+            return Found(
+                {"skipped": list(missing), "said": f"skipped by label; not recovered: {listed(missing)}"}
+            )
+        return Absent(
+            f"not recovered: {listed((f'{name} ({reason})' for name, reason in missing.items()), 5)}",
+            "Repair these workloads and resume. To continue without them, first run"
+            f" `kubectl label node {nodes[0].name} {SKIP_LABEL}={boot_id(nodes[0])[:8]} --overwrite`",
+        )
+
+    def perform(self, context: Context) -> Result:
+        patience = context.target.patience
+        deadline = patience.chains_ready if self.settings.get("chains") else patience.pods_running
+        return self.wait_until(context, lambda: self.probe(context), deadline)
+
+
+OPERATIONS = (MachineReady, RecordWorkloads, WorkloadsRecovered)

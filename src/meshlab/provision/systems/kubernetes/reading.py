@@ -1,0 +1,59 @@
+"""Read a snapshot for a step. A kind that could not be read fails the step instead of appearing empty."""
+
+from __future__ import annotations
+
+from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.rights import Right, resource_of
+
+MIRROR = "kubernetes.io/config.mirror"
+"""The annotation of a static pod's copy in the API."""
+
+
+def read_kinds(context: Context, what: str, *kinds: str, namespace: str = "", node: str = "") -> Snapshot:
+    """Return a snapshot that covers all these kinds, optionally in one namespace or for the pods of one node.
+
+    Raises
+    ------
+    StepFailed
+        A list was denied, or failed and may be retried.
+    """
+    from meshlab.live.kubernetes_snapshot import list_kind
+
+    with kubernetes_errors(what):
+        api = context.connections.kubernetes
+    records: list[Record] = []
+    reads: list[Coverage] = []
+    for kind in kinds:
+        part = list_kind(api, kind, namespace, node=node)
+        for read in part.reads:
+            if read.outcome is Outcome.DENIED:
+                raise StepFailed(f"{what}: {read.detail}")
+            if read.outcome is not Outcome.READ:
+                raise StepFailed(f"{what}: {read.detail}", "retry", silent=True)
+        records += part
+        reads += part.reads
+    return Snapshot(records, reads)
+
+
+def rights_to_read(*kinds: str) -> set[Right]:
+    """Return the rights that `read_kinds` needs."""
+    return {Right("kubernetes", "list", resource_of(kind, KUBERNETES_KINDS[kind].group)) for kind in kinds}
+
+
+def node_of(snapshot: Snapshot, name: str, address: str = "") -> Record | None:
+    """Return a machine's Node by name, or by address if meshlab did not name it."""
+    if named := snapshot.find("Node", "", name):
+        return named
+    for node in snapshot.of("Node"):
+        if any(one.get("address") == address for one in node.status.get("addresses") or ()):
+            return node
+    return None
+
+
+def is_static(pod: Record) -> bool:
+    """Return whether the kubelet runs a pod independently of the API."""
+    return pod.get("metadata", "annotations", MIRROR) is not None

@@ -1,0 +1,61 @@
+"""Select the installer image for a Talos upgrade, so that the machine keeps its system extensions.
+
+``machine.install.image`` alone is not enough: a machine that boots a disk image never used it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from meshlab.live.talos.extensions import OFFICIAL_AMI, Extensions, read_extensions, schematic_of
+from meshlab.provision.systems.talos.images import INSTALLER, retagged, text_at
+
+STOCK_INSTALLER = "ghcr.io/siderolabs/installer"
+FACTORY = "factory.talos.dev"
+
+
+@dataclass(frozen=True)
+class Installation:
+    """The extensions that a machine runs, and the installer image in its configuration."""
+
+    extensions: Extensions
+    configured: str = ""
+
+    @classmethod
+    def read(cls, client: Any) -> Installation:
+        """Read both from a machine. A failed read raises `TalosError`."""
+        return cls(read_extensions(client), text_at(client, INSTALLER))
+
+    def image(self, version: str) -> str | None:
+        """Return an installer of this version that is known to keep the extensions; None if there is none."""
+        if self.configured and self.kept_by(self.configured):
+            return retagged(self.configured, version)
+        stock = self.configured.partition(":")[0] in ("", STOCK_INSTALLER)
+        if stock and self.extensions.schematic == OFFICIAL_AMI.schematic:
+            return f"{FACTORY}/aws-installer/{OFFICIAL_AMI.schematic}:{version}"
+        return None
+
+    def kept_by(self, image: str) -> bool:
+        """Return whether an installer is known to contain all that the machine adds to stock Talos."""
+        if not self.extensions:
+            return True
+        return bool(self.extensions.schematic) and schematic_of(image) == self.extensions.schematic
+
+    @property
+    def refusal(self) -> str:
+        """Why `image` finds no installer, and which one to name instead."""
+        if not self.configured:
+            problem = "the machine config names no installer image"
+        else:
+            problem = (
+                f"upgrading with the configured installer ({self.configured}) could remove {self.extensions}"
+            )
+        if self.extensions.schematic:
+            image = f"{FACTORY}/installer/{self.extensions.schematic}"
+            return (
+                f"{problem}. To keep the running schematic, use --installer-image {image}"
+                " (adjust it for Secure Boot or your own Image Factory)"
+            )
+        contents = f"that contains {self.extensions}" if self.extensions else f"such as {STOCK_INSTALLER}"
+        return f"{problem}. Use --installer-image with an image {contents}"
