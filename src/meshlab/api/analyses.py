@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from meshlab.model import Component, Topology
     from meshlab.parameters import Parameters
     from meshlab.planning.inputs import TableSource, UsageSource
+    from meshlab.prometheus.client import Prometheus
     from meshlab.simulate import Scenario
 
 
@@ -260,7 +261,8 @@ class Analyses(Design):
         growth: TableSource | None = None,
         requirements: TableSource | None = None,
         usage: UsageSource | None = None,
-        prometheus: str | None = None,
+        prometheus: str | Prometheus | None = None,
+        selector: str = "",
         history: Duration = "30d",
     ) -> Self:
         """Return the cluster with your tables and measurements, for `capacity`, `cost`, `explore` and `report`.
@@ -274,7 +276,9 @@ class Analyses(Design):
         usage
             Prometheus range results (JSON), Grafana or plain CSV files, or DataFrames.
         prometheus, history
-            The URL of a Prometheus server, and the period to read from it.
+            A URL or a `meshlab.Prometheus`, and the period to read from it.
+        selector
+            PromQL label matchers that choose one cluster's series, such as ``cluster="prod"``.
 
         Raises
         ------
@@ -294,7 +298,7 @@ class Analyses(Design):
 
         past = arguments.seconds("history", history)
         given = with_inputs(self, prices=prices, growth=growth, requirements=requirements)
-        return with_inputs(given, usage=usage, prometheus=prometheus, history=past)
+        return with_inputs(given, usage=usage, prometheus=prometheus, selector=selector, history=past)
 
     def capacity(
         self,
@@ -302,7 +306,8 @@ class Analyses(Design):
         horizon: Duration = "24mo",
         growth: float | TableSource = 1.0,
         usage: UsageSource | None = None,
-        prometheus: str | None = None,
+        prometheus: str | Prometheus | None = None,
+        selector: str = "",
         requirements: TableSource | None = None,
         on: date | str | None = None,
         samples: int = 20_000,
@@ -316,7 +321,7 @@ class Analyses(Design):
             How long the cluster has to last.
         growth
             A factor applied to all growth rates, or your growth table.
-        usage, prometheus, requirements
+        usage, prometheus, selector, requirements
             Measurements and minimum requirements; see `with_inputs`.
         on
             The date to start from; by default today.
@@ -345,7 +350,9 @@ class Analyses(Design):
         table: Any = None if isinstance(growth, Real) else growth
         factor = arguments.number("growth", growth) if table is None else 1.0
         design = with_inputs(self._analysed(), growth=table, requirements=requirements)
-        design = with_inputs(design, usage=usage, prometheus=prometheus, day=day if on else None)
+        design = with_inputs(
+            design, usage=usage, prometheus=prometheus, selector=selector, day=day if on else None
+        )
         return Capacity(design, ahead, factor, day, **arguments.sampling(samples, seed))
 
     def cost(

@@ -126,7 +126,7 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
     if str(name) in topology:
         raise InputError.single(where, f"the name is taken by a {topology[name].kind}", "choose another")
     entry = copy.deepcopy(_entry(spec, like.name)) if like else {"role": "worker"}
-    for key in ("address", "other-addresses"):
+    for key in ("address", "other-addresses", "not-ready"):
         entry.pop(key, None)
     set_fields(entry, plain(fields) | {"name": name or ""})
     peers = [machine for machine in topology.machines if machine.role == entry.get("role")]
@@ -220,6 +220,8 @@ def set_fields(entry: Entry, given: Entry) -> None:
         size = of_instance(str(given["instance-type"]))
         implied |= {"cores": size and size[0], "memory": size and f"{size[1]:.0f}B"}
     given = implied | given
+    if "observed" in entry:
+        entry["observed"] = [marker for marker in entry["observed"] if _still_observed(marker, entry, given)]
     if "gaps" in entry:
         entry["gaps"] = [left for gap in entry["gaps"] for left in _still_assumed(gap, entry, given)]
     for key, value in given.items():
@@ -227,6 +229,16 @@ def set_fields(entry: Entry, given: Entry) -> None:
             entry.pop(key, None)
         else:
             entry[key] = [value] if key in ("machines", "voters") and isinstance(value, str) else value
+
+
+def _still_observed(marker: str, entry: Entry, given: Entry) -> bool:
+    """A value that the user sets becomes part of the design. Labels and taints that are only carried over do not."""
+    field, _, key = marker.partition(".")
+    if field not in given:
+        return True
+    if field == "labels" and isinstance(given[field], dict):
+        return bool(given[field].get(key) == entry.get(field, {}).get(key))
+    return field == "taints" and isinstance(given[field], list) and key in given[field]
 
 
 def _still_assumed(gap: str, entry: Entry, given: Entry) -> list[str]:

@@ -65,24 +65,27 @@ def review(
     """
     from meshlab.model.review import review as review_design
     from meshlab.model.review.upgrade import rehearse
+    from meshlab.model.scope import scope_of
 
+    topology = topology_of(spec)
+    scope = scope_of(topology)
     findings: tuple[Finding, ...]
     if to:
-        rehearsal = rehearse(topology_of(spec), to)
+        rehearsal = rehearse(topology, to)
         findings = rehearsal.findings
         document = rehearsal.as_json()
         lines = [f"{i}. {step}" for i, step in enumerate(rehearsal.steps, 1)]
         lines += [f"\n{_told(f, f' (step {f.step})', f.source)}".rstrip("\n") for f in rehearsal.findings]
         nothing = "the spec already has these versions"
     else:
-        findings = review_design(topology_of(spec))
+        findings = review_design(topology)
         document = {"findings": [f.as_json() for f in findings]}
         lines = [_told(f) for f in findings]
         nothing = "no findings"
     if counts := Counter(f.severity for f in findings):
         totals = (f"{n} {severity}{'s' * (n > 1 and severity != 'info')}" for severity, n in counts.items())
         lines.insert(0, ", ".join(totals) + "\n")
-    answer(document, as_json, "\n".join(lines) or nothing)
+    answer(document | scope.json_entry(), as_json, "\n".join([*(lines or [nothing]), *scope.notes]))
     grave = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[fail_on]
     if any(f.severity in grave for f in findings):
         raise typer.Exit(CheckFailed.exit_code)
@@ -162,7 +165,8 @@ def import_(
         list[Path] | None,
         typer.Argument(
             metavar="FILE",
-            help="Kubernetes manifests or kubectl output (files or folders), Omni templates and machine classes,"
+            help="snapshots, Talos support bundles, GitOps repositories,"
+            " Kubernetes manifests or kubectl output (files or folders), Omni templates and machine classes,"
             " Cluster API templates, Talos machine configs, talconfig.yaml, topf.yaml, Terraform source, plans or"
             " state, CSV inventories, Mermaid or PlantUML diagrams (also in Markdown)",
         ),
@@ -304,6 +308,7 @@ def simulate(
     ] = None,
 ) -> None:
     """Simulate a failure and report downtime. Example: `meshlab simulate reference --scenario lose-zone`"""
+    from meshlab.model.scope import PARTIAL_RESULT, scope_of
     from meshlab.parameters import Parameters
     from meshlab.parameters.measured import with_file
     from meshlab.simulate import load_scenario
@@ -330,6 +335,8 @@ def simulate(
     title = f"{faults.name}: seconds down in {faults.horizon:g} s, {replicates} replicates, seed {seed}"
     columns = ["service", "mean", "p05", "p50", "p95", "availability", "degraded p50"]
     lines = [table(title, columns, rows)] if rows else []
+    if scope_of(topology).missing:
+        lines.insert(0, PARTIAL_RESULT)
     lines += omitted(len(prediction.services) - len(shown), "--json")
     answer(prediction.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
 

@@ -110,6 +110,9 @@ class Machine(Component):
 
     A size of 0 is unknown. Allocatable CPU and memory are the size minus `reserved_cores` and `reserved_memory` (None:
     the Talos defaults); `ephemeral_storage` and `extended_resources` are allocatable amounts. `monthly_cost` is in USD.
+
+    `not_ready` means that the node was NotReady when it was read. `observed` names the values that were read from the
+    Node, which plans do not apply; see `meshlab.model.observed`.
     """
 
     kind: ClassVar[str] = "machine"
@@ -138,6 +141,8 @@ class Machine(Component):
     extended_resources: tuple[tuple[str, float], ...] = ()
     max_pods: int = 110
     monthly_cost: float | None = None
+    not_ready: bool = False
+    observed: tuple[str, ...] = ()
 
     @property
     def place(self) -> str:
@@ -291,6 +296,7 @@ class Workload(Component):
     extended_resources: tuple[tuple[str, float], ...] = ()
     controller: Controller = "deployment"
     unscheduled: int = 0
+    max_replicas: int = 0
     namespace: str = "default"
     labels: Labels = ()
     node_selector: str = ""

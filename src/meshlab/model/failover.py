@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from meshlab.model.components import Component, Workload
 from meshlab.model.meeting import stranded
 from meshlab.model.plain_text import listed
+from meshlab.model.scope import scope_of
 from meshlab.model.serving import kubernetes_api
 from meshlab.model.topology import Topology
 
@@ -116,12 +117,13 @@ def _gap(component: Component, key: str) -> bool:
 
 
 def failover_assumptions(topology: Topology) -> tuple[str, ...]:
-    """Return what the results for ordinary workloads assume because the spec does not state it."""
+    """Return what the results cover, and what they assume about ordinary workloads."""
+    notes = list(scope_of(topology).notes)
     if not topology.applications:
-        return ()
+        return tuple(notes)
     from meshlab.model.scheduling import allocatable
 
-    notes, placement = [], initial_placement(topology)
+    placement = initial_placement(topology)
     if kubernetes_api(topology) is None:
         notes.append(
             "The spec has no Kubernetes API service, so the control plane is assumed to be external and never to fail."
@@ -146,8 +148,6 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
         notes.append(f"The placement of {listed(unplaced)} is predicted; set `machines` to state it.")
     if assumed := [f"{key} of {c.name}" for c in topology for key in _GAPS.get(c.kind, ()) if _gap(c, key)]:
         notes.append(f"Assumed by the import (see `gaps` in the spec): {listed(assumed, 5)}.")
-    if any(_gap(component, "workloads") for component in topology):
-        notes.append("The import could not read all workloads, so nodes may have less room than assumed.")
     if placement.pending:
         notes.append(f"Pending even with no failures: {listed(map(str, placement.pending), 3)}.")
     return tuple(notes)

@@ -144,6 +144,11 @@ class Topology:
         return tuple(machine for machine in self.machines if machine.role == "worker")
 
     @cached_property
+    def not_ready(self) -> tuple[str, ...]:
+        """The names of the machines that were NotReady when the cluster was read."""
+        return tuple(machine.name for machine in self.machines if machine.not_ready)
+
+    @cached_property
     def links(self) -> tuple[Link, ...]:
         return self.of(Link)
 

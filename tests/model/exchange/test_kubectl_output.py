@@ -80,7 +80,7 @@ def test_pods_of_one_namespace_only_are_told_so() -> None:
     found = read(listed(node("a", "10.0.0.1", {}), one))
 
     assert [app.name for app in found.of(c.Application)] == ["shop"]
-    assert found.left_out == ("k.json: kube-system pods are missing; export with `kubectl get pods -A`",)
+    assert any(gap.startswith("workloads:") and "shop" in gap for gap in found.doubts)
 
 
 def test_a_single_object_is_read_as_well() -> None:

@@ -126,7 +126,7 @@ def test_pods_on_a_machine_that_no_file_has_are_left_to_the_scheduler(tmp_path: 
     (tmp_path / "k.json").write_text(amber.listed(*items))
     found = import_design(tmp_path / "k.json").topology
 
-    assert found.left_out == ("k.json: Pod shop-0: shop on gone: no imported file defines these machines",)
+    assert found.left_out == ("k.json:37: Pod shop-0: shop on gone: no imported file defines these machines",)
     assert found["shop"].bound == ("",)
 
 

@@ -1,3 +1,9 @@
+node-not-ready:
+  warning: {machines: {master-1: {not-ready: true}}}
+  sound: {machines: {master-1: {not-ready: false}}}
+import-incomplete:
+  warning: {machines: {master-1: {gaps: ["workloads: Pod objects were read only in kube-system"]}}}
+  sound: {machines: {master-1: {gaps: ["coverage: only the pods that exist are counted"]}}}
 pods-unschedulable:
   error: {applications: {web: {replicas: 3, anti-affinity: [node]}}}
   sound: {applications: {web: {replicas: 2, anti-affinity: [node]}}}

@@ -15,6 +15,10 @@ from meshlab.availability.exact.exact import (
 )
 from meshlab.model import Topology
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.scope import (
+    PARTIAL_RESULT,
+    scope_of,
+)
 from meshlab.planning.assumed import assumed
 from meshlab.views.shortlist import most_affected
 
@@ -35,6 +39,7 @@ class Availability(Result):
     def __init__(self, topology: Topology, service: str | None, seed: int) -> None:
         require_services(topology)
         self._topology = topology
+        self.coverage = scope_of(topology)
         self.services = availability(topology, service, seed=seed)
 
     @property
@@ -44,15 +49,17 @@ class Availability(Result):
             return "Availability is unknown"
         worst = max(known, key=lambda one: one.unavailability)
         bound = "at least " if worst.unrated else ""
-        return (
+        title = (
             f"Most downtime: {worst.service}, {bound}{worst.downtime_minutes_per_year:,.1f} minutes per year"
         )
+        return f"{PARTIAL_RESULT} {title}" if self.coverage.missing else title
 
     @property
     def notes(self) -> Sequence[str]:
         return (
             *availability_notes(self.services),
             *failover_assumptions(self._topology),
+            *self.coverage.not_ready_notes("assumed to be repaired"),
             *assumed(self._topology, "Failure rates", "fails"),
             "Recovery time (elections, reboots, unsealing, resync) is not included; simulate() shows it.",
         )

@@ -14,6 +14,7 @@ from meshlab.api.result import Result, frame_of, listed, plotted
 from meshlab.model import Topology
 from meshlab.model.errors import LiveError
 from meshlab.model.scheduling import n_plus_one
+from meshlab.model.scope import scope_of
 from meshlab.model.topology import UnknownComponent
 from meshlab.planning.capacity import fits, nodes, recoveries, room
 from meshlab.planning.capacity.forecast import each_prospect
@@ -47,6 +48,7 @@ class Capacity(Result):
         self, topology: Topology, horizon: float, growth: float, day: date, *, samples: int, seed: int
     ) -> None:
         self._topology, self._horizon, self._growth = topology, horizon, growth
+        self.coverage = scope_of(topology)
         self._samples, self._seed = samples, seed
         self._fits = fits(topology, day)
         self._day, self._usage = day, usage_rows(topology)
@@ -82,11 +84,9 @@ class Capacity(Result):
     def title(self) -> str:
         if self._room.short:
             return f"Does not fit: {self._room.short[0]}. {self.headroom.summary}"
-        today = f"{self.headroom.summary}. " + (
-            "Everything in the spec fits today"
-            if self.fits
-            else "Fit is unknown: some sizes are not specified"
-        )
+        reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
+        fit = "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
+        today = f"{self.headroom.summary}. {fit}"
         first = next(
             (one for one in self._runouts if one.p50 < MOST_YEARS * DAYS and not one.resource.generic), None
         )
@@ -98,6 +98,7 @@ class Capacity(Result):
     @property
     def notes(self) -> Sequence[str]:
         return (
+            *self.coverage.notes,
             *(f"Does not fit: {text}" for text in self._room.short[1:]),
             *(f"Unknown: {text}" for text in self._room.unknown),
             *(f"Warning: {text}" for text in self._warnings()),
@@ -122,9 +123,11 @@ class Capacity(Result):
             notes.append(
                 f"no CPU or memory growth data, held constant: {listed(self.headroom.without_growth)}"
             )
+        if scalable := [w.name for w in self._topology.applications if w.max_replicas > w.replicas]:
+            notes.append(f"autoscaled, and counted at the current number of replicas: {listed(scalable)}")
         if generic := [one.subject for one in self._resources if one.generic]:
             notes.append(f"the size of {listed(generic)} is a generic estimate")
-        if not self._usage:
+        if not any(row.measurement.trend.fitted for row in self._usage):
             notes.append(
                 "growth comes from tables, not from measurements of this cluster; see the usage and prometheus options"
             )
@@ -132,7 +135,7 @@ class Capacity(Result):
 
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON document of ``meshlab capacity``."""
-        at_risk = self.headroom.date or self.headroom.quorum_lost
+        at_risk = self.headroom.date or self.headroom.quorum_lost or self.headroom.autoscaling
         recovery = recoveries(self._topology, samples=self._samples, seed=self._seed)
         return {
             "day": self._day.isoformat(),
@@ -149,7 +152,8 @@ class Capacity(Result):
                 *self._warnings(),
                 *self._room.scarce,
             ],
-            "notes": self._notes(),
+            "notes": [*self.coverage.notes, *self._notes()],
+            **self.coverage.json_entry(),
             "n_plus_one": [loss.to_dict() for loss in self._losses],
             "usage": [row.to_dict() for row in self._usage],
             "needs": [node.to_dict() for node in nodes(self._topology, self._day)],

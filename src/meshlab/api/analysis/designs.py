@@ -11,6 +11,10 @@ from meshlab.api import arguments
 from meshlab.api.arguments import Duration
 from meshlab.api.result import Result, Table, frame_of, plotted
 from meshlab.model import InputError, Topology, UnknownComponent
+from meshlab.model.scope import (
+    PARTIAL_RESULT,
+    scope_of,
+)
 from meshlab.planning.explore import Exploration, explore, limits, words
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
@@ -72,7 +76,9 @@ class Comparison(Result):
         count = len(self.exploration.designs)
         if self.recommended is None:
             return f"None of {count} designs meets your requirements"
-        return f"Recommended out of {count} designs: {self.recommended}"
+        title = f"Recommended out of {count} designs: {self.recommended}"
+        incomplete = scope_of(self.exploration.today.design.topology).missing
+        return f"{PARTIAL_RESULT} {title}" if incomplete else title
 
     @property
     def notes(self) -> Sequence[str]:

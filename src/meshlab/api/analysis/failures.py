@@ -15,11 +15,12 @@ from meshlab.api.result import Result, frame_of, listed, plotted
 from meshlab.availability import tolerance
 from meshlab.model import InputError, State, Topology, units
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.scope import scope_of
 from meshlab.model.serving import NO_SERVICES
 from meshlab.parameters import Parameters
 from meshlab.parameters.measured import with_file
 from meshlab.simulate import Fault, Scenario, simulate, standing
-from meshlab.simulate.run.standing import workload_states
+from meshlab.simulate.run.standing import unknown_services, workload_states
 from meshlab.simulate.scenario.bundled import bundled_scenarios, load_scenario
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.views.bar import Bar
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from meshlab.views.panels.scenarios import ScenarioPanel
 
 HOUR = 3600.0
+_INCOMPLETE = "unknown, because the import is incomplete"
 
 
 def failable(topology: Topology, *components: Names) -> tuple[str, ...]:
@@ -67,24 +69,32 @@ class SteadyState(Result):
         The `State` of each service.
     down, stopped
         The failed components, including observed ones; and by service, machines where it is stopped or sealed.
+    coverage, unknown
+        The part of the cluster that was imported, and the services whose state the rest could change. Their entries in
+        `states` hold only for the imported part.
     """
 
     def __init__(self, topology: Topology, down: Sequence[str], observed: Observed | None = None) -> None:
         self._topology, self._observed = topology, observed
-        self.down = tuple(dict.fromkeys((*down, *(observed.down if observed else ()))))
+        self.down = tuple(dict.fromkeys((*down, *topology.not_ready, *(observed.down if observed else ()))))
         self.stopped = _stopped(topology, observed.members_down if observed else ())
         states = standing(topology, self.down)
         states |= {name: standing(topology, (*self.down, *more))[name] for name, more in self.stopped.items()}
         self.states = {name: states[name] for name in topology.service_names}
         self._workloads = workload_states(topology, self.down)
+        self.coverage = scope_of(topology)
+        self.unknown = unknown_services(topology, self.states, self._workloads)
 
     @property
     def title(self) -> str:
-        lost = [name for name, state in self.states.items() if not state.serving]
-        degraded = [name for name, state in self.states.items() if state is State.DEGRADED]
+        known = {name: state for name, state in self.states.items() if name not in self.unknown}
+        lost = [name for name, state in known.items() if not state.serving]
+        degraded = [name for name, state in known.items() if state is State.DEGRADED]
         interrupted = [one.name for one in self._workloads if one.interrupted]
         outages = {"unavailable": lost, "down until pods are rescheduled": interrupted}
         outcome = "; ".join(f"{listed(names)} {what}" for what, names in outages.items() if names)
+        if self.coverage.missing:
+            outcome = f"{outcome}; otherwise {_INCOMPLETE}" if outcome else _INCOMPLETE
         outcome = outcome or ("no outage" if self.states else "no services")
         return f"With {listed(self.down) or 'nothing'} down: {outcome}" + (
             f"; {listed(degraded)} degraded" if degraded else ""
@@ -94,6 +104,7 @@ class SteadyState(Result):
     def notes(self) -> Sequence[str]:
         return (
             *(self._observed.notes if self._observed else ()),
+            *self.coverage.not_ready_notes(),
             *(failover_assumptions(self._topology) if self.states else (NO_SERVICES,)),
         )
 
@@ -109,7 +120,16 @@ class SteadyState(Result):
         'local-volume'
         """
         rows = (
-            (w.name, str(w.state), w.replicas, len(w.nodes), w.moved, w.interrupted, w.cause, w.detail)
+            (
+                w.name,
+                "unknown" if w.name in self.unknown else str(w.state),
+                w.replicas,
+                len(w.nodes),
+                w.moved,
+                w.interrupted,
+                w.cause,
+                w.detail,
+            )
             for w in self._workloads
         )
         counts = dict.fromkeys(("replicas", "ready", "rescheduled"), int)
@@ -132,7 +152,12 @@ class SteadyState(Result):
             name: tolerance(self._topology, (*self.down, *more))[name] for name, more in self.stopped.items()
         }
         rows = ((name, str(state), state.serving, spare[name] or 0) for name, state in self.states.items())
-        return frame_of(rows, {"service": str, "state": str, "serving": bool, "tolerates": int})
+        frame = frame_of(rows, {"service": str, "state": str, "serving": bool, "tolerates": int})
+        if self.unknown:
+            frame = frame.astype({"serving": "boolean", "tolerates": "Int64"})
+            frame.loc[list(self.unknown), "state"] = "unknown"
+            frame.loc[list(self.unknown), ["serving", "tolerates"]] = None
+        return frame
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the diagram with each component's state, on `ax` or on a new figure."""
@@ -216,6 +241,7 @@ class Simulation(Result):
                 "parameters", "expected Parameters or the path of a CSV or calibration file"
             )
         self._topology, self._observed, self._parameters = topology, observed, parameters
+        self.coverage = scope_of(topology)
         self.scenario = self._from_now(scenario)
         with Bar("Simulating") as bar:
             self.prediction = simulate(
@@ -243,6 +269,8 @@ class Simulation(Result):
         outcome = (
             f"p95 downtime {listed(down, 3)}" if down else "no downtime at p95" if services else "no services"
         )
+        if self.coverage.missing:
+            outcome = f"{_INCOMPLETE}. For the imported part: {outcome}"
         return f"{self.scenario.name}: {outcome}" + (f"; degraded: {listed(degraded)}" if degraded else "")
 
     @property

@@ -12,6 +12,7 @@ from meshlab.model import InputError, Topology
 from meshlab.model.review import Finding, review
 from meshlab.model.review.interface import ORDER
 from meshlab.model.review.upgrade import rehearse
+from meshlab.model.scope import scope_of
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -34,11 +35,13 @@ class Review(Table):
             for names in (f.components,)
         )
         text = dict.fromkeys(("rule", "severity", "message", "fix", "why", "evidence", "components"), str)
+        self.coverage = scope_of(topology)
+        steps = (f"Step {number}: {step}" for number, step in enumerate(path.steps if path else (), 1))
         super().__init__(
             f"{subject}: "
             + ", ".join(f"{counts[s]} {s}{'s' * (counts[s] != 1 and s != 'info')}" for s in ORDER),
             frame_of(rows, {**text, "component_count": int}),
-            (f"Step {number}: {step}" for number, step in enumerate(path.steps if path else (), 1)),
+            (*steps, *self.coverage.notes),
         )
 
     def _display_frame(self) -> pd.DataFrame:

@@ -130,6 +130,7 @@ def _services(
     from meshlab.model.failover import failover_assumptions
     from meshlab.model.meeting import stranded
     from meshlab.model.review.interface import names
+    from meshlab.model.scope import PARTIAL_RESULT, scope_of
     from meshlab.planning.assumed import assumed
     from meshlab.views.shortlist import most_affected, omitted
 
@@ -145,8 +146,10 @@ def _services(
     with working("solving the fault trees"):
         answers = exact(topology, service, mission_seconds=seconds)
     services = {name: a.to_dict() for name, a in answers.items()}
+    scope = scope_of(topology)
     ordinary = answers.keys() & {workload.name for workload in topology.applications}
-    notes = [*availability_notes(answers), *(failover_assumptions(topology) if ordinary else ())]
+    notes = [*availability_notes(answers), *(failover_assumptions(topology) if ordinary else scope.notes)]
+    notes += scope.not_ready_notes("assumed to be repaired")
     if ordinary and (of_topology.count or (asked and seconds is not None)):
         notes.append("Figures for repair crews and sampled missions exclude the eviction delay.")
     if not as_json:
@@ -154,6 +157,8 @@ def _services(
         notes[:0] = omitted(len(answers) - len(shown), "--json or --service NAME")
         answers = {name: answers[name] for name in shown}
     text = "" if as_json else _told(topology.name, answers, notes)
+    if scope.missing:
+        text = f"{PARTIAL_RESULT}\n{text}"
     if of_topology.count:
         waiting = with_crews(topology, list(answers), of_topology, seconds, asked.how(), now_and_then)
         for name, repaired in waiting.items():
@@ -169,7 +174,7 @@ def _services(
             for name, one_mission in told.items():
                 services[name]["mission"]["sampled"] = one_mission.to_dict()
             text += "" if as_json else "\n" + sampling.in_time(told)
-    document = {"services": services, "elapsed_s": time.perf_counter() - start}
+    document = {"services": services, "elapsed_s": time.perf_counter() - start, **scope.json_entry()}
     if notes:
         document["notes"] = notes
     if as_json and len(services) > _INDENT_UP_TO:

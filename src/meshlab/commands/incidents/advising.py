@@ -66,6 +66,8 @@ def advise(
     for name in (*told.down, *told.states):
         topology[name]
     doubts: tuple[str, ...] = ()
+    if not incident and not target:
+        told = told.joined(Condition.of(topology.not_ready, {}))
     if incident:
         from meshlab.incident.look import at_the_end
 

@@ -116,7 +116,9 @@ def evaluate(
         voters = {group.name: group.voters for group in design.raft_groups}
         leaders = {g: name for g, name in scenario.initial.items() if name in voters.get(g, ())}
         scenario = replace(scenario, initial=leaders)
-        return simulate(design, scenario, replicates=replicates, seed=seed, parameters=parameters)
+        return simulate(
+            design, scenario, replicates=replicates, seed=seed, parameters=parameters, fail_not_ready=False
+        )
 
     if not was.faults:
         return ()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, count
 from typing import Any
@@ -12,14 +12,17 @@ from meshlab.model.components import stated as is_stated
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.complete.machines import explicit_labels
 from meshlab.model.exchange.complete.services import on_known_machines
-from meshlab.model.exchange.stated import Part, Stated, same_machines
+from meshlab.model.exchange.stated import Part, Stated, node_metadata, same_machines
+from meshlab.model.observed import HARDWARE, desired
+from meshlab.model.plain_text import listed
+from meshlab.model.scope import ASSUMED, GAP_KEYS, NODE_STATES, NODES
 from meshlab.model.spec.sound import objections
 from meshlab.model.topology import Topology
 
 _USER_FIELDS = ("needs", "min_ready", "startup", "reliability", "source")
 """Workload fields that no Kubernetes object states."""
 _PROFILE_FIELDS = ("role", "audit_storage", "snapshot_storage", "snapshot_every")
-_NODE_FIELDS = ("labels", "taints", "unschedulable", "max_pods", "ephemeral_storage", "extended_resources")
+_NODE_FIELDS = ("not_ready", "unschedulable", "max_pods", "ephemeral_storage", "extended_resources")
 _HARDWARE = ("cores", "memory", "disks", "instance_type", "monthly_cost")
 
 
@@ -27,7 +30,7 @@ def extended(base: Topology, stated: Stated) -> Topology:
     """Return `base` with the stated workloads; an application of the same name and namespace is replaced.
 
     Machines gain their labels, taints and allocatable amounts, and sizes that were unknown. Nothing is removed, and
-    workloads with a profile stay as designed.
+    workloads with a profile stay as designed. Values from Node objects are marked as observed, so plans ignore them.
 
     Raises
     ------
@@ -66,14 +69,38 @@ def extended(base: Topology, stated: Stated) -> Topology:
     if found := objections(topology):
         message = f"the imported workloads are inconsistent with the spec: {found[0].message}"
         raise InputError.single(base.origin or base.name, message, "correct the source file")
-    return with_workload_gaps(topology, stated.doubts)
+    if stated.running:
+        # This read replaces the coverage of earlier ones. It adds no machine, so missing nodes can stay missing.
+        unread = any(gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in stated.doubts)
+        all_matched = not unread and len(pairs) == len(stated.of(Machine))
+        topology = without_gaps(topology, GAP_KEYS if all_matched else set(GAP_KEYS) - {NODES})
+    return with_workload_gaps(topology, _coverage_gaps(base, stated, {part.name for part, _ in pairs}))
+
+
+def _coverage_gaps(base: Topology, stated: Stated, matched: set[str]) -> Iterator[str]:
+    """The spec lists the machines, so only the state of an unread node is missing."""
+    for gap in stated.doubts:
+        key, _, reason = gap.partition(":")
+        yield f"{NODE_STATES}:{reason}" if key == NODES else gap
+    absent = [machine.name for machine in base.machines if machine.name not in matched]
+    if stated.running and stated.of(Machine) and absent:
+        yield f"{ASSUMED}: the spec adds machines that are not nodes of the cluster ({listed(absent, 3)})"
 
 
 def with_workload_gaps(topology: Topology, gaps: Iterable[str]) -> Topology:
-    """Record on the API service that workloads may be missing. Other gaps are ignored."""
+    """Record on the API service what was not read; see `meshlab.model.scope`. Other gaps are ignored."""
     holder = next((one for one in topology.services if one.role == "api"), topology.components[0])
-    own = (*holder.gaps, *(gap for gap in gaps if gap.startswith("workloads:")))
+    own = (*holder.gaps, *(gap for gap in gaps if gap.partition(":")[0] in GAP_KEYS))
     return topology.with_component(replace(holder, gaps=tuple(dict.fromkeys(own))))
+
+
+def without_gaps(topology: Topology, keys: Collection[str]) -> Topology:
+    """Return the topology without the gaps that have these keys."""
+    for component in topology.components:
+        kept = tuple(gap for gap in component.gaps if gap.partition(":")[0] not in keys)
+        if kept != component.gaps:
+            topology = topology.with_component(replace(component, gaps=kept))
+    return topology
 
 
 def _designed(base: Topology, part: Part) -> Iterator[Workload]:
@@ -110,13 +137,15 @@ def _application(part: Part, components: dict[str, Component], updated: set[str]
 
 def _machine(machine: Machine, node: Part) -> Machine:
     fields: dict[str, Any] = {key: node.get(key) for key in _NODE_FIELDS if key in node.said}
-    unknown = [
-        key
-        for key in _HARDWARE
-        if key in node.said and (not getattr(machine, key) or not is_stated(machine, key.replace("_", "-")))
-    ]
+    from_node = "observed" in node.said
+    unknown = [key for key in _HARDWARE if key in node.said and _is_open(machine, key, from_node)]
     fields |= {key: node.get(key) for key in unknown}
-    fields["labels"] = tuple(sorted(dict((*machine.labels, *node.get("labels", ()))).items()))
+    fields |= _metadata(machine, node)
+    for marker in HARDWARE:
+        key = marker.replace("-", "_")
+        unspecified = not getattr(desired(machine), key)
+        if unspecified and (from_node if key in unknown else marker in machine.observed):
+            fields["observed"] += (marker,)
     for key in ("cores", "memory"):
         if (reserved := node.get(f"reserved_{key}")) is not None:
             # The kernel keeps a few percent of the installed memory. A larger difference is a planned resize.
@@ -124,4 +153,24 @@ def _machine(machine: Machine, node: Part) -> Machine:
             fields[f"reserved_{key}"] = reserved + (hidden if 0 < hidden < 0.1 * node.get(key, 0) else 0)
     gaps = [gap for gap in machine.gaps if gap.partition(":")[0].replace("-", "_") not in unknown]
     gaps += [gap for gap in node.doubts if gap.partition(":")[0] in unknown]
-    return explicit_labels(replace(machine, **fields, gaps=tuple(gaps)))
+    return replace(machine, **fields, gaps=tuple(gaps))
+
+
+def _is_open(machine: Machine, key: str, from_node: bool) -> bool:
+    """Return whether an import may set a size. A Node does not replace the assumed values that plans build on."""
+    if not getattr(desired(machine), key):
+        return True
+    planned = key in ("disks", "instance_type")
+    return not is_stated(machine, key.replace("_", "-")) and not (from_node and planned)
+
+
+def _metadata(machine: Machine, node: Part) -> dict[str, Any]:
+    """Return the labels and taints of both sources. A Node replaces the values that were observed earlier."""
+    given: dict[str, Any] = {key: node.get(key, ()) for key in ("labels", "taints", "observed")}
+    new = explicit_labels(replace(machine, **given))
+    if "observed" in node.said:
+        order = desired(machine), new
+    else:
+        order = new, replace(machine, taints=()) if new.taints else machine
+    first, second = (Part(Machine, one.name, vars(one)) for one in order)
+    return node_metadata(first, second)

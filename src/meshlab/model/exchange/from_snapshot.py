@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import replace
+
 from meshlab.model.components import Machine
 from meshlab.model.errors import InputError
-from meshlab.model.exchange.extend import extended
+from meshlab.model.exchange.extend import extended, without_gaps
 from meshlab.model.exchange.files.kubectl import stated_snapshot
 from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.exchange.possible import possible
 from meshlab.model.exchange.stated import few_enough, merge
+from meshlab.model.scope import NODE_STATES
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.topology import Topology
 
@@ -39,4 +43,16 @@ def with_workloads(topology: Topology, snapshot: Snapshot) -> Topology:
     InputError
         An object is malformed, or the result is not a valid spec.
     """
-    return extended(topology, stated_snapshot(snapshot))
+    return extended(topology, stated_snapshot(snapshot, running=True))
+
+
+def with_node_states(topology: Topology, failed: Mapping[str, bool]) -> Topology:
+    """Return the topology with newly observed machine states. Machines that are not named keep their state."""
+    components = tuple(
+        replace(one, not_ready=failed[one.name]) if isinstance(one, Machine) and one.name in failed else one
+        for one in topology
+    )
+    updated = replace(topology, components=components)
+    if all(machine.name in failed for machine in topology.machines):
+        return without_gaps(updated, [NODE_STATES])
+    return updated

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 
-HELM_HINT = "render the chart with `helm template NAME CHART -n NAMESPACE -f VALUES` and import the output"
+from meshlab.model.snapshot.files.kubectl import HELM_HINT
+
+CLUSTER_HINT = "read the running cluster with `meshlab init --from-cluster` or `meshlab.connect()`"
 _HELM_VALUES = (
     r"^(?:replicaCount|replicas|(?:full)?nameOverride|image|global|persistence|controllers?|ingress|appVersion):"
     r"|^ *resources:\s*\{?\s*(?:requests|limits):"
@@ -12,9 +14,14 @@ _HELM_VALUES = (
 _KNOWN: tuple[tuple[str, str, str], ...] = (
     (r"^\ufeff?meshlab:", "a meshlab spec", "use it directly: `meshlab review FILE`"),
     (
+        r'^current-context:|"current-context"\s*:|^kind: Config\s*$|^contexts:\s*[-\[]',
+        "a kubeconfig",
+        CLUSTER_HINT,
+    ),
+    (
         r"^contexts:\s*(?:\n|\{)",
-        "a talosconfig or kubeconfig",
-        "it contains endpoints and credentials, not a cluster design",
+        "a talosconfig",
+        "read the running cluster with `meshlab import --live FILE`",
     ),
     (r"^trustdinfo:", "Talos' secrets", "secrets do not describe a cluster; keep the file private"),
     (_HELM_VALUES, "Helm values", HELM_HINT),

@@ -12,6 +12,7 @@ from itertools import accumulate
 from typing import Any
 
 from meshlab.model.components import Component, Disk, DrawnEdge, Machine
+from meshlab.model.observed import desired_labels, desired_taints, markers
 from meshlab.model.reading import YAML, beyond
 from meshlab.model.units import size
 
@@ -88,6 +89,10 @@ class Stated:
     """Machine fields that hold for every member of the group of the same name."""
     sketch: bool = False
     """Whether a source is a diagram or prose rather than a configuration."""
+    machine_configs: bool = False
+    """Whether a source has Talos machine configs, so that an omitted setting has its Talos default."""
+    running: bool = False
+    """Whether a source is a snapshot of a running cluster."""
 
     def of(self, kind: type[Component]) -> tuple[Part, ...]:
         """Gives the parts of one kind, in the order of the documents."""
@@ -145,6 +150,8 @@ def merge(documents: Iterable[Stated]) -> Stated:
             tuple(dict.fromkeys((*before.ranges, *one.ranges))),
             (*before.classes, *one.classes),
             before.sketch or one.sketch,
+            before.machine_configs or one.machine_configs,
+            before.running or one.running,
         )
     present = {part.kind for part in whole.parts}
     return replace(whole, absent=whole.absent - present)
@@ -273,7 +280,9 @@ def _both(first: Part, second: Part) -> Part:
     said = {**second.said, **first.said}
     guessed, sure = _guessed(first), second.said.keys() - _guessed(second)
     disagreements = []
-    for key in sorted(first.said.keys() & second.said.keys()):
+    metadata = node_metadata(first, second) if "observed" in said else {}
+    said |= metadata
+    for key in sorted((first.said.keys() & second.said.keys()) - metadata.keys()):
         one, other = first.said[key], second.said[key]
         if key == "machines" and "replicas" in said:  # one entry per pod
             said[key] = one if "replicas" in first.said else other
@@ -309,6 +318,21 @@ def _both(first: Part, second: Part) -> Part:
         named=named,
         places={**first.places, **places},
     )
+
+
+def node_metadata(first: Part, second: Part) -> dict[str, Any]:
+    """Merge the labels and taints of one machine. A configured value takes precedence over an observed one."""
+    labels = dict((*second.get("labels", ()), *first.get("labels", ())))
+    taints = tuple(dict.fromkeys((*first.get("taints", ()), *second.get("taints", ()))))
+    configured: set[str] = set()
+    for part in (second, first):
+        observed = part.get("observed", ())
+        own = desired_labels(part.get("labels", ()), observed)
+        labels.update(own)
+        configured.update(markers(own, desired_taints(part.get("taints", ()), observed)))
+    merged = tuple(sorted(labels.items()))
+    observed = tuple(marker for marker in markers(merged, taints) if marker not in configured)
+    return {"labels": merged, "taints": taints, "observed": observed}
 
 
 def _kernel_memory(first: Part, second: Part) -> float | None:

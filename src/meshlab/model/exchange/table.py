@@ -7,15 +7,25 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from meshlab.model.components import Machine
+from meshlab.model.components import Application, Machine, Workload
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.drawn.importer import Drawn
 from meshlab.model.exchange.extend import extended
 from meshlab.model.exchange.files.cluster_api import ClusterApi
 from meshlab.model.exchange.files.inventory import SUFFIXES, Inventory
-from meshlab.model.exchange.files.kubectl import Kubectl, stated_objects
-from meshlab.model.exchange.files.kubernetes.objects import KubeObject
-from meshlab.model.exchange.files.kubernetes.parse import parse_objects
+from meshlab.model.exchange.files.kubectl import (
+    Kubectl,
+    intact_export,
+    left_out_releases,
+    stated_snapshot,
+    unrendered,
+    unrendered_error,
+)
+from meshlab.model.exchange.files.kubernetes.gitops import (
+    KUSTOMIZATION_FILES,
+    kustomization_record,
+    resolve_tree,
+)
 from meshlab.model.exchange.files.omni_classes import OmniClasses
 from meshlab.model.exchange.files.omni_template import OmniTemplate
 from meshlab.model.exchange.files.talconfig import Talconfig
@@ -27,7 +37,7 @@ from meshlab.model.exchange.folders import manifest_files
 from meshlab.model.exchange.graphml import to_graphml
 from meshlab.model.exchange.interface import Exporter, Imported, Importer
 from meshlab.model.exchange.looks import (
-    HELM_HINT,
+    CLUSTER_HINT,
     is_drawing,
     is_for_people,
     is_helm_values,
@@ -38,8 +48,14 @@ from meshlab.model.exchange.node_link import to_node_link
 from meshlab.model.exchange.possible import possible
 from meshlab.model.exchange.stated import Stated, few_enough, merge
 from meshlab.model.exchange.to_mermaid import to_mermaid
+from meshlab.model.plain_text import listed
 from meshlab.model.reading import JSON, Limits, beyond, read_bytes, read_text
 from meshlab.model.reading.table import decode_table
+from meshlab.model.scope import WORKLOADS
+from meshlab.model.snapshot import Record
+from meshlab.model.snapshot.files import is_snapshot_source, read_snapshot, snapshot_of
+from meshlab.model.snapshot.files.export import Export
+from meshlab.model.snapshot.files.kubectl import HELM_HINT
 from meshlab.model.spec.load import parse
 from meshlab.model.spec.write import dump
 from meshlab.model.topology import Topology
@@ -109,11 +125,12 @@ def import_design(
         imported = Imported.of(extended(sources.base, stated))
         return Imported(imported.topology, tuple(sorted(set(imported.gaps) - set(before), key=str)))
     if not stated.of(Machine):
-        passed = "; ".join(stated.left_out[:3])
+        passed = left_out_releases(sources.releases) if sources.releases else "; ".join(stated.left_out[:3])
         raise InputError.single(
             str(next(iter(files), "--live")),
             f"no machines found in the imported files{f' ({passed})' * bool(passed)}",
-            "add a file that lists them, such as your spec, a cluster template or `kubectl get nodes -o json`",
+            "add a file that lists them, such as your spec, a cluster template or `kubectl get nodes -o json`, "
+            f"or {CLUSTER_HINT}",
         )
     origin = ", ".join(str(file) for file in files)
     few_enough([len(stated.of(Machine))], origin or "--live")
@@ -129,7 +146,8 @@ def _of_one_cluster(read: Mapping[str, Stated]) -> None:
         if one.name and any(part.get("role") == "control-plane" for part in one.of(Machine))
     }
     if len(named) > 1:
-        said = ", ".join(f"{name} ({Path(file).name})" for name, file in named.items())
+        root = os.path.commonpath([Path(file).absolute().parent for file in named.values()])
+        said = ", ".join(f"{name} ({os.path.relpath(file, root)})" for name, file in named.items())
         raise InputError.single(
             next(iter(read)), f"the files describe {len(named)} clusters: {said}", "import each separately"
         )
@@ -137,6 +155,8 @@ def _of_one_cluster(read: Mapping[str, Stated]) -> None:
 
 def notation_of(file: str | Path) -> str:
     """Gives the notation that a file is in, as a person would say it; nothing where it is in none that is known."""
+    if is_snapshot_source(file):
+        return "an archive, such as a snapshot or a support bundle"
     text = read_text(file, JSON)
     found = _importer(str(file), text)
     return "" if is_spec(text) or (isinstance(found, Drawn) and not is_drawing(text)) else found.name
@@ -158,12 +178,22 @@ class _Sources:
     def __init__(self, said_as: Mapping[str, str], base: Topology | None) -> None:
         self.said_as, self.base = said_as, base
         self.stated: dict[str, Stated] = {}
-        self.objects: list[KubeObject] = []
+        self.releases: list[Record] = []
+        """The Helm releases and overlays that were not rendered."""
+        self._exports: list[Export] = []
+        self._folder_exports: list[Export] = []
+        self._definitions: dict[str, dict[str, str]] = {}
+        """For each folder, the text of the talconfig, topf and Omni template files in it."""
 
     def read(self, files: Sequence[str | Path]) -> dict[str, Stated]:
         source = TerraformSource(tuple(str(file) for file in files if str(file).endswith(VALUES)))
+        captures = [file for file in map(str, files) if is_snapshot_source(file)]
+        name = ""
         for file in map(str, files):
-            if folder := configuration_at(file):
+            if file in captures:
+                if file == captures[0]:
+                    name = self._captures(captures)
+            elif folder := configuration_at(file):
                 if str(folder) not in self.stated:
                     self.stated[str(folder)] = source.folder(folder)
             elif os.path.isdir(file):  # noqa: PTH112 - never raises
@@ -172,9 +202,48 @@ class _Sources:
                 self.stated[file] = Inventory().read(decode_table(read_bytes(file), file), file, {})
             elif file not in source.values:
                 self._file(file, _text(file), alone=len(files) == 1)
-        if self.objects:
-            self.stated[self.objects[0].file] = stated_objects(self.objects)
+        if self._exports:
+            self._kubernetes(name)
+        self._cluster_definitions()
         return self.stated
+
+    def _add(self, export: Export) -> None:
+        self._exports.append(export)
+        self.stated[export.file] = Stated()  # keeps the file's place in the order of precedence
+
+    def _captures(self, paths: list[str]) -> str:
+        """Read snapshots, bundles and dumps together, and return the name of their cluster."""
+        snapshot = read_snapshot(*paths)
+        records = [*snapshot, *snapshot.superseded]
+        self._add(Export(paths[0], records, reads=list(snapshot.reads), notes=list(snapshot.source_notes)))
+        return snapshot.name
+
+    def _kubernetes(self, name: str) -> None:
+        manifests = [
+            record for export in self._folder_exports for record in export.records if not record.live
+        ]
+        resolved = resolve_tree(manifests)
+        for export in self._folder_exports:
+            export.records = [kept for record in export.records if (kept := resolved.get(record, record))]
+        snapshot = snapshot_of(self._exports, name)
+        self.releases = unrendered(snapshot)
+        stated = stated_snapshot(snapshot)
+        # A repository is still worth importing for its machines. A release that was named on its own is not.
+        if self.releases and not self._folder_exports and not (stated.of(Application) or stated.of(Workload)):
+            raise unrendered_error(self.releases)
+        self.stated[self._exports[0].file] = stated
+
+    def _cluster_definitions(self) -> None:
+        """Read the cluster definitions that were found in folders, unless another input lists the machines."""
+        needed = self.base is None and not any(one.of(Machine) for one in self.stated.values())
+        for folder, texts in self._definitions.items():
+            if needed:
+                self.stated |= _one_cluster_in(folder, texts)
+                continue
+            for file in texts:
+                path = os.path.relpath(file, folder)
+                note = f"{path}: another input lists the machines; name the file to import it"
+                self.stated.setdefault(file, Stated(left_out=(note,)))
 
     def _file(self, file: str, text: str, *, alone: bool = False) -> None:
         if is_spec(text) and not alone and self.base is None and not is_for_people(file, text):
@@ -182,37 +251,78 @@ class _Sources:
         elif not alone and (not text.strip() or re.fullmatch(r"No resources found.*\s*", text)):
             self.stated[file] = Stated(left_out=(f"{Path(file).name}: the file is empty",))
         elif isinstance(_importer(file, text), Kubectl):
-            self.objects += parse_objects(text, file)
-            self.stated[file] = Stated()  # keeps the file's place in the order of precedence
+            self._add(intact_export(text, file))
         else:
             self.stated[file] = stated_in(text, file, self.said_as)
 
     def _folder(self, folder: str) -> None:
         skipped: dict[str, list[str]] = {}
+        unreadable = []
         before = len(self.stated)
         for file in list(manifest_files(folder)):
             try:
-                text = _text(file)
-                found = _importer(file, text)
-                if isinstance(found, Kubectl | OmniClasses) or is_helm_values(file, text):
-                    self._file(file, text)
-                    continue
-                reason = (
-                    "not a manifest"
-                    if isinstance(found, Drawn)
-                    else f"{found.name}; name the file to import it"
-                )
+                reason = self._folder_file(file, folder)
             except InputError as error:
                 reason = "; ".join(filter(None, (error.problems[0].message, error.problems[0].hint)))
-            skipped.setdefault(reason, []).append(os.path.relpath(file, folder))
+                unreadable.append(os.path.relpath(file, folder))
+            if reason:
+                skipped.setdefault(reason, []).append(os.path.relpath(file, folder))
         notes = tuple(
             f"{names[0]}{f' and {len(names) - 1} more' * (len(names) > 1)}: {why}"
             for why, names in skipped.items()
         )
-        if len(self.stated) == before:
-            message = "the folder has no Terraform configuration, Kubernetes objects or machine classes"
+        if len(self.stated) == before and folder not in self._definitions:
+            message = "the folder has no Terraform configuration, cluster definition or Kubernetes objects"
             raise InputError.single(folder, message, "; ".join(notes[:3]) or "name the files to import")
-        self.stated[folder] = Stated(left_out=notes)
+        gap = f"{WORKLOADS}: files that may define pods could not be read ({listed(unreadable, 3)})"
+        self.stated[folder] = Stated(left_out=notes, doubts=(gap,) if unreadable else ())
+
+    def _folder_file(self, file: str, folder: str) -> str:
+        """Read one file of a folder, and return the reason if it is skipped."""
+        text = _text(file)
+        found = _importer(file, text)
+        if Path(file).name in KUSTOMIZATION_FILES and "kustomize.toolkit.fluxcd.io/" not in text:
+            export = Export(file, [kustomization_record(text, file, folder)])
+        elif isinstance(found, Kubectl):
+            export = intact_export(text, file)
+        elif is_helm_values(file, text):
+            return f"the file looks like Helm values; {HELM_HINT}"
+        elif isinstance(found, OmniClasses):
+            self._file(file, text)
+            return ""
+        elif isinstance(found, Talconfig | Topf | OmniTemplate):
+            self._definitions.setdefault(folder, {})[file] = text
+            return ""
+        else:
+            return (
+                "not a manifest" if isinstance(found, Drawn) else f"{found.name}; name the file to import it"
+            )
+        self._add(export)
+        self._folder_exports.append(export)
+        return ""
+
+
+def _one_cluster_in(folder: str, texts: Mapping[str, str]) -> dict[str, Stated]:
+    """Read the cluster definitions of a repository. Files of one name in one directory describe the same cluster."""
+    read: dict[str, Stated] = {}
+    errors = []
+    for file, text in texts.items():
+        try:
+            read[file] = stated_in(text, file)
+        except InputError as error:
+            errors.append(error)
+            read[file] = Stated(left_out=(f"{os.path.relpath(file, folder)}: {error.problems[0].message}",))
+    clusters = {(one.name, Path(file).parent): file for file, one in read.items() if one.of(Machine)}
+    if errors and not clusters:
+        raise errors[0]
+    if len(clusters) > 1:
+        names = (
+            f"{name or 'unnamed'} ({os.path.relpath(file, folder)})" for (name, _), file in clusters.items()
+        )
+        example = f"meshlab import {next(iter(clusters.values()))} FOLDER"
+        hint = f"name one of these files and the folder with its manifests: `{example}`"
+        raise InputError.single(folder, f"defines {len(clusters)} clusters: {listed(names)}", hint)
+    return read
 
 
 def _text(file: str) -> str:
@@ -238,8 +348,10 @@ def stated_in(text: str, file: str, said_as: Mapping[str, str] | None = None) ->
         what, hint = ("", "") if is_for_people(file, text) else looks_like(text)
         if what:
             known = f"known: {', '.join(importer.name for importer in IMPORTERS)}"
+            if hint != CLUSTER_HINT:
+                hint = "; ".join(filter(None, (hint, known)))
             message = f"the file looks like {what}, which cannot be imported"
-            raise InputError.single(file, message, "; ".join(filter(None, (hint, known))), 1)
+            raise InputError.single(file, message, hint, 1)
         if len(text) > DRAWING.raised().size:
             raise beyond(file, "is too large to import as a diagram", "size")
     return found.read(text, file, said_as or {})

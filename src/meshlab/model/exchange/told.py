@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from meshlab.model.exchange.complete.filling import AS_THERE
 from meshlab.model.exchange.interface import Gap, Imported
+from meshlab.model.scope import GAP_KEYS, scope_of
 
 _FEW = 4
 
@@ -26,8 +27,10 @@ def told(imported: Imported) -> Iterator[str]:
     if topology.applications:
         names = [one.name for one in topology.all_workloads]
         yield f"found {len(names)} workload{'s' * (len(names) > 1)}: {_few(names)}"
+    scope = scope_of(topology)
+    yield from (*scope.notes, *scope.not_ready_notes())
     yield from (f"left out: {one}" for one in topology.left_out)
-    yield from _gaps(imported.gaps)
+    yield from _gaps(gap for gap in imported.gaps if gap.field not in GAP_KEYS)
 
 
 def _gaps(gaps: Iterable[Gap]) -> Iterator[str]:

@@ -28,6 +28,7 @@ from meshlab.model.scheduling.nodes import (
     node_taints,
     system_pods,
 )
+from meshlab.model.scope import NODE_STATES, NODES, WORKLOADS, scope_of
 from meshlab.model.topology import Topology
 
 Array = NDArray[Any]
@@ -35,6 +36,11 @@ Scale = float | Mapping[tuple[str, str], float]
 """A factor for all CPU and memory requests, or factors by (workload, resource)."""
 
 ARCHITECTURE = "kubernetes.io/arch"
+UNREAD = {
+    NODES: "nodes that the import could not read",
+    NODE_STATES: "node conditions that the import could not read",
+    WORKLOADS: "workloads that the import could not read",
+}
 _PLACEMENT_KEYS = ("cores", "memory", "replicas", "volume", "affinity")
 _DAEMON_TOLERATIONS = tuple(
     f"node.kubernetes.io/{name}"
@@ -133,8 +139,8 @@ class Compiled:
             for key in _PLACEMENT_KEYS
             if not stated(w, key)
         ]
-        if not all(stated(component, "workloads") for component in topology if component.gaps):
-            self.assumptions.append("workloads that the import could not read")
+        scope = scope_of(topology)
+        self.assumptions += [text for key, text in UNREAD.items() if scope.reasons(key)]
         self.disk_space = np.array(
             [
                 sum(d.size for d in m.disks if not d.system) or sum(d.size for d in m.disks) or np.inf

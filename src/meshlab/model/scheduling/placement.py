@@ -292,18 +292,26 @@ def place(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -
     return _place(Compiled(topology), True) if reschedule and stated.overcommitted else stated
 
 
-def _place(cluster: Compiled, reschedule: bool) -> Placement:
+def place_on_ready_nodes(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -> Placement:
+    """Return the result of `place` with the NotReady nodes lost and their pods rescheduled."""
+    if not topology.not_ready:
+        return place(topology, scale, reschedule=reschedule)
+    return _place(Compiled(topology, scale), reschedule, topology.not_ready).after_loss(topology.not_ready)
+
+
+def _place(cluster: Compiled, reschedule: bool, closed: Iterable[str] = ()) -> Placement:
     state, templates = Scheduler(cluster), cluster.templates
+    state.open[[cluster.node_index[name] for name in closed]] = False
     for w in sorted(range(len(templates)), key=lambda w: (templates[w].mobility != "none", state.order(w))):
         template = templates[w]
         homes = [cluster.node_index.get(name, UNBOUND) for name in template.workload.bound]
         for home in homes:
             pod = state.add(w, home)
-            if home != UNBOUND and (not reschedule or state.has_room(w, home)):
+            if home != UNBOUND and (not reschedule or not state.open[home] or state.has_room(w, home)):
                 state.bind(pod, home)
         if template.workload.controller == "daemonset":
             for node in sorted(
-                set(np.flatnonzero(template.selected & template.tolerated).tolist()) - set(homes)
+                set(np.flatnonzero(template.selected & template.tolerated & state.open).tolist()) - set(homes)
             ):
                 pod = state.add(w, node)
                 if reschedule and state.feasible(pod)[node]:

@@ -10,7 +10,8 @@ from typing import Any
 from meshlab.model.components import stated
 from meshlab.model.errors import MeshlabError
 from meshlab.model.scheduling.compiled import Scale
-from meshlab.model.scheduling.placement import Pending, Placement, place
+from meshlab.model.scheduling.placement import Pending, Placement, place_on_ready_nodes
+from meshlab.model.scope import NODES, scope_of
 from meshlab.model.topology import Topology
 
 DOMAINS = ("node", "host", "zone")
@@ -38,6 +39,8 @@ class Loss:
         Unknown or assumed inputs that the result relies on.
     may_rebind
         Workloads that tolerate the lost node's taints, so that their replacement pods may be bound to it again.
+    all_nodes_known
+        If false, nodes that the import did not read could hold votes and capacity, so every verdict is unknown.
     """
 
     domain: str
@@ -51,17 +54,20 @@ class Loss:
     unknown: tuple[str, ...]
     may_rebind: tuple[str, ...] = ()
     below_minimum: tuple[str, ...] = ()
+    all_nodes_known: bool = True
 
     @property
     def survives(self) -> bool | None:
         """Whether etcd keeps its quorum and every pod that can move runs again; None if that is unknown."""
+        if not self.all_nodes_known:
+            return None
         return False if self.pending or not self.quorum else None if self.unknown or self.may_rebind else True
 
     @property
     def has_capacity(self) -> bool | None:
         """Like `survives`, but ignoring quorum and the surplus replicas that placement rules alone keep Pending."""
         short = any(one.insufficient or one.workload in self.below_minimum for one in self.pending)
-        return False if short else None if self.unknown else True
+        return False if short and self.all_nodes_known else None if self.unknown else True
 
     @property
     def reason(self) -> str:
@@ -102,7 +108,7 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
         for machine in topology.machines:
             if name := getattr(machine, _FIELDS[domain]):
                 members[domain, name].append(machine.name)
-    before = place(topology, scale, reschedule=True)
+    before = place_on_ready_nodes(topology, scale, reschedule=True)
     dependents = defaultdict(list)
     for name, needs in (
         *((s.name, s.needs) for s in topology.services),
@@ -113,10 +119,12 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
     workloads = {workload.name for workload in topology.all_workloads}
     unknown_hosts = tuple(f"host of {m.name}" for m in topology.machines if not stated(m, "host"))
     already_down = _too_few_pods(topology, before, {one.workload for one in before.pending})
+    all_nodes_known = not scope_of(topology).reasons(NODES)
     for (domain, name), machines in members.items():
+        failed = {*machines, *topology.not_ready}
         after = before.after_loss(machines)
         affected = {w for m in machines for w in before.pods_on(m)} | {move.workload for move in after.moves}
-        broken = [g for g in topology.raft_groups if sum(v not in machines for v in g.voters) < g.quorum]
+        broken = [g for g in topology.raft_groups if sum(v not in failed for v in g.voters) < g.quorum]
         etcd = {group.name for group in broken if group.engine == "etcd"}
         too_few = already_down | _too_few_pods(topology, after, affected)
         down = _with_dependents(too_few | etcd, dependents)
@@ -132,6 +140,7 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
             quorum=not etcd,
             unknown=after.unknown + (unknown_hosts if domain == "host" else ()),
             may_rebind=after.may_rebind,
+            all_nodes_known=all_nodes_known,
         )
 
 
@@ -159,7 +168,8 @@ def n_plus_one(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scal
     Parameters
     ----------
     topology
-        The cluster. Pods that do not fit on their stated machine are rescheduled first.
+        The cluster. Pods that do not fit on their stated machine are rescheduled first. NotReady nodes count as
+        lost in every row.
     domains
         Any of ``node``, ``host``, ``zone`` and ``site``.
     scale

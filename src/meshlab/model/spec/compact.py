@@ -103,6 +103,8 @@ def _merged(items: list[Any], anchors: set[str]) -> list[tuple[str, Any]]:
 
 def _shared(base: dict[str, Any], item: dict[str, Any]) -> dict[str, Any]:
     """Return what `item` would inherit from `base`. A merge cannot remove a key, and should join only like entries."""
+    if base.get("not-ready"):  # clearing one node must not clear others
+        return {}
     if not base.keys() <= item.keys() or any(
         base.get(key) != item.get(key) for key in ("role", "engine", "fails")
     ):

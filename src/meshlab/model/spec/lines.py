@@ -11,6 +11,10 @@ from typing import Any
 
 from meshlab.model.spec.plain_yaml import written
 
+NOT_READY_HINT = (
+    "A machine with `not-ready: true` counts as failed. Delete the key when the node is Ready again."
+)
+
 
 def lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Iterator[str]:
     """Gives a map's lines; `comments` stand before the key that they are keyed by."""
@@ -45,6 +49,8 @@ def _block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
 def _gaps(part: Mapping[str, Any]) -> dict[str, str]:
     """What to say at each field; a gap of the name, or of a field that is not written, stands at `gaps`."""
     said: dict[str, list[str]] = {}
+    if part.get("not-ready") is True:
+        said["not-ready"] = [NOT_READY_HINT]
     gaps = part.get("gaps")
     for gap in gaps if isinstance(gaps, list | tuple) else ():
         field, _, why = gap.partition(": ")

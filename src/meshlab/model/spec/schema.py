@@ -8,6 +8,7 @@ from pydantic import BaseModel, ConfigDict, Field, StringConstraints, field_vali
 
 from meshlab.model.components import Controller, Medium, Reliability
 from meshlab.model.distribution import Distribution
+from meshlab.model.observed import HARDWARE
 from meshlab.model.profiles import PROFILES
 from meshlab.model.spec.scheduling_values import (
     Cores,
@@ -27,6 +28,7 @@ MAX_PODS = 150_000
 """The number of pods that Kubernetes supports in one cluster."""
 
 Name = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]*$", max_length=63)]
+ObservedValue = Annotated[str, StringConstraints(pattern=rf"^(labels\..+|taints\..+|{'|'.join(HARDWARE)})$")]
 
 if TYPE_CHECKING:
     Role = str
@@ -134,6 +136,10 @@ class MachineSpec(Named):
     max_pods: int = Field(110, ge=0, le=MAX_PODS, description="The kubelet's pod limit.")
     monthly_cost: float | None = Field(
         None, ge=0, le=1e9, description="USD per month; overrides the price table."
+    )
+    not_ready: bool = Field(False, description="The node is NotReady and counts as failed.")
+    observed: tuple[ObservedValue, ...] = Field(
+        (), description="Values read from the Node, such as `labels.disk`. Plans do not apply them."
     )
 
 
@@ -249,6 +255,7 @@ class ApplicationSpec(Named):
     )
     replicas: int = Field(1, ge=0, le=MAX_PODS, description="Number of pods.")
     unscheduled: int = Field(0, ge=0, description="Replicas that are not on `machines` yet.")
+    max_replicas: int = Field(0, ge=0, description="The autoscaler's maximum; 0: no autoscaler.")
     controller: Controller = Field("deployment", description="What creates the pods.")
     image: str = Field("", description="Container image.")
     cores: Cores = Field(0.0, description="CPU request per pod, such as 2 or 500m.")

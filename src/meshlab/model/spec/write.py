@@ -10,7 +10,7 @@ from typing import Any
 from meshlab.model import components as c
 from meshlab.model.distribution import Distribution
 from meshlab.model.spec.compact import compact_lines
-from meshlab.model.spec.lines import lines
+from meshlab.model.spec.lines import NOT_READY_HINT, lines
 from meshlab.model.topology import Topology
 from meshlab.model.units import UNITS, Dimension
 
@@ -105,7 +105,21 @@ def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compa
         head = {key: data[key] for key in ("meshlab", "name")}
         data = {**head, "versions": pinned | data.pop("versions", {}), **data}
     layout = compact_lines if compact else lines
-    return "".join(f"{line}\n" for line in layout(data, comments or {}))
+    return "".join(f"{line}\n" for line in layout(data, _with_hints(topology, comments or {})))
+
+
+def _with_hints(topology: Topology, comments: Mapping[str, str]) -> dict[str, str]:
+    """Explain the keys that an import from a running cluster adds."""
+    hints = []
+    if topology.not_ready:
+        hints.append(NOT_READY_HINT)
+    if any(machine.observed for machine in topology.machines):
+        hints.append(
+            "`observed` lists values that were read from the Node. Plans apply one only if you delete its entry."
+        )
+    if not hints:
+        return dict(comments)
+    return {**comments, "machines": "\n".join((comments.get("machines", ""), *hints)).strip()}
 
 
 def _component(topology: Topology, component: c.Component) -> dict[str, Any]:

@@ -12,8 +12,11 @@ from meshlab.model import Disk, Machine, Topology, Workload
 from meshlab.model.profiles import CHAINS, PROFILES
 from meshlab.model.review.interface import stated
 from meshlab.model.review.storage.disks import data_disks
-from meshlab.model.scheduling import Placement, place
+from meshlab.model.scheduling import Placement
+from meshlab.model.scheduling.compiled import UNREAD
+from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.model.scheduling.redundancy import first_few
+from meshlab.model.scope import NODES, scope_of
 from meshlab.model.units import rate, size
 from meshlab.planning.capacity.needs import Need, Needs
 from meshlab.planning.tables import SCALE, Row, disks
@@ -57,7 +60,7 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
     {True}
     """
     found: list[Fit] = []
-    needs, media, placement = Needs(topology, day), disks(), place(topology)
+    needs, media, placement = Needs(topology, day), disks(), place_on_ready_nodes(topology)
     loads = {
         m.name: [(topology.workload(name), count) for name, count in placement.pods_on(m.name).items()]
         for m in topology.machines
@@ -92,7 +95,10 @@ def _other_requests(machine: Machine, placement: Placement) -> Iterator[Fit]:
 
 def _pending(topology: Topology, placement: Placement) -> Iterator[Fit]:
     """Report unschedulable pods under their workload's name: what all its pods request, and what the placed ones do."""
+    scope = scope_of(topology)
     for pending in placement.pending:
+        if pending.pinned or scope.reasons(NODES):  # neither proves a shortage
+            continue
         workload = topology.workload(pending.workload)
         wanted, running = len(placement.nodes[workload.name]), placement.running(workload.name)
         for resource in pending.insufficient or ("pods",):
@@ -105,7 +111,10 @@ def _pending(topology: Topology, placement: Placement) -> Iterator[Fit]:
         for w in topology.applications
         if w.volume == "local" and not stated(w, "storage")
     ]
-    if assumed := (*placement.assumptions, *sizes):
+    if scope.missing:
+        unread = "the part of the cluster that was not imported; read it with `meshlab init --from-cluster`"
+        yield Fit(topology.name, "workloads", 0.0, 0.0, True, "", unread)
+    if assumed := [text for text in (*placement.assumptions, *sizes) if text not in UNREAD.values()]:
         yield Fit(
             topology.name, "workloads", 0.0, 0.0, True, "", f"{first_few(assumed, 6)}; state them in the spec"
         )

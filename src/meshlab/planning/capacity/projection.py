@@ -12,7 +12,9 @@ from functools import cache, partial
 from typing import Any, NamedTuple
 
 from meshlab.model import Topology, Workload
+from meshlab.model.scope import Scope, scope_of
 from meshlab.planning import tables
+from meshlab.planning.capacity.autoscaling import autoscaling_warning
 from meshlab.planning.capacity.needs import Needs
 from meshlab.planning.clients import kind_of
 from meshlab.planning.day import today
@@ -56,6 +58,10 @@ class Headroom:
         The kinds of growth data used, and the workloads that have none and are held constant.
     nodes
         The same answer for single nodes, if only the loss of a host or zone fails today.
+    coverage
+        The part of the cluster that the answer covers.
+    autoscaling
+        A warning if N+1 capacity is lost with every autoscaler at its maximum.
     """
 
     status: str
@@ -71,6 +77,8 @@ class Headroom:
     basis: tuple[str, ...] = ()
     without_growth: tuple[str, ...] = ()
     nodes: Headroom | None = None
+    coverage: Scope | None = None
+    autoscaling: str = ""
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON data, with ISO dates and None for infinite days."""
@@ -78,7 +86,11 @@ class Headroom:
             key: str(value) if isinstance(value, Date) else list(value) if isinstance(value, tuple) else value
             for key, value in vars(self).items()
         }
-        return data | {"days": self.days if self.date else None, "nodes": self.nodes and self.nodes.to_dict()}
+        return data | {
+            "days": self.days if self.date else None,
+            "nodes": self.nodes and self.nodes.to_dict(),
+            "coverage": self.coverage and self.coverage.to_dict(),
+        }
 
 
 def demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[Demand]:
@@ -172,6 +184,7 @@ def n_plus_one_date(
     from meshlab.model.scheduling.redundancy import first_few, n_plus_one
 
     day = day or today()
+    scope = scope_of(topology)
     median = tuple(demands(topology, day))
     now = n_plus_one(_grown(topology, median, 0), domains)
     kinds = " or ".join(dict.fromkeys(loss.domain for loss in now))
@@ -193,6 +206,8 @@ def n_plus_one_date(
                     topology, horizon=horizon, day=day, growth=growth, domains=("node",), progress=progress
                 ),
             )
+    elif scope.missing:
+        found = Headroom("unknown", f"N+1 capacity is unknown: {scope.missing[0]}")
     elif unknown or not (requesting or median):
         missing = first_few(unknown) or "workloads with CPU or memory requests"
         found = Headroom("unknown", f"N+1 capacity is unknown: the spec lacks {missing}")
@@ -205,18 +220,25 @@ def n_plus_one_date(
         steps = Steps(3 * (last.bit_length() + 1), progress)  # at most three bisections
         found = _search(topology, day, last, growth, domains, holds, steps)
         steps.end()
-    quorum_lost = tuple(loss.name for loss in now if not loss.quorum)
+    proven = [loss for loss in now if loss.all_nodes_known]
+    quorum_lost = tuple(loss.name for loss in proven if not loss.quorum)
     unavailable = tuple(
-        sorted({name for loss in now if loss.has_capacity is not False for name in loss.unavailable})
+        sorted({name for loss in proven if loss.has_capacity is not False for name in loss.unavailable})
     )
     sentences = [f"etcd does not survive the loss of {first_few(quorum_lost)}"] if quorum_lost else []
     sentences.append(found.summary)
     if unavailable:
         sentences.append(f"Regardless of capacity, a single loss takes down {first_few(unavailable)}")
+    autoscaling = "" if failed else autoscaling_warning(_grown(topology, median, 0), domains)
+    if autoscaling:
+        sentences.append(autoscaling)
+    sentences += [note.removesuffix(".") for note in scope.not_ready_notes()]
     growing = {demand.workload for demand in median}
     return replace(
         found,
         summary=". ".join(sentences),
+        coverage=scope,
+        autoscaling=autoscaling,
         quorum_lost=quorum_lost,
         unavailable=unavailable,
         basis=tuple(sorted({demand.basis for demand in median})),
@@ -264,16 +286,21 @@ def _first_failure(
     return bisect_left(range(last), True, key=fails) if fails(last) else last + 1
 
 
+def without_a_loss(topology: Topology) -> str:
+    """Return the phrase for the state before any further node is lost."""
+    return "even without a further loss" if topology.not_ready else "even with every node up"
+
+
 def _cause(topology: Topology, domains: Sequence[str]) -> tuple[str, tuple[str, ...], str]:
     """Return the first failing domain, its Pending workloads and a description."""
-    from meshlab.model.scheduling import place
+    from meshlab.model.scheduling.placement import place_on_ready_nodes
     from meshlab.model.scheduling.redundancy import first_few, losses
 
     loss = next(loss for loss in losses(topology, domains) if loss.has_capacity is False)
     short = [one for one in loss.pending if one.insufficient or one.workload in loss.unavailable]
-    already = [one for one in place(topology, reschedule=True).pending if one in short]
+    already = [one for one in place_on_ready_nodes(topology, reschedule=True).pending if one in short]
     names = tuple(dict.fromkeys(one.workload for one in already or short))
     lacking = " and ".join(dict.fromkeys(r for one in already or short for r in one.insufficient))
-    when = "even with every node up" if already else f"if {loss.domain} {loss.name} is lost"
+    when = without_a_loss(topology) if already else f"if {loss.domain} {loss.name} is lost"
     why = f"insufficient {lacking}" if lacking else "no eligible node"
     return "" if already else loss.name, names, f"pods of {first_few(names)} stay Pending {when} ({why})"

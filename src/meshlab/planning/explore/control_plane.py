@@ -28,6 +28,7 @@ def _another_master(topology: Topology, like: Machine) -> Topology:
         like,
         name=unused(topology, like.name.rstrip("0123456789") or "master-"),
         address=next_address(topology, like),
+        not_ready=False,
     )
     changed = inserted(topology, new, after=topology.control_plane[-1].name)
     for component in topology:

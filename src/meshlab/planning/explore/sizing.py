@@ -11,9 +11,15 @@ from typing import Any
 
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.scheduling import allocatable, place
-from meshlab.model.scheduling.placement import Pending
+from meshlab.model.scheduling.placement import Pending, place_on_ready_nodes
 from meshlab.model.scheduling.redundancy import DOMAINS, Loss, first_few, losses
-from meshlab.planning.capacity.projection import MAX_DAYS, Headroom, n_plus_one_date, projected
+from meshlab.planning.capacity.projection import (
+    MAX_DAYS,
+    Headroom,
+    n_plus_one_date,
+    projected,
+    without_a_loss,
+)
 from meshlab.planning.cost.bill import monthly_worlds
 from meshlab.planning.cost.draws import Draws
 from meshlab.planning.day import today
@@ -90,6 +96,8 @@ class Sizing:
     def goal(self) -> str:
         """What the options achieve."""
         loss = f"N+1 capacity for the loss of any one {' or '.join(self.domains)}"
+        if self.headroom.coverage and self.headroom.coverage.missing:
+            loss += ", for the imported workloads only,"
         if not self.headroom.basis:
             return f"{loss} at today's requests (no growth data)"
         return f"{loss} through {self.end}, with growth at its {100 * CONFIDENCE:.0f}th percentile"
@@ -115,6 +123,8 @@ class Sizing:
             lines.append(
                 f"More workers cannot cover the loss of a {kinds}; the pods need another {kinds} to move to"
             )
+        if self.headroom.coverage:
+            lines += [note.removesuffix(".") for note in self.headroom.coverage.notes]
         return lines
 
     def missed_by(self, topology: Topology) -> tuple[Rejected, ...]:
@@ -125,8 +135,8 @@ class Sizing:
             return ()
         short = _short(loss)
         names = first_few(list(dict.fromkeys(one.workload for one in short)))
-        always = set(short) <= set(place(later, reschedule=True).pending)
-        when = "even with every node up" if always else f"if {loss.domain} {loss.name} is lost"
+        always = set(short) <= set(place_on_ready_nodes(later, reschedule=True).pending)
+        when = without_a_loss(later) if always else f"if {loss.domain} {loss.name} is lost"
         reason = f"by {self.end}, pods of {names} stay Pending {when}"
         pods = sum(one.pods for one in short)
         return (Rejected("n+1", pods, 0, reason, pods / max(1, pods + loss.moved)),)
@@ -175,6 +185,8 @@ def size_workers(
 
 
 def _short(loss: Loss) -> list[Pending]:
+    if not loss.all_nodes_known:
+        return []
     return [one for one in loss.pending if one.insufficient or one.workload in loss.unavailable]
 
 
@@ -255,7 +267,7 @@ def _models(topology: Topology, grown: Topology, loss: Loss, name: str) -> list[
         if all(allocatable(m)[key] >= getattr(workload, key) for key in ("cores", "memory"))
     ]
     if workload.mobility == "zone":
-        before = place(grown, reschedule=True)
+        before = place_on_ready_nodes(grown, reschedule=True)
         moves = (*before.moves, *before.after_loss(loss.machines).moves)
         zones = {grown.machine(m.source).zone for m in moves if m.workload == name and not m.target}
         usable = [m for m in usable if m.zone in zones] or usable

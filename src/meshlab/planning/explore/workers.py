@@ -14,6 +14,7 @@ from meshlab.model.components import stated
 from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.instances import InstanceType, instance_type, instance_types
 from meshlab.model.scheduling import place
+from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.planning.explore.control_plane import inserted, next_address, unused
 
 MAX_WORKERS = 1_000
@@ -53,6 +54,7 @@ def another_worker(topology: Topology, like: Machine) -> tuple[Topology, str]:
         address=next_address(topology, like, subnet),
         other_addresses=(),
         unschedulable=False,
+        not_ready=False,
         labels=tuple(pair for pair in like.labels if pair[0] != TOPOLOGY_KEYS["node"]),
     )
     changed = inserted(topology, new, after=(topology.workers or topology.machines)[-1].name)
@@ -77,7 +79,7 @@ def rebalanced(topology: Topology) -> Topology:
     """Move the application pods that overflow their stated machine to where the scheduler puts them."""
     if not topology.applications or not place(topology).overcommitted:
         return topology
-    nodes = place(topology, reschedule=True).nodes
+    nodes = place_on_ready_nodes(topology, reschedule=True).nodes
     moved = {
         w.name: replace(w, machines=nodes[w.name], unscheduled=0)
         for w in topology.applications

@@ -157,7 +157,7 @@ def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> An
         ),
         "recovery": lambda: recoveries(topology, samples=samples, seed=seed),
         "cost": lambda: monthly_cost(topology, samples=samples, seed=seed),
-        "quorums": lambda: advise(topology),
+        "quorums": lambda: advise(topology, topology.not_ready),
     }
     found: dict[str, Any] = {}
     for name in _QUESTIONS:

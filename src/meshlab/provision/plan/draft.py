@@ -7,6 +7,7 @@ from typing import Any, Literal
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology, Workload
+from meshlab.model.observed import without_observed_hardware
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.plan.step import Step
@@ -36,6 +37,9 @@ class Draft:
     mode: Mode = "direct"
     edits: dict[str, tuple[Edit, ...]] = field(default_factory=dict)
     """What steps of work on a running cluster will change, where that is known before."""
+
+    def __post_init__(self) -> None:
+        self.topology = without_observed_hardware(self.topology)
 
     def add(
         self, id: str, operation: str, title: str, why: str, takes: Takes, *needs: str, **more: Any

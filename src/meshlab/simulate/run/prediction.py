@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import Any
 
 from meshlab.model.plain_text import listed
+from meshlab.model.scope import Scope
 from meshlab.model.serving import NO_SERVICES
 from meshlab.model.timeline import Timeline
 from meshlab.simulate.layers.objectives import ServiceOutlook, client_outlooks
@@ -22,6 +23,7 @@ class Prediction:
     timelines: tuple[Timeline, ...] = field(repr=False)
     services: dict[str, ServiceOutlook]
     assumptions: tuple[str, ...] = ()
+    coverage: Scope | None = None
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -89,4 +91,5 @@ class Prediction:
                 for interval in timeline.intervals
             ],
             "services": {name: outlook.to_dict() for name, outlook in self.services.items()},
+            **(self.coverage.json_entry() if self.coverage else {}),
         } | ({"assumptions": list(self.assumptions)} if self.assumptions else {})

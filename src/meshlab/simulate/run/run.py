@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from meshlab.garbage import look_seldom
 from meshlab.model.errors import InputError
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.scope import scope_of
 from meshlab.parameters import Parameters
 from meshlab.simulate.layers.objectives import outlooks
 from meshlab.simulate.layers.underlay import build_underlay
@@ -16,6 +17,7 @@ from meshlab.simulate.run.cluster import spread
 from meshlab.simulate.run.prediction import Prediction
 from meshlab.simulate.run.replicate import replicate
 from meshlab.simulate.scenario.checks import check_scenario
+from meshlab.simulate.scenario.not_ready import with_not_ready_nodes
 from meshlab.simulate.scenario.scenario import Scenario
 
 if TYPE_CHECKING:
@@ -38,6 +40,7 @@ def simulate(
     workers: int = 1,
     scheduler: str = "",
     progress: Callable[[int, int], None] | None = None,
+    fail_not_ready: bool = True,
 ) -> Prediction:
     """Simulate a scenario on a cluster and predict each service's downtime.
 
@@ -55,6 +58,8 @@ def simulate(
         Address of a Dask scheduler to run on instead, with identical results.
     progress
         Called with (done, total) as replicates are finished.
+    fail_not_ready
+        Whether the NotReady nodes of the spec are down throughout. Turn it off to replay how they failed.
 
     Raises
     ------
@@ -75,6 +80,10 @@ def simulate(
             "simulate", f"replicates ({replicates}) and worker processes ({workers}) must be >= 1"
         )
     check_scenario(scenario, topology)
+    scope, assumptions = scope_of(topology), failover_assumptions(topology)
+    if fail_not_ready:
+        scenario = with_not_ready_nodes(scenario, topology)
+        assumptions = (*scope.not_ready_notes(), *assumptions)
     table = (parameters or Parameters.defaults()).joined(topology)
     timelines: list[Timeline] = []
     for part in _parts(topology, scenario, table, replicates, seed, workers, scheduler):
@@ -87,7 +96,8 @@ def simulate(
         replicates,
         tuple(timelines),
         outlooks(timelines, scenario.horizon, topology.service_names),
-        failover_assumptions(topology),
+        assumptions,
+        scope,
     )
 
 

@@ -6,7 +6,7 @@ guard that checks before each step and for a notebook's toggles.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import combinations
@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
 from meshlab.model.failover import REASONS, Failover, obstacle, required_pods
+from meshlab.model.scope import NODE_STATES, NODES, scope_of
 from meshlab.model.serving import (
     BooleanConditions,
     control_plane_available,
@@ -145,6 +146,25 @@ def workload_states(topology: Topology, down: Iterable[str]) -> tuple[WorkloadSt
             )
         )
     return tuple(found)
+
+
+def unknown_services(
+    topology: Topology, states: Mapping[str, State], workloads: Iterable[WorkloadState]
+) -> tuple[str, ...]:
+    """Return the services whose state could be changed by a part of the cluster that was not imported."""
+    scope = scope_of(topology)
+    if scope.reasons(NODES):
+        return tuple(states)
+    if scope.reasons(NODE_STATES):
+        return tuple(name for name, state in states.items() if state.serving)
+    if not scope.missing:
+        return ()
+    # A pod that has yet to be scheduled needs room that the unread pods may occupy.
+    return tuple(
+        one.name
+        for one in workloads
+        if one.state.serving and (one.interrupted or not topology.workload(one.name).machines)
+    )
 
 
 def _workloads(topology: Topology) -> list[Workload]:

@@ -14,7 +14,7 @@ from meshlab.model.components import LoadBalancer
 from meshlab.model.failover import failover_assumptions
 from meshlab.reporting.html import html_table
 from meshlab.simulate import standing
-from meshlab.simulate.run.standing import workload_states
+from meshlab.simulate.run.standing import unknown_services, workload_states
 from meshlab.views.marks import MARKS, cell, png, sharp_html
 from meshlab.views.panels.parts.heap import set_aside
 from meshlab.views.panels.parts.later import Later
@@ -155,7 +155,11 @@ class FailurePanel(Panel):
     def table(self) -> str:
         """Return the service states as an HTML table."""
         failed = ", ".join(self.down) or "nothing"
-        rows = [(name, cell(state), margin) for name, state, margin in self._shortlist()]
+        unknown = unknown_services(self.topology, self.states, self._pods.values())
+        rows = [
+            (name, "unknown" if name in unknown else cell(state), margin)
+            for name, state, margin in self._shortlist()
+        ]
         caption = f"With {failed} down: steady state after failover"
         columns = ["service", "state", "quorum or pods" if self._pods else "quorum"]
         notes = [*omitted(len(self.states) - len(rows), ".verdicts()"), *failover_assumptions(self.topology)]

@@ -133,7 +133,9 @@ def replay(
     scenario = _scenario(hypothesis, at, observed.horizon)
     leaders = {**_known_leaders(observed, topology), **scenario.initial}
     scenario = replace(scenario, horizon=observed.horizon, initial=leaders)
-    prediction = simulate(topology, scenario, replicates=replicates, seed=seed, parameters=parameters)
+    prediction = simulate(
+        topology, scenario, replicates=replicates, seed=seed, parameters=parameters, fail_not_ready=False
+    )
     table = (parameters or Parameters.defaults()).joined(topology)
     drawn = histories(topology, scenario, table, replicates=min(replicates, THROUGH_EYES), seed=seed)
     lanes = [expected(one, topology, scenario.faults, VIEWS[0]) for one in drawn]

@@ -187,7 +187,12 @@ def simulated(incident: Incident, known: Summary, seed: int = 0) -> Simulated | 
     topology, scenario = incident.topology, made.scenario
     parameters = Parameters.embedded() if incident.about.get("profile") == "embedded" else None
     prediction = simulate(
-        topology, scenario, replicates=counterfactuals.REPLICATES, seed=seed, parameters=parameters
+        topology,
+        scenario,
+        replicates=counterfactuals.REPLICATES,
+        seed=seed,
+        parameters=parameters,
+        fail_not_ready=False,
     )
     responded = next((sum(one.start) / 2 - made.zero for one in changed_since(incident, made.finding)), None)
     tried = counterfactuals.evaluate(topology, scenario, parameters, seed=seed, responded=responded)

@@ -38,6 +38,7 @@ def complete(stated: Stated, name: str, origin: str) -> Topology:
 
     like = reference()
     stated = _without_strangers(without_host_zones(with_classes(stated)))
+    stated = _with_schedulable_nodes(stated)
     ranges = networks(stated)
     where = places(stated, ranges, like)
     stated = _without_needless_mesh(stated, len(where.sites))
@@ -71,6 +72,18 @@ def complete(stated: Stated, name: str, origin: str) -> Topology:
         settings=replace(c.ControlPlane(), **stated.settings),
         left_out=(*stated.left_out, *where.left_out),
         origin=origin,
+    )
+
+
+def _with_schedulable_nodes(stated: Stated) -> Stated:
+    """Assume that a cluster without workers runs pods on its control plane, if no source could tell."""
+    if "allow_scheduling" in stated.settings or stated.machine_configs or stated.sketch:
+        return stated
+    if any(part.get("role") != "control-plane" for part in stated.of(c.Machine)):
+        return stated
+    gap = "allow-scheduling: not specified; assuming true, because the cluster has no workers"
+    return replace(
+        stated, settings={**stated.settings, "allow_scheduling": True}, doubts=(*stated.doubts, gap)
     )
 
 

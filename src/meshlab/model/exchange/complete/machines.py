@@ -11,6 +11,7 @@ from meshlab.model.exchange.complete.filling import AS_THERE, NO_RATES, Missing,
 from meshlab.model.exchange.complete.places import Places, Standing
 from meshlab.model.exchange.stated import Part, Stated, united
 from meshlab.model.instances import fitting, instance_type
+from meshlab.model.observed import markers
 from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 
@@ -87,7 +88,10 @@ def explicit_labels(machine: Machine) -> Machine:
         "node.kubernetes.io/instance-type": machine.instance_type,
         "node-role.kubernetes.io/control-plane": "",
     }
-    return replace(machine, labels=tuple(pair for pair in machine.labels if pair not in implied.items()))
+    labels = tuple(pair for pair in machine.labels if pair not in implied.items())
+    dropped = set(markers(machine.labels, ())) - set(markers(labels, ()))
+    observed = tuple(marker for marker in machine.observed if marker not in dropped)
+    return replace(machine, labels=labels, observed=observed)
 
 
 def _machine(part: Part, standing: Standing, place: str, like: Topology, sketch: bool) -> Machine:

@@ -10,8 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from meshlab.model.errors import InputError, Problem
+from meshlab.model.errors import InputError
 from meshlab.model.reading import YAML, Clock, List, Map, parse_yaml_documents
+from meshlab.model.reading.problems import without_values
 
 Keys = tuple[str | int, ...]
 _PLACEHOLDER = re.compile(r"\$\{|\{\{")
@@ -19,7 +20,7 @@ _PLACEHOLDER = re.compile(r"\$\{|\{\{")
 
 _ENCRYPTED = "ENC[AES256_GCM,"
 """How a value begins that SOPS has encrypted."""
-_QUOTED = re.compile(r"'.*'|\".*\"")
+
 _VARIABLE = re.compile(r"\$\{(\w+)\}")
 
 
@@ -220,11 +221,3 @@ def _encrypted(value: Any) -> Iterator[bool]:
             yield from _encrypted(one)
     elif value is not None and value != "":
         yield isinstance(value, str) and value.startswith(_ENCRYPTED)
-
-
-def without_values(error: InputError, before: int) -> InputError:
-    """The same error without the words that it quotes: a password that begins with ``*`` is an alias to YAML."""
-    return InputError(
-        Problem(one.file, one.line + before, one.column, _QUOTED.sub("…", one.message), one.hint)
-        for one in error.problems
-    )

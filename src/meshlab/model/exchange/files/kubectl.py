@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from meshlab.model.errors import InputError
-from meshlab.model.exchange.files.kubernetes.controllers import CONTROLLERS, OPERATORS
+from meshlab.model.exchange.files.kubernetes.completeness import coverage_gaps, is_running_cluster
+from meshlab.model.exchange.files.kubernetes.controllers import CONTROLLERS, OPERATORS, pod_sets
 from meshlab.model.exchange.files.kubernetes.nodes import stated_nodes
-from meshlab.model.exchange.files.kubernetes.objects import Index, location_of
-from meshlab.model.exchange.files.kubernetes.parse import has_objects, parse_objects
+from meshlab.model.exchange.files.kubernetes.objects import Index, has_name, location_of
 from meshlab.model.exchange.files.kubernetes.software import cni_of, ranges_of
 from meshlab.model.exchange.files.kubernetes.workloads import workloads
 from meshlab.model.exchange.files.texts import name_of
-from meshlab.model.exchange.looks import HELM_HINT
 from meshlab.model.exchange.stated import Stated
 from meshlab.model.reading.shapes import mapping, mappings, texts
-from meshlab.model.snapshot import Record, Snapshot
-from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
+from meshlab.model.scope import WORKLOADS
+from meshlab.model.snapshot import Outcome, Record, Snapshot
+from meshlab.model.snapshot.files import snapshot_of
+from meshlab.model.snapshot.files.export import Export
+from meshlab.model.snapshot.files.kubectl import HELM_HINT, has_objects, parse_export
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, WORKLOAD_KINDS
 
 _ARGO_HINT = "render it with `argocd app manifests NAME` and import the output"
 _UNRENDERED = {
@@ -30,6 +33,8 @@ _UNRENDERED = {
     "Application": _ARGO_HINT,
     "ApplicationSet": _ARGO_HINT,
 }
+_IMPORTED = {*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject"}
+_WITHOUT_NOTE = {*KUBERNETES_KINDS, *SYSTEM_KINDS, *_UNRENDERED}
 
 
 class Kubectl:
@@ -42,68 +47,113 @@ class Kubectl:
         return has_objects(text)
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
-        """Return what one file states; see `stated_objects`."""
-        return stated_objects(parse_objects(text, file))
+        """Return what one file states; see `stated_snapshot`."""
+        snapshot = snapshot_of([intact_export(text, file)])
+        stated = stated_snapshot(snapshot)
+        if not stated.parts and (releases := unrendered(snapshot)):
+            raise unrendered_error(releases)
+        return stated
 
 
-def stated_objects(objects: Sequence[Record]) -> Stated:
-    """Return what `stated_snapshot` does for a list of records."""
-    return stated_snapshot(Snapshot(objects))
+def intact_export(text: str, file: str) -> Export:
+    """Parse a file that the user named; raise `InputError` if it is damaged."""
+    export = parse_export(text, file)
+    if export.errors:
+        raise export.errors[0]
+    return export
 
 
-def stated_snapshot(snapshot: Snapshot) -> Stated:
-    """Return the machines and workloads of Kubernetes objects, which may refer to each other across files.
+def stated_snapshot(snapshot: Snapshot, *, running: bool = False) -> Stated:
+    """Return the machines and workloads of a snapshot. What it does not cover becomes gaps.
+
+    `running` declares that the snapshot is of a running cluster, even if none of its objects shows that.
 
     Raises
     ------
     InputError
-        An object is malformed, or all workloads still have to be rendered.
+        An object is malformed.
     """
-    objects = list(snapshot)
-    known = [one for one in objects if _supported(one)]
     index = Index(snapshot)
-    nodes, parts = stated_nodes(index), workloads(index)
-    notes = [
-        *nodes.left_out,
-        *index.notes,
-        *(f"{location_of(one)}: has no name" for one in known if not name_of(one.name)),
-    ]
-    running = [pod for pod in index.of("Pod") if pod.get("spec", "nodeName")]
-    if running and not index.of("Pod", "kube-system"):
-        notes.append(
-            f"{Path(running[0].file).name}: kube-system pods are missing; export with `kubectl get pods -A`"
+    groups = pod_sets(index)
+    nodes, parts = stated_nodes(index), workloads(index, groups)
+    running = running or is_running_cluster(snapshot)
+    gaps = [*nodes.doubts, *(coverage_gaps(index, groups) if running else ())]
+    notes = [*snapshot.source_notes, *nodes.left_out, *index.notes, *_skipped_objects(snapshot)]
+    releases = unrendered(snapshot)
+    for kind, count in Counter(one.kind for one in releases).items():
+        first = next(one for one in releases if one.kind == kind)
+        notes.append(f"{location_of(first)}{f' and {count - 1} more' * (count > 1)}: {_rendering_hint(kind)}")
+    if releases:
+        gaps.append(
+            f"{WORKLOADS}: {left_out_releases(releases)} (`meshlab init --from-cluster` reads their pods)"
         )
-    unrendered = [one for one in objects if one.kind in _UNRENDERED and not (running and one.live)]
-    if unrendered and not parts:
-        first = unrendered[0]
-        message = f"this {first.kind} has not been rendered, so its pods are unknown"
-        raise InputError.single(first.file, message, _UNRENDERED[first.kind], first.line)
-    for kind, count in Counter(one.kind for one in unrendered).items():
-        where = next(location_of(one) for one in unrendered if one.kind == kind)
-        notes.append(f"{where}{f' and {count - 1} more' * (count > 1)}: {_UNRENDERED[kind]}")
-    if others := Counter(
-        name_of(one.kind) for one in objects if not _supported(one) and one.kind not in _UNRENDERED
-    ):
-        listed = ", ".join(f"{kind} ({count})" for kind, count in sorted(others.items()))
-        notes.append(f"unsupported kinds{' and any pods that they create' * (not running)}: {listed}")
-    gap = f"workloads: {len(unrendered)} releases or overlays were not rendered, so pods may be missing"
     return replace(
         nodes,
         parts=(*nodes.parts, *parts),
         versions={**nodes.versions, **({"cni": cni} if (cni := cni_of(index)) else {})},
         networks=ranges_of(index),
         left_out=tuple(notes),
-        doubts=(*nodes.doubts, gap) if unrendered else nodes.doubts,
+        doubts=tuple(gaps),
         places={**nodes.places, **dict.fromkeys(("cni", "pods", "services"), "Kubernetes")},
+        name=name_of(snapshot.name),
+        running=running,
     )
 
 
-def _supported(one: Record) -> bool:
-    if one.kind == "Node":  # Longhorn and others reuse this kind
-        return not one.api_group
-    return (
-        one.kind in (*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject") or (one.api_group, one.kind) in OPERATORS
-    )
+def unrendered(snapshot: Snapshot) -> list[Record]:
+    """Return the Helm releases and overlays whose pods are not in the snapshot."""
+    if _has_running_pods(snapshot) and snapshot.covers("Pod"):
+        return []
+    records = (*snapshot, *snapshot.superseded)
+    return [record for kind in _UNRENDERED for record in records if record.kind == kind]
+
+
+def left_out_releases(releases: list[Record]) -> str:
+    """Count releases by kind: ``80 HelmReleases, 2 Kustomizations were not rendered``."""
+    counts = Counter(record.kind for record in releases)
+    kinds = ", ".join(f"{count} {kind}{'s' * (count > 1)}" for kind, count in counts.items())
+    return f"{kinds} {'was' if len(releases) == 1 else 'were'} not rendered"
+
+
+def unrendered_error(releases: list[Record]) -> InputError:
+    """Return the error for an input that has nothing but releases."""
+    first = releases[0]
+    message = f"{left_out_releases(releases)}, so the pods are unknown"
+    return InputError.single(first.file, message, _rendering_hint(first.kind), first.line)
+
+
+def _rendering_hint(kind: str) -> str:
+    """Return how to import the pods of a release or overlay."""
+    return f"read the running cluster with `meshlab init --from-cluster`, or {_UNRENDERED[kind]}"
+
+
+def _has_running_pods(snapshot: Snapshot) -> bool:
+    return any(pod.node and pod.live for pod in snapshot.of("Pod"))
+
+
+def _skipped_objects(snapshot: Snapshot) -> Iterator[str]:
+    for read in snapshot.reads:
+        if read.kind in WORKLOAD_KINDS and read.outcome in (Outcome.DENIED, Outcome.FAILED):
+            yield f"{Path(read.source).name}: cannot list {read.kind} objects: {read.detail or read.outcome}"
+    for record in filter(_supported, snapshot.superseded):
+        kept = snapshot.find(*record.key)
+        if kept and kept.detail == record.detail and kept.get("spec") != record.get("spec"):
+            yield f"{location_of(record)}: also defined in {Path(kept.file).name}; using the first"
+    others: Counter[str] = Counter()
+    for record in snapshot:
+        if _supported(record):
+            if not has_name(record):
+                yield f"{location_of(record)}: has no name"
+        elif record.kind not in _WITHOUT_NOTE:
+            others[name_of(record.kind)] += 1
+    if others:
+        kinds = ", ".join(f"{kind} ({count})" for kind, count in sorted(others.items()))
+        pods = "" if _has_running_pods(snapshot) else " and any pods that they create"
+        yield f"unsupported kinds{pods}: {kinds}"
+
+
+def _supported(record: Record) -> bool:
+    return record.kind in _IMPORTED or (record.api_group, record.kind) in OPERATORS
 
 
 def nodes_of(spec: Mapping[str, Any]) -> set[str]:

@@ -11,13 +11,14 @@ SOURCES = ("https://kubernetes.io/docs/setup/best-practices/multiple-zones/",)
 
 
 def look(topology: Topology) -> Iterator[Finding]:
-    from meshlab.model.scheduling import Loss, Pending, losses, place
+    from meshlab.model.scheduling import Loss, Pending, losses
+    from meshlab.model.scheduling.placement import place_on_ready_nodes
     from meshlab.model.scheduling.redundancy import first_few
 
     if all(workload.mobility == "none" for workload in topology.all_workloads):
         return
     # Other rules report pods that are already Pending and losses of quorum.
-    earlier = set(place(topology, reschedule=True).pending)
+    earlier = set(place_on_ready_nodes(topology, reschedule=True).pending)
     failed: dict[tuple[str, bool], list[tuple[Loss, list[Pending]]]] = {}
     for loss in losses(topology):
         pending = [one for one in loss.pending if one not in earlier]

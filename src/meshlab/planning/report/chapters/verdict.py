@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from meshlab.model.scope import NODE_STATES, NODES, scope_of
 from meshlab.planning.capacity import room
 from meshlab.planning.capacity.said import lacking
 from meshlab.planning.explore import Exploration
@@ -21,14 +22,15 @@ GOOD, LOOK, BAD = "● yes", "▲ look at it", "✖ no"
 
 def verdict(a: Answers, s: Sources, lead: Sentence, found: Exploration | None = None) -> Section:
     """Return the summary. Its questions and marks are stable values of ``report --json``."""
+    scope = scope_of(a.topology)
     rows = [
-        available(a, s),
+        _unless_unread(available(a, s), scope.missing),
         fast(a, s),
         big(a, s),
-        lasting(a, s),
-        priced(a, s),
-        safe(a, s),
-        which(a, found, s) if found else None,
+        _unless_unread(lasting(a, s), scope.missing),
+        _unless_unread(priced(a, s), scope.reasons(NODES)),
+        _unless_unread(safe(a, s), scope.reasons(NODES, NODE_STATES)),
+        _unless_unread(which(a, found, s), scope.missing) if found else None,
         sound(a, s),
     ]
     table = Table(
@@ -40,6 +42,16 @@ def verdict(a: Answers, s: Sources, lead: Sentence, found: Exploration | None = 
 
 
 Row = tuple[Line, ...]
+
+
+def _unless_unread(row: Row | None, missing: tuple[str, ...]) -> Row | None:
+    """Mark an answer as unknown if the import lacks something that could change it. A failure is kept."""
+    if row is None or not missing:
+        return row
+    question, (mark,), line = row
+    if str(mark).startswith("✖") or str(line[0]).startswith("Unknown"):
+        return row
+    return question, (LOOK,), ("Unknown, because the import is incomplete. For the imported part: ", *line)
 
 
 def available(a: Answers, s: Sources) -> Row | None:
@@ -173,7 +185,10 @@ def lasting(a: Answers, s: Sources) -> Row | None:
     mark = GOOD if worst <= demand.LIKELY else LOOK if worst <= 0.5 else BAD
     if mark == GOOD and not a.topology.workloads and not (a.sizing and a.sizing.headroom.basis):
         mark = LOOK
-        if not (a.topology.inputs.measurements or any(row.origin for row in growth(a.topology).values())):
+        if not (
+            any(m.trend.fitted for m in a.topology.inputs.measurements)
+            or any(row.origin for row in growth(a.topology).values())
+        ):
             line = (
                 "Unknown: there is no growth data for this cluster; supply measurements or a growth table",
             )

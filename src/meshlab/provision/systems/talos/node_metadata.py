@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 
 from meshlab.model import Machine, Topology
+from meshlab.model.observed import desired
 
 _RESERVED = re.compile(r"(?:[^/]*\.)?(?:kubernetes|k8s)\.io/")
 _KUBELET_MAY_SET = re.compile(
@@ -22,7 +23,7 @@ def applied_labels(machine: Machine) -> dict[str, str]:
     """Return the labels that go into ``machine.nodeLabels``."""
     return {
         key: value
-        for key, value in machine.labels
+        for key, value in desired(machine).labels
         if not _SYSTEM_LABEL.match(key)
         and (machine.role == "control-plane" or not _RESERVED.match(key) or _KUBELET_MAY_SET.match(key))
     }
@@ -36,7 +37,7 @@ def applied_taints(machine: Machine, topology: Topology) -> list[str]:
     hosts_workload = any(machine.name in workload.machines for workload in topology.workloads)
     by_key = {
         re.split("[=:]", taint)[0]: taint
-        for taint in machine.taints
+        for taint in desired(machine).taints
         if not taint.startswith(_SYSTEM_TAINT) and (not hosts_workload or taint.endswith(":PreferNoSchedule"))
     }
     return list(by_key.values())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -60,6 +61,8 @@ class PodSet:
     owner: Record | None = None
     spec: dict[str, Any] = field(default_factory=dict, repr=False)
     pods: list[Record] = field(default_factory=list)
+    ended: int = 0
+    """The number of finished or terminating pods, which are not in `pods`."""
 
     @property
     def source(self) -> Record:
@@ -75,16 +78,16 @@ class PodSet:
 def pod_sets(index: Index) -> list[PodSet]:
     """Return one set for each top-level controller, static pod and unmanaged pod."""
     sets: dict[Key, PodSet] = {}
-    finished = 0
+    finished: Counter[Key] = Counter()
     for pod in index.of("Pod"):
         key = _pod_owner(pod, index)
         replaced = pod.get("metadata", "deletionTimestamp") and CONTROLLERS.get(key[0]) == "deployment"
         if replaced or pod.get("status", "phase") in ("Succeeded", "Failed"):
-            finished += 1
+            finished[key] += 1
         elif not _skip_hook(pod, index):
             sets.setdefault(key, PodSet(*key)).pods.append(pod)
     if finished:
-        index.notes.append(f"finished or terminating pods: {finished}")
+        index.notes.append(f"finished or terminating pods: {finished.total()}")
     running: dict[tuple[str, str], list[Key]] = {}
     for key in sets:
         running.setdefault((key[0], key[2]), []).append(key)
@@ -108,6 +111,8 @@ def pod_sets(index: Index) -> list[PodSet]:
                 index.notes.append(f"{location_of(one)}: suspended or not running now")
         elif (found := sets.setdefault(key, PodSet(*key))).owner is None:
             found.owner, found.spec = one, spec
+    for key, found in sets.items():
+        found.ended = finished[key]
     return list(sets.values())
 
 

@@ -17,6 +17,7 @@ from meshlab.model.exchange.files.kubernetes.objects import (
 from meshlab.model.exchange.files.places import REGION, ZONE, place_by_labels
 from meshlab.model.exchange.files.texts import address_of, labels_of, name_of
 from meshlab.model.exchange.stated import Part, Stated
+from meshlab.model.observed import markers
 from meshlab.model.reading.shapes import mapping, mappings, text
 from meshlab.model.snapshot import Detail, Record
 
@@ -24,6 +25,7 @@ _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _ROLES = {_CONTROL_PLANE, "node-role.kubernetes.io/master", "node-role.kubernetes.io/controlplane"}
 _TAINT = f"{_CONTROL_PLANE}:NoSchedule"
 _CORDON = "node.kubernetes.io/unschedulable:NoSchedule"
+_NOT_READY = ("node.kubernetes.io/not-ready:", "node.kubernetes.io/unreachable:")
 _INSTANCE_TYPE = "node.kubernetes.io/instance-type"
 _OLD_LABELS = {
     "failure-domain.beta.kubernetes.io/region": REGION,
@@ -84,6 +86,13 @@ def node_taints(node: Record) -> list[str]:
     ]
 
 
+def is_not_ready(node: Record) -> bool | None:
+    """Return whether a node is NotReady, by its Ready condition or else its taints; None if neither tells."""
+    if node.health.state != "unknown":
+        return node.health.state == "down"
+    return True if any(taint.startswith(_NOT_READY) for taint in node_taints(node)) else None
+
+
 def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
     own = node_labels(node)
     labels = {new: own[old] for old, new in _OLD_LABELS.items() if old in own} | own
@@ -97,6 +106,13 @@ def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
         list(filter(None, map(address_of, addresses.get(kind, [])))) for kind in ("InternalIP", "ExternalIP")
     )
     disk = quantity(node.get("status", "capacity", "ephemeral-storage"))
+    # `not_ready` replaces the taints that follow from the Ready condition, so that one edit clears the state.
+    taints = tuple(
+        taint
+        for taint in node_taints(node)
+        if taint not in implied_taints and not taint.startswith(_NOT_READY)
+    )
+    sorted_labels = tuple(sorted(own.items()))
     fields = {
         "role": "control-plane" if _ROLES & labels.keys() else "worker",
         "address": next(iter(internal), ""),
@@ -107,8 +123,9 @@ def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
         "host": labels.get(ZONE)
         if provider == "proxmox"
         else labels.get("topology.proxmox.sinextra.dev/node"),
-        "labels": tuple(sorted(own.items())),
-        "taints": tuple(taint for taint in node_taints(node) if taint not in implied_taints),
+        "labels": sorted_labels,
+        "taints": taints,
+        "observed": markers(sorted_labels, taints),
         "unschedulable": node.get("spec", "unschedulable") is True,
         "disks": (c.Disk("system", disk, "unknown", system=True),) if disk else (),
     }
@@ -119,6 +136,8 @@ def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
         "address": next(iter(external), ""),
     }
     said = {key: value for key, value in fields.items() if value} | location | _resources(node)
+    if (not_ready := is_not_ready(node)) is not None:
+        said["not_ready"] = not_ready
     gaps = ("disks: Kubernetes reports only the size of the system partition",) if disk else ()
     known = {key: value for key, value in ids.items() if value}
     return [*places, Part(c.Machine, name_of(node.name), said, location_of(node), gaps, known)]

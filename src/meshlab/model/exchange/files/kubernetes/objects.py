@@ -17,14 +17,7 @@ from meshlab.model.snapshot import Detail, Record, Snapshot
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.model.snapshot.records import Key
 
-KubeObject = Record
 BUILT_IN = {kind: resource.api_version for kind, resource in WORKLOAD_KINDS.items()}
-IRRELEVANT = re.compile(
-    r"\w*Secret(?:Store)?|ConfigMap|CustomResourceDefinition|Namespace|Service(?:Account)?|Endpoints|EndpointSlice"
-    r"|Event|(?:Cluster)?Role(?:Binding)?|Ingress\w*|\w+Route|\w*NetworkPolicy|\w+WebhookConfiguration|APIService"
-    r"|\w+Monitor|PrometheusRule|Certificate|\w*Issuer|Lease|ControllerRevision|\w+Repository|CSIDriver"
-)
-"""Kinds that run no pods and constrain none. Their content is discarded."""
 _ALPHANUMERIC = re.compile(r"[A-Za-z0-9]")
 _PLACEHOLDER = re.compile(r"\$[{(A-Za-z]|\{\{|^ENC\[")
 

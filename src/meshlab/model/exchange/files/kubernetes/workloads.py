@@ -12,7 +12,7 @@ from typing import Any
 from meshlab.model.components import Application, Workload
 from meshlab.model.constraints import DisruptionBudget, Volume, parse_selector, selects, tolerates
 from meshlab.model.exchange.files.kubernetes import pod_spec
-from meshlab.model.exchange.files.kubernetes.controllers import PodSet, pod_sets
+from meshlab.model.exchange.files.kubernetes.controllers import PodSet
 from meshlab.model.exchange.files.kubernetes.nodes import node_labels, node_taints
 from meshlab.model.exchange.files.kubernetes.objects import (
     Index,
@@ -52,11 +52,11 @@ class _Draft:
     gaps: list[str] = field(default_factory=list)
 
 
-def workloads(index: Index) -> list[Part]:
+def workloads(index: Index, groups: list[PodSet]) -> list[Part]:
     """Return a part for each workload. Environment variables, arguments and annotations are never copied."""
     converter = _Converter(index)
     drafts: list[_Draft] = []
-    for group in pod_sets(index):
+    for group in groups:
         with checked(group.source):
             drafts += converter.drafts(group)
     _apply_budgets(index, drafts)
@@ -209,6 +209,7 @@ class _Converter:
                 )
                 high = count(spec.get("maxReplicas", spec.get("maxReplicaCount")), 100)
                 desired = min(max(desired, running, low), high)
+                draft.fields["max_replicas"] = max(0, high - (running - len(draft.pods)))
                 draft.gaps.append(f"autoscaling: scales from {low} to {high} replicas; counting {desired}")
         except Unresolved:
             draft.gaps.append(f"replicas: {_VARIABLE}; assuming {desired}")

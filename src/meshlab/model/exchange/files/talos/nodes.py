@@ -81,6 +81,7 @@ def stated(shared: Config, nodes: Sequence[Node], parts: Sequence[Part] = ()) ->
         places={"overlay": nodes[0].where, **_first(c.places for c in configs)} if nodes else shared.places,
         name=name_of(next((config.name for config in configs if config.name), "")),
         ranges=tuple(dict.fromkeys(one for config in configs for one in config.ranges)),
+        machine_configs=True,
     )
 
 

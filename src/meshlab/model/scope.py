@@ -1,0 +1,119 @@
+"""How much of a running cluster a spec covers, and therefore what a verdict about the spec can claim.
+
+An import records what it did not read in the `gaps` of the API service, under the keys below.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from meshlab.model.plain_text import listed
+from meshlab.model.topology import Topology
+
+WORKLOADS = "workloads"
+"""Pods or their volumes may be missing. A shortage is proven, but spare capacity is not."""
+NODE_STATES = "node-states"
+"""More nodes may be NotReady. A failure is proven, but survival is not."""
+NODES = "nodes"
+"""Nodes may be missing. They could hold votes and spare capacity, so not even a failure is proven."""
+ASSUMED = "coverage"
+"""What was assumed about the extent of an export. It qualifies a verdict without making it unknown."""
+GAP_KEYS = (NODES, NODE_STATES, WORKLOADS, ASSUMED)
+PARTIAL_RESULT = "Unknown for the whole cluster; this result covers only the imported part."
+
+
+@dataclass(frozen=True)
+class Scope:
+    """What the verdicts about a cluster cover.
+
+    Attributes
+    ----------
+    imported
+        Whether the spec has facts from a running cluster or its manifests.
+    gaps
+        The key and the reason of each gap in `GAP_KEYS`.
+    """
+
+    nodes: int
+    workloads: int
+    namespaces: tuple[str, ...]
+    not_ready: tuple[str, ...]
+    imported: bool
+    gaps: tuple[tuple[str, str], ...]
+
+    def reasons(self, *keys: str) -> tuple[str, ...]:
+        """Return the reasons of the gaps with these keys."""
+        return tuple(reason for wanted in keys for key, reason in self.gaps if key == wanted)
+
+    @property
+    def missing(self) -> tuple[str, ...]:
+        """What was not read and could change a verdict."""
+        return self.reasons(NODES, NODE_STATES, WORKLOADS)
+
+    @property
+    def summary(self) -> str:
+        """What is covered, as a phrase."""
+        text = f"{_counted(self.nodes, 'node')} and {_counted(self.workloads, 'workload')}"
+        if self.namespaces:
+            text += f" in {_counted(len(self.namespaces), 'namespace')} ({listed(self.namespaces, 4)})"
+        return text
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """The sentences that accompany a verdict; none for a design that was written by hand."""
+        if not self.imported and not self.gaps:
+            return ()
+        notes = ["; ".join((f"Covers {self.summary}", *self.reasons(ASSUMED))) + "."]
+        if self.missing:
+            notes.append(f"The import is incomplete: {'; '.join(self.missing)}.")
+        return tuple(notes)
+
+    def not_ready_notes(self, treatment: str = "counted as failed") -> tuple[str, ...]:
+        """Return a sentence on how a result treats the NotReady nodes, if there are any."""
+        return (f"NotReady and {treatment}: {listed(self.not_ready, 5)}.",) if self.not_ready else ()
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the ``coverage`` value of JSON results."""
+        return {
+            "complete": not self.missing,
+            "nodes": self.nodes,
+            "workloads": self.workloads,
+            "namespaces": list(self.namespaces),
+            "not_ready": list(self.not_ready),
+            "missing": list(self.missing),
+            "assumed": list(self.reasons(ASSUMED)),
+        }
+
+    def json_entry(self) -> dict[str, Any]:
+        """Return ``{"coverage": ...}``, or an empty dict for a design that was written by hand."""
+        return {"coverage": self.to_dict()} if self.notes or self.not_ready else {}
+
+
+def scope_of(topology: Topology) -> Scope:
+    """Return what the verdicts about a topology cover.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> scope_of(reference()).missing
+    ()
+    """
+    gaps = []
+    for component in topology:
+        for gap in component.gaps:
+            key, _, reason = gap.partition(":")
+            if key in GAP_KEYS:
+                gaps.append((key, reason.strip() or f"`gaps` lists {key}"))
+    return Scope(
+        nodes=len(topology.machines),
+        workloads=len(topology.all_workloads),
+        namespaces=tuple(sorted({workload.namespace for workload in topology.all_workloads})),
+        not_ready=topology.not_ready,
+        imported=any(m.observed or (m.gaps and topology.applications) for m in topology.machines),
+        gaps=tuple(dict.fromkeys(gaps)),
+    )
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"

@@ -1,0 +1,29 @@
+"""Check whether the cluster has room for its autoscaled workloads at their maximum size."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from meshlab.model import Topology
+from meshlab.model.plain_text import listed
+
+
+def autoscaling_warning(topology: Topology, domains: Sequence[str]) -> str:
+    """Return a sentence if N+1 capacity is lost with every autoscaler at its maximum; otherwise an empty string."""
+    from meshlab.model.scheduling import survives
+
+    slots = sum(machine.max_pods for machine in topology.machines)
+    scaled = {}
+    for workload in topology.applications:
+        more = min(workload.max_replicas - workload.replicas, slots)
+        if more > 0:
+            replicas, unscheduled = workload.replicas + more, workload.unscheduled + more
+            scaled[workload.name] = replace(workload, replicas=replicas, unscheduled=unscheduled)
+    if not scaled:
+        return ""
+    largest = replace(topology, components=tuple(scaled.get(one.name, one) for one in topology))
+    if survives(largest, domains, capacity_only=True) is not False:
+        return ""
+    maxima = listed((f"{one.max_replicas} replicas of {one.name}" for one in scaled.values()), 3)
+    return f"There is no N+1 capacity if the autoscalers reach their maximum ({maxima})"
