@@ -58,6 +58,7 @@ nav:
       - reference/scenario.md
       - reference/target.md
       - reference/import.md
+      - reference/snapshot.md
       - reference/json.md
       - reference/models.md
       - reference/emulator.md

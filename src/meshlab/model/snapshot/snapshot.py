@@ -93,7 +93,14 @@ class Snapshot:
             node = self.find("Node", "", record.node)
             if node is not None and node.health.state == "down":
                 return node.health._replace(reason="NodeNotReady")
+            # A table shows a pod on an unreachable node as Running and ready.
+            if record.detail == Detail.TABLE and not record.node and self._has_failed_node:
+                return Health("unknown", "a node is NotReady, and the table does not show the pod's node")
         return health
+
+    @cached_property
+    def _has_failed_node(self) -> bool:
+        return any(node.health.state == "down" for node in self.of("Node"))
 
     @cached_property
     def _superseded_health(self) -> dict[Key, Health]:

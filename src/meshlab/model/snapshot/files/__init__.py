@@ -1,6 +1,7 @@
 """Fill a snapshot from files: kubectl output, dumps, support bundles and saved snapshots.
 
-`reader` walks the paths. `kubectl` and `bundle` parse files into an `export.Export`, and `inference` derives the coverage.
+`reader` walks the paths. `kubectl` and `bundle` parse files into an `export.Export`, and `inference` derives the
+coverage.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Read the Talos and Omni parts of a support bundle. Its Kubernetes lists are read like any other export.
 
-go-talos-support 0.1.2 writes ``NODE/summary``, ``NODE/resources/TYPE.yaml`` and ``NODE/service-logs/ID.state``. It writes no
-file for an empty list or a failed request, so a missing file proves nothing. Omni adds ``omni/resources/TYPE-ID.yaml``.
+go-talos-support 0.1.2 writes ``NODE/summary``, ``NODE/resources/TYPE.yaml`` and ``NODE/service-logs/ID.state``.
+It writes no file for an empty list or a failed request, so a missing file proves nothing.
+Omni adds ``omni/resources/TYPE-ID.yaml``.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ _READ_TYPES = {
     "nodenames",
 }
 """Other resources are never opened. Some of them hold keys."""
-_RESOURCE_TYPE = re.compile(rb"\n +type: [\w.]+\.(?:talos|sidero)\.dev")
+_RESOURCE_TYPE = re.compile(rb'\n +type: "?[\w.]+\.(?:talos|sidero)\.dev')
 
 
 class _Resource(NamedTuple):
@@ -123,6 +124,12 @@ class Bundle:
         folder, part = self._locate(file)
         folder.errors[part] = error
 
+    def add_archive_error(self, archive: str, error: InputError) -> None:
+        """Record that an archive ends early. Lists with one file per item may then be incomplete."""
+        for key, folder in self._folders.items():
+            if folder.path.startswith(f"{archive}/"):
+                folder.errors.setdefault("machinestatuses" if key == "omni" else "services", error)
+
     def _locate(self, file: str) -> tuple[_Folder, str]:
         path = _PATH.search(file)
         assert path is not None
@@ -131,10 +138,10 @@ class Bundle:
     @property
     def cluster_names(self) -> set[str]:
         """The clusters that the files name."""
-        names = {folder.value("infos", "clusterName") for folder in self._folders.values()}
-        names.update(
-            cluster.identity for folder in self._folders.values() for cluster in folder.of("clusters")
-        )
+        names: set[str] = set()
+        for folder in self._folders.values():
+            names.update(text(info.spec("clusterName")) for info in folder.of("infos"))
+            names.update(cluster.identity for cluster in folder.of("clusters"))
         return names - {""}
 
     def exports(self, nodes: list[Record]) -> Iterator[Export]:

@@ -29,6 +29,10 @@ _CONDITION_TABLE = re.compile(r"^ +(Type +Status\b.*)((?:\n +\S.*)*)", re.MULTIL
 _EVENT = re.compile(
     r" +(Normal|Warning) +(\S+) +(\S+(?: \(x[^)]*\))?) {2,}+(?:([\w./-]+(?:, \S+)?)(?: {2,}|$))?(.*)"
 )
+_TERMINATION_MESSAGE = re.compile(
+    r"^ {6}Message:.*(?:\n(?! {6}(?:Exit Code|Message):| {4}(?:Last State|Ready):).*)*(?=\n {6}Exit Code:)",
+    re.MULTILINE,
+)
 _CONTROLLER_FIELDS = {
     "StrategyType": "Deployment",
     "Desired Number of Nodes Scheduled": "DaemonSet",
@@ -65,27 +69,37 @@ def read_descriptions(content: str, export: Export, offset: int = 0) -> None:
 
 def described_records(block: str, file: str, line: int = 1) -> list[Record]:
     """Return the object of one description, followed by a node's pods and the Events; empty for other kinds."""
-    block = block.expandtabs()
+    block = _TERMINATION_MESSAGE.sub(_indent_message, block.expandtabs())
     subject = _described_object(block, file, line)
     if subject is None:
         return []
     records = [subject]
     heading = ""
+    message_column = None
     for number, row in enumerate(block.split("\n"), line):
-        if row[:1].strip():
+        if row[:1].strip() and heading != "Events":  # Events come last, and their messages can span lines.
             heading = row.partition(":")[0]
         elif heading == "Non-terminated Pods" and (requests := _POD_REQUESTS.match(row)):
             pod = _pod_on_node(requests, subject.name)
             records.append(kubernetes_record("Pod", pod, file, number, Detail.REQUESTS))
+        elif heading == "Events" and row.split()[:2] == ["Type", "Reason"]:
+            message_column = row.find("Message")
         elif heading == "Events" and (match := _EVENT.match(row)):
             cells = dict(
                 zip(("TYPE", "REASON", "LAST SEEN", "SOURCE", "MESSAGE"), match.groups(""), strict=True)
             )
+            if cells["SOURCE"] and match.start(4) == message_column:  # The From cell is empty.
+                cells.update(SOURCE="", MESSAGE=row[message_column:])
             cells["OBJECT"] = f"{subject.kind}/{subject.name}"
             cells["NAMESPACE"] = subject.namespace or "default"
             if event := row_record(cells, file, number):
                 records.append(event)
     return records
+
+
+def _indent_message(message: re.Match[str]) -> str:
+    """Indent the later lines of a container's termination message, which would otherwise end its section."""
+    return message[0].replace("\n", "\n" + " " * 8)
 
 
 def _described_object(block: str, file: str, line: int) -> Record | None:

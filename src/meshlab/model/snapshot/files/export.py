@@ -30,6 +30,8 @@ class Listing:
         The namespace if the source states it; empty if it states all namespaces; otherwise None.
     typed
         Whether it consists of typed lists, such as ``PodList``, which a dump has once per namespace.
+    has_namespace_column
+        Whether it is a table with that column, which kubectl prints only with ``-A``.
     """
 
     file: str
@@ -37,11 +39,15 @@ class Listing:
     records: list[Record] = field(default_factory=list)
     scope: str | None = None
     typed: bool = False
+    has_namespace_column: bool = False
 
 
 @dataclass
 class Export:
-    """What a file contains. `reads` is the coverage that needs no inference, and `errors` is its damage."""
+    """What a file contains. `reads` is the coverage that needs no inference, and `errors` is its damage.
+
+    `truncated` means that the file ends early, although every list in it is whole.
+    """
 
     file: str
     records: list[Record] = field(default_factory=list)
@@ -49,6 +55,7 @@ class Export:
     reads: list[Coverage] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     errors: list[InputError] = field(default_factory=list)
+    truncated: bool = False
 
     def add_unlisted(self, records: list[Record]) -> None:
         """Add objects that are not in a list. A single object says nothing about the others of its kind."""

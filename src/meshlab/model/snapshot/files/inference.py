@@ -14,6 +14,7 @@ from meshlab.model.errors import InputError
 from meshlab.model.reading.shapes import text
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.export import BUNDLE_PODS, Export, Listing, kind_of_file
+from meshlab.model.snapshot.files.tables import event_name
 from meshlab.model.snapshot.health import replica_counts
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS
 from meshlab.model.snapshot.records import Detail, Record
@@ -28,7 +29,7 @@ _CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
 def snapshot_of(exports: Iterable[Export], name: str = "") -> Snapshot:
     """Combine parsed files into a snapshot, with inferred coverage. Their errors become notes."""
     exports = list(exports)
-    records = [record for export in exports for record in export.records]
+    records = _without_repeated_events([record for export in exports for record in export.records])
     notes = [str(note) for export in exports for note in (*export.errors, *export.notes)]
     return Snapshot(records, _coverage(exports, records), name, dict.fromkeys(notes))
 
@@ -53,11 +54,22 @@ def infer_coverage(records: Iterable[Record], damaged: Mapping[str, str] | None 
     return _coverage(exports, records)
 
 
+def _without_repeated_events(records: list[Record]) -> list[Record]:
+    """Drop an Event that was printed without its name if another file has it under its name."""
+    repeated = set()
+    for record in records:
+        if record.kind == "Event" and (derived := event_name(record.data)) != record.name:
+            repeated.add(("Event", record.namespace, derived))
+    return [record for record in records if record.key not in repeated]
+
+
 def _coverage(exports: Sequence[Export], records: Sequence[Record]) -> list[Coverage]:
     live = [record for record in records if record.live]
-    listings = _with_folder_scopes([listing for export in exports for listing in export.listings])
+    listings = [listing for export in exports for listing in export.listings]
+    listings = _with_folder_scopes([one for one in listings if one.kinds & KUBERNETES_KINDS.keys()])
     inferred = [read for listing in listings for read in _listing_coverage(listing, listings)]
-    inferred += _complete_dumps(listings)
+    if not any(export.errors or export.truncated for export in exports):
+        inferred += _complete_dumps(listings)
     inferred += _all_listed_namespaces(inferred, live)
     inferred = _without_contradictions(inferred, live)
 
@@ -65,7 +77,7 @@ def _coverage(exports: Sequence[Export], records: Sequence[Record]) -> list[Cove
     failed = {(read.kind, read.source) for read in stated if read.outcome == Outcome.FAILED}
     reads = stated + [read for read in inferred if (read.kind, read.source) not in failed]
     # A saved snapshot can lack a kind that another file supplies.
-    supplied = {(read.kind, read.scope) for read in inferred if read.complete}
+    supplied = {(read.kind, read.scope) for read in reads if read.complete}
     reads = [
         read for read in reads if read.outcome != Outcome.ABSENT or (read.kind, read.scope) not in supplied
     ]
@@ -125,6 +137,8 @@ def _scopes(listing: Listing, live: list[Record], listings: Sequence[Listing]) -
     if "Pod" in listing.kinds:
         with_pods = _namespaces(record for record in live if record.kind == "Pod")
         spans_cluster = "kube-system" in with_pods and not with_pods <= _DUMPED_BY_DEFAULT
+    elif listing.has_namespace_column:
+        spans_cluster = True
     else:
         spans_cluster = len(seen) > 1 and not seen <= _DUMPED_BY_DEFAULT
     return ([""], ASSUMED_ALL) if spans_cluster else (sorted(seen), "")

@@ -82,13 +82,12 @@ def parse_export(content: str, file: str) -> Export:
             try:
                 clock.check(offset + 1)
             except InputError as timeout:
-                export.add_error(timeout)
+                export.add_error(timeout, (record.kind for record in export.records))
                 return export
             if JSON_START.match(piece) or _API_VERSION.search(piece) or _KINDLESS_LIST.search(piece):
                 read_documents(piece, section, offset)
             else:
-                read_tables(piece, section, offset)
-                read_descriptions(piece, section, offset)
+                _read_printed(piece, section, offset)
             offset += piece.count("\n")
         offset += 1
         export.records += section.records
@@ -96,7 +95,20 @@ def parse_export(content: str, file: str) -> Export:
         export.reads += section.reads
         export.notes += section.notes
         export.errors += section.errors
+    if content.rfind("==== START logs") > content.rfind("==== END logs"):
+        export.truncated = True
+        export.notes.append(f"{file}: the dump ends inside a log; later namespaces are missing")
     return export
+
+
+def _read_printed(content: str, export: Export, offset: int) -> None:
+    before = len(export.records), len(export.notes), len(export.errors)
+    read_tables(content, export, offset)
+    read_descriptions(content, export, offset)
+    first_text = re.search(r"^[ \t]*+(?!#|---)\S", content, re.MULTILINE)
+    if first_text and before == (len(export.records), len(export.notes), len(export.errors)):
+        line = offset + content.count("\n", 0, first_text.start()) + 1
+        export.notes.append(f"{export.file}:{line}: no objects found in this output; export with `-o json`")
 
 
 def _normalize(content: str) -> str:

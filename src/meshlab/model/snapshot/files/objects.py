@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from meshlab.model.reading.shapes import dig, mapping, text
+from meshlab.model.reading.shapes import dig, mapping, mappings, text
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Record, kubernetes_record
 
@@ -16,6 +16,7 @@ DISCARDED_KINDS = re.compile(
 )
 """Kinds that hold credentials, or that neither run nor constrain pods."""
 
+_FLUX_KUSTOMIZATION = ("kustomize.toolkit.fluxcd.io", "Kustomization")
 _CONTROLLER_FIELDS = ("replicas", "selector", "template")
 _SCHEDULING_FIELDS = ("affinity", "priorityClassName", "resources", "storage", "topologySpreadConstraints")
 _MONITORING_FIELDS = (
@@ -27,6 +28,7 @@ _MONITORING_FIELDS = (
     "nodeSelector",
     "podMetadata",
     "replicas",
+    "runtimeClassName",
     "shards",
     "terminationGracePeriodSeconds",
     "tolerations",
@@ -36,12 +38,14 @@ _KEPT_SPEC_FIELDS = {
     ("argoproj.io", "Rollout"): _CONTROLLER_FIELDS,
     ("apps.openshift.io", "DeploymentConfig"): _CONTROLLER_FIELDS,
     ("", "DeploymentConfig"): _CONTROLLER_FIELDS,
+    _FLUX_KUSTOMIZATION: ("path", "targetNamespace", "components"),
     ("keda.sh", "ScaledObject"): ("scaleTargetRef", "minReplicaCount", "maxReplicaCount"),
     ("monitoring.coreos.com", "Alertmanager"): _MONITORING_FIELDS,
     ("monitoring.coreos.com", "Prometheus"): _MONITORING_FIELDS,
     ("postgresql.cnpg.io", "Pooler"): ("instances", "template"),
     ("postgresql.cnpg.io", "Cluster"): (
         *_SCHEDULING_FIELDS,
+        "enablePDB",
         "imageName",
         "inheritedMetadata",
         "instances",
@@ -78,11 +82,24 @@ def kind_by_shape(data: dict[str, Any]) -> str:
     return next((kind for kind, path in _IDENTIFYING_FIELDS if dig(data, *path) is not None), "")
 
 
+def _kept_spec(record: Record) -> dict[str, Any]:
+    resource = record.api_group, record.kind
+    spec = mapping(record.get("spec"))
+    kept = {key: value for key, value in spec.items() if key in _KEPT_SPEC_FIELDS.get(resource, ())}
+    if resource == _FLUX_KUSTOMIZATION and spec.get("patches"):
+        kept["patches"] = True
+    elif resource == ("argoproj.io", "Application"):
+        kept["destination"] = {"namespace": text(dig(spec, "destination", "namespace"))}
+        if "source" in spec:
+            kept["source"] = {"path": text(dig(spec, "source", "path"))}
+        kept["sources"] = [{"path": text(source.get("path"))} for source in mappings(spec.get("sources"))]
+    return kept
+
+
 def _reduce_custom_resource(record: Record) -> dict[str, Any]:
     """Keep only known fields. Helm values hold credentials, and Argo CD repeats them in the status."""
     data = {key: record.data[key] for key in ("apiVersion", "kind", "metadata") if key in record.data}
-    kept = _KEPT_SPEC_FIELDS.get((record.api_group, record.kind), ())
-    if spec := {key: value for key, value in mapping(record.get("spec")).items() if key in kept}:
+    if spec := _kept_spec(record):
         data["spec"] = spec
     status = {}
     for key, value in record.status.items():

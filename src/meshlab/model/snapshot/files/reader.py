@@ -15,7 +15,7 @@ from meshlab.model.snapshot.files.bundle import Bundle
 from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, kind_of_file
 from meshlab.model.snapshot.files.inference import snapshot_of
 from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
-from meshlab.model.snapshot.files.walk import Walk, is_archive
+from meshlab.model.snapshot.files.walk import AGE_HEADER, Walk, is_archive
 from meshlab.model.snapshot.records import Record
 from meshlab.model.snapshot.snapshot import Snapshot
 
@@ -27,12 +27,15 @@ _LOG_MARKER = re.compile(rb"(==== (?:START|END) logs for [\w ./-]{1,600} ====)")
 _FOLDER_MARKERS = (
     storage.RECORDS,
     "kubernetesResources/*.yaml",
+    "*/kubernetesResources/*.yaml",
     "*/service-logs/*.state",
     "*/resources/*.talos.dev.yaml",
     "omni/resources/*.sidero.dev-*.yaml",
     "*/replication-controllers.*",
     "kube-system/pods.json",
 )
+_OFFICE_SUFFIXES = (".xlsx", ".docx", ".pptx", ".vsdx", ".ods", ".odt")
+"""These documents are zip files too."""
 _UNRECOGNIZED = "is not kubectl output, a manifest, a support bundle or a saved snapshot"
 
 
@@ -48,15 +51,9 @@ def is_snapshot_source(path: str | Path) -> bool:
             head = file.read(512)
     except OSError:
         return False
-    # Office documents are zip files too.
-    return is_archive(head) and path.suffix.lower() not in (
-        ".xlsx",
-        ".docx",
-        ".pptx",
-        ".vsdx",
-        ".ods",
-        ".odt",
-    )
+    if head.startswith(AGE_HEADER):
+        return True
+    return is_archive(head) and path.suffix.lower() not in _OFFICE_SUFFIXES
 
 
 def read_snapshot(*paths: str | Path) -> Snapshot:
@@ -95,7 +92,9 @@ class _Reader:
         recognized = False
         for member in Walk(path):
             if member.stream is None:
-                self._add_error(member.name, InputError.single(member.name, member.why))
+                error = InputError.single(member.name, member.why)
+                self._add_error(member.name, error)
+                self._bundle.add_archive_error(member.name, error)
                 recognized = True
             elif self._read_file(member.name, member.stream, named=member.name == str(path)):
                 recognized = True
@@ -145,6 +144,8 @@ class _Reader:
         try:
             content = self._decode(data, file)
         except InputError as error:
+            if b"\0" in data[:_HEAD] and len(data) <= self._file_limit and not kind_of_file(file):
+                return False  # Advice on encodings would not help with a binary file.
             self._add_error(file, error)
             return True
         if has_objects(content):
@@ -165,7 +166,7 @@ class _Reader:
     def _take(self, file: str, stream: Stream) -> bytes:
         """Return a file's bytes, up to just over the limit. The logs in a dump do not count."""
         data = bytearray()
-        for part in _without_logs(stream):
+        for part in without_logs(stream):
             data += part
             if len(data) > self._file_limit:
                 break
@@ -210,7 +211,7 @@ class _Reader:
         return Export(folder, records, reads=manifest.reads, notes=manifest.notes)
 
 
-def _without_logs(stream: Stream) -> Iterator[bytes]:
+def without_logs(stream: Stream) -> Iterator[bytes]:
     """Yield a stream with empty lines in place of the logs in a dump, which can be huge and need not be UTF-8."""
     in_logs = False
     while part := stream.take(_HEAD):
@@ -218,6 +219,7 @@ def _without_logs(stream: Stream) -> Iterator[bytes]:
         for piece in _LOG_MARKER.split(part):
             if _LOG_MARKER.fullmatch(piece):
                 in_logs = b"START" in piece[:12]
+                yield piece
             else:
                 yield b"\n" * piece.count(b"\n") if in_logs else piece
 

@@ -11,6 +11,7 @@ from typing import Any
 from meshlab.model.errors import InputError
 from meshlab.model.masking.text import mask_text
 from meshlab.model.reading import JSON
+from meshlab.model.reading.shapes import mapping, text
 from meshlab.model.snapshot.files.export import Export, Listing, kind_of_resource
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Detail, Record, kubernetes_record
@@ -23,6 +24,7 @@ TABLE_HEADER = re.compile(
     re.MULTILINE,
 )
 _CELL = re.compile(r"\S+(?: \S+)*")
+_EVENT_TYPE = re.compile(r"  (?:Normal|Warning)  ")
 _HEADING = re.compile(r"\s*(?:#|={3}|-{3})")
 _IDENTIFYING_COLUMNS = (
     ("Node", {"ROLES", "VERSION"}),
@@ -57,10 +59,12 @@ def read_tables(content: str, export: Export, offset: int = 0) -> None:
     for number, line in enumerate(content.replace("\t", "  ").split("\n"), offset + 1):
         if TABLE_HEADER.match(line):
             columns = list(_CELL.finditer(line))
-            listing = Listing(export.file)
+            listing = Listing(export.file, has_namespace_column=columns[0][0] == "NAMESPACE")
             export.listings.append(listing)
         elif line.startswith("Name:"):
             columns = []
+        elif "Event" in listing.kinds and not _EVENT_TYPE.search(line):
+            continue  # `kubectl events` prints all lines of a message.
         elif columns and line.strip() and not _HEADING.match(line):
             try:
                 clock.check(number)
@@ -285,18 +289,23 @@ def _event(row: Row) -> Object:
     """A table has ages but no time of capture, so the Event has no timestamp."""
     resource, _, name = row.get("OBJECT", "").partition("/")
     subject = {"kind": kind_of_resource(resource) or resource, "name": name}
-    message = mask_text(row.get("MESSAGE", ""))
-    # Derived from the content, so that an Event in both a table and a description is one record.
-    digest = zlib.crc32(f"{subject['kind']} {row.get('REASON')} {message}".encode(errors="replace"))
-    return {
-        "metadata": {"name": _name(row) or f"{name}.{digest:08x}"},
+    event = {
         "involvedObject": subject,
         "type": row.get("TYPE"),
         "reason": row.get("REASON"),
-        "message": message,
+        "message": mask_text(row.get("MESSAGE", "")),
         "count": leading_count(row.get("COUNT") or row.get("LAST SEEN", "").partition("(x")[2]),
         "source": {"component": row.get("SOURCE", "").partition(",")[0]},
     }
+    return {"metadata": {"name": _name(row) or event_name(event)}, **event}
+
+
+def event_name(event: Object) -> str:
+    """Derive a name for an Event from the content that all of its printed forms show."""
+    subject = mapping(event.get("involvedObject"))
+    first_line = text(event.get("message")).strip().partition("\n")[0].removesuffix("...")
+    content = f"{text(subject.get('kind')).lower()} {event.get('reason')} {first_line}"
+    return f"{subject.get('name')}.{zlib.crc32(content.encode(errors='replace')):08x}"
 
 
 def _usage(row: Row) -> Object:

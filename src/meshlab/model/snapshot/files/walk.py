@@ -17,6 +17,8 @@ from meshlab.model.reading.archives.zips import BEGINNINGS, zip_members
 from meshlab.model.reading.limits import told
 from meshlab.model.reading.streams import Damaged, Stream
 
+AGE_HEADER = b"age-encryption.org/"
+"""Talos 1.14 encrypts support bundles with age by default."""
 MAX_FILES = 500_000
 _MAX_LAYERS = 4
 """Archives and compressions around one file. Some archives contain themselves."""
@@ -69,8 +71,10 @@ class Walk:
     def _unpack(self, name: str, stream: Stream, layers: int) -> Members:
         head = stream.peek(BLOCK)
         packing = next((packing for packing in PACKINGS if head.startswith(packing.magic)), None)
-        if head.startswith(b"age-encryption.org/"):
-            yield Member(name, None, "is encrypted; decrypt it with `age --decrypt` first")
+        if head.startswith(AGE_HEADER):
+            yield Member(
+                name, None, "is encrypted; decrypt it with `age`, or run `talosctl support --no-encryption`"
+            )
         elif not is_archive(head):
             self._count_file()
             yield Member(name, stream)

@@ -1,0 +1,209 @@
+"""Records and coverage from JSON and YAML exports and from dumps."""
+
+import gzip
+import json
+
+import pytest
+import yaml
+
+from meshlab.model.errors import InputError
+from meshlab.model.snapshot.files import infer_coverage, is_snapshot_source, read_snapshot, snapshot_of
+from meshlab.model.snapshot.files.inference import ASSUMED_ALL
+from meshlab.model.snapshot.files.kubectl import has_objects, parse_export, parse_objects
+
+READY = [{"type": "Ready", "status": "True"}]
+BUILT_IN = ["default", "kube-node-lease", "kube-public", "kube-system"]
+LOG = b'==== START logs for container a of pod a/b ====\n{"kind": \xff\n==== END logs for container a of pod a/b ====\n'
+
+
+def live(kind, name, namespace=None, **fields):
+    metadata = {"name": name, "namespace": namespace, "uid": name}
+    return {"apiVersion": "v1", "kind": kind, "metadata": metadata, **fields}
+
+
+def pod(namespace, node="n1"):
+    spec = {"nodeName": node, "containers": [{"name": "app"}]}
+    return live("Pod", "web", namespace, spec=spec, status={"phase": "Running", "conditions": READY})
+
+
+NODE = live("Node", "n1", status={"conditions": READY, "nodeInfo": {}})
+OBJECTS = [NODE, pod("kube-system"), pod("shop")]
+
+
+def listed(*items, kind="List", **metadata):
+    return (
+        json.dumps({"apiVersion": "v1", "kind": kind, "metadata": metadata, "items": items}, indent=4) + "\n"
+    )
+
+
+def as_yaml(text):
+    return yaml.safe_dump(json.loads(text))
+
+
+def parse(*texts):
+    assert all(has_objects(text) for text in texts)
+    return snapshot_of(parse_export(text, f"file-{number}") for number, text in enumerate(texts))
+
+
+def outcomes(snapshot, kind="Pod"):
+    return {read.scope: read.outcome for read in snapshot.reads if read.kind == kind}
+
+
+def without_kinds():
+    items = [{key: one[key] for key in one.keys() - {"kind", "apiVersion"}} for one in OBJECTS]
+    return json.dumps({"items": items, "metadata": {}})
+
+
+FORMS = {
+    "json": listed(*OBJECTS),
+    "yaml": as_yaml(listed(*OBJECTS)),
+    "array": json.dumps(OBJECTS),
+    "json lines": "\n".join(map(json.dumps, OBJECTS)),
+    "documents": yaml.safe_dump_all(OBJECTS),
+    "json without kinds": without_kinds(),
+    "yaml without kinds": as_yaml(without_kinds()),
+    "concatenated": as_yaml(listed(NODE)) + as_yaml(listed(*OBJECTS[1:])),
+    "mixed": listed(NODE) + as_yaml(listed(*OBJECTS[1:])),
+    "windows": "\ufeff" + listed(*OBJECTS).replace("\n", "\r\n"),
+}
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_every_form_yields_the_same_records_and_coverage(form):
+    snapshot = parse(FORMS[form])
+    assert [record.data for record in snapshot] == OBJECTS
+    assert snapshot.covers("Node")
+    assert [(read.scope, read.detail) for read in snapshot.reads if read.kind == "Pod"] == [("", ASSUMED_ALL)]
+    assert outcomes(snapshot, "Deployment") == {"": "absent"}
+    assert snapshot.at is None
+
+
+@pytest.mark.parametrize(("form", "opening"), [("json", "        {"), ("yaml", "- apiVersion: v1")])
+def test_records_have_their_line(form, opening):
+    text = "$ kubectl get nodes,pods -A\nWarning: deprecated\n" + FORMS[form]
+    expected = [number for number, line in enumerate(text.splitlines(), 1) if line == opening]
+    assert [record.line for record in parse(text)] == expected
+
+
+def test_credentials_never_reach_a_record():
+    secret = {"anything": "hunter2"}
+    status = {"conditions": READY, "history": [secret], "sync": {"status": "Synced", "comparedTo": secret}}
+    snapshot = parse(
+        listed(
+            live("Secret", "a", data=secret),
+            live("ConfigMap", "a", data=secret),
+            live("HelmRelease", "a", spec={"values": secret}, status=status),
+            live("Service", "a", spec=secret, apiVersion="serving.knative.dev/v1"),
+            live("Pod", "a", spec={"containers": [{"env": [{"name": "A", "value": "hunter2"}]}]}),
+        )
+    )
+    assert [record.kind for record in snapshot] == ["HelmRelease", "Service.serving.knative.dev", "Pod"]
+    assert snapshot.of("HelmRelease")[0].health.state == "up"
+    assert "hunter2" not in json.dumps([record.data for record in snapshot])
+
+
+@pytest.mark.parametrize("namespaces", [["kube-system"], ["kube-system", "default"], ["shop", "blog"]])
+def test_partial_export_covers_only_its_namespaces(namespaces):
+    assert outcomes(parse(listed(*map(pod, namespaces)))) == dict.fromkeys(namespaces, "read")
+
+
+def test_lists_of_single_namespaces_do_not_add_up_to_the_cluster():
+    assert not parse(listed(pod("kube-system")) + listed(pod("shop"))).covers("Pod")
+
+
+@pytest.mark.parametrize("others", [[], ["shop"]])
+def test_namespace_objects_show_whether_anything_is_left(others):
+    namespaces = listed(*(live("Namespace", name) for name in BUILT_IN + others))
+    assert parse(listed(pod("kube-system"), pod("default")), namespaces).covers("Pod") == (not others)
+
+
+def test_other_objects_disprove_completeness():
+    deployment = live("Deployment", "blog", "blog", status={"readyReplicas": 1})
+    assert outcomes(parse(listed(*OBJECTS, deployment))) == {"kube-system": "read", "shop": "read"}
+    assert not parse(listed(NODE, pod("shop", node="n2"))).covers("Node")
+
+
+FORBIDDEN = (
+    'Error from server (Forbidden): pods is forbidden: User "a" cannot list resource "pods" in API group ""'
+)
+CASES = {
+    "empty typed list": (listed(kind="PodList"), {"": "read"}),
+    "self link": (listed(kind="PodList", selfLink="/api/v1/namespaces/a/pods"), {"a": "read"}),
+    "empty list": (listed(), {"": "absent"}),
+    "single object": (json.dumps(pod("shop")), {"": "absent"}),
+    "manifests": (listed({"kind": "Pod", "metadata": {"name": "a", "namespace": "a"}}), {"": "absent"}),
+    "forbidden": (f"{listed(NODE)}{FORBIDDEN} at the cluster scope", {"": "denied"}),
+    "forbidden namespace": (f'{FORBIDDEN} in the namespace "shop"', {"shop": "denied"}),
+    "unreachable": ("$ kubectl get pods -A\nUnable to connect to the server: EOF", {"": "failed"}),
+    "page": (listed(*OBJECTS, **{"continue": "token"}), {"": "failed"}),
+    "truncated json": (FORMS["json"][:-80], {"": "failed"}),
+    "truncated yaml": (FORMS["yaml"].partition("kind: List")[0], {"": "failed"}),
+    "stated scope": ("$ kubectl get pods -A -o json\n" + listed(pod("kube-system")), {"": "read"}),
+    "selector": ("$ kubectl get pods -A -l a=b -o json\n" + FORMS["json"], {"": "absent"}),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_pod_coverage(case):
+    text, expected = CASES[case]
+    assert outcomes(parse(text)) == expected
+
+
+def test_coverage_of_records_parsed_elsewhere():
+    records = parse_objects(FORMS["json"], "all.json")
+    assert {read.kind for read in infer_coverage(records) if read.complete} == {"Node", "Pod"}
+    assert not any(read.complete for read in infer_coverage(records, {"all.json": "is truncated"}))
+
+
+def dump_files(namespaces):
+    files = {"nodes.json": listed(NODE, kind="NodeList").encode()}
+    for namespace in namespaces:
+        pods = [] if namespace in ("kube-public", "kube-node-lease") else [pod(namespace)]
+        files[f"{namespace}/events.json"] = listed(kind="EventList").encode()
+        files[f"{namespace}/daemonsets.json"] = listed(kind="DaemonSetList").encode()
+        files[f"{namespace}/pods.json"] = listed(*pods, kind="PodList").encode()
+        files[f"{namespace}/web/logs.txt"] = LOG
+    return files
+
+
+def write_dump(path, files, layout="folder"):
+    if layout == "folder":
+        for name, data in files.items():
+            (path / name).parent.mkdir(parents=True, exist_ok=True)
+            (path / name).write_bytes(data)
+    else:
+        stream = b"".join(files.values())
+        path.write_bytes(gzip.compress(stream) if layout == "gzip" else stream)
+    return path
+
+
+@pytest.mark.parametrize("layout", ["folder", "stream", "gzip"])
+def test_dump_covers_the_namespaces_that_it_contains(tmp_path, layout):
+    path = write_dump(tmp_path / "two", dump_files(["kube-system", "shop"]), layout)
+    assert is_snapshot_source(path) == (layout != "stream")
+    for kind in ("Pod", "DaemonSet"):
+        assert outcomes(read_snapshot(path), kind) == {"kube-system": "read", "shop": "read"}
+    assert read_snapshot(write_dump(tmp_path / "all", dump_files([*BUILT_IN, "shop"]), layout)).covers("Pod")
+
+
+@pytest.mark.parametrize("tail", [LOG[:55], b'{\n    "kind": "Eve'])
+def test_truncated_dump_does_not_cover_the_cluster(tmp_path, tail):
+    snapshot = read_snapshot(write_dump(tmp_path / "dump", dump_files(BUILT_IN) | {"tail": tail}, "stream"))
+    assert (snapshot.covers("Pod", "kube-system"), snapshot.covers("Pod")) == (True, False)
+
+
+@pytest.mark.parametrize("content", [b"", b"<html>", b"\xff", b'{"resourceVersion": "1", "Items": []}'])
+def test_unreadable_file_is_named(tmp_path, content):
+    path = write_dump(tmp_path / "dump", dump_files(["kube-system", "shop"]) | {"shop/pods.json": content})
+    snapshot = read_snapshot(path)
+    assert snapshot.covers("Pod", "kube-system")
+    assert "shop/pods.json" in snapshot.why_unread("Pod", "shop")
+    with pytest.raises(InputError, match=r"shop/pods\.json"):
+        read_snapshot(path / "shop/pods.json")
+
+
+def test_oversized_file_is_refused(tmp_path, monkeypatch):
+    path = write_dump(tmp_path / "large.gz", {"all": FORMS["json"].encode() + b" " * 200_000}, "gzip")
+    monkeypatch.setenv("MESHLAB_LIMITS", "size=100kB")
+    with pytest.raises(InputError, match="--limits"):
+        read_snapshot(path)
