@@ -6,19 +6,20 @@ the cluster goes on making it: a plan for the whole of it only looks, for it wou
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
 
 from meshlab.live.reach.ways import Ways
 from meshlab.live.secret import Secret
 from meshlab.live.target import ReachRule, Target, state_root
 from meshlab.model import InputError, LiveError, Machine, Topology
 from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
+from meshlab.provision.cluster.ownership import ENTRY as OWNERSHIP
 from meshlab.provision.compare import only_checks, waits
 from meshlab.provision.notices import NO_STATE
 from meshlab.provision.plan.draft import CannotPlan, Draft
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from meshlab.live.talos.secrets_bundle import SecretsBundle
     from meshlab.live.talos.talosconfig import Talosconfig
     from meshlab.model.exchange.stated import Part, Stated
+    from meshlab.model.snapshot import Snapshot
 
 LOOK = Takes(1.0, 0.5, 0.5)
 ADOPTED = "adopted"
@@ -64,6 +66,7 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
     InputError
         The talosconfig leads through Omni, or to nobody who answers an administrator.
     """
+    from meshlab.model.exchange.files.kubectl import stated_snapshot
     from meshlab.model.exchange.stated import Stated
     from meshlab.model.exchange.table import stated_in
 
@@ -71,7 +74,8 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
         raise InputError.single(
             "--live",
             "this talosconfig connects through Omni, which does not expose cluster secrets",
-            "import the output of `omnictl cluster template export` instead",
+            "import the output of `omnictl cluster template export` instead; to operate the cluster, then run"
+            " `meshlab apply SPEC --adopt`",
         )
     with ExitStack() as stack:
         ways = stack.enter_context(closing(Ways(target, talosconfig.context)))
@@ -79,19 +83,20 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
         def talos(address: str) -> TalosClient:
             return stack.enter_context(ways.talos(address, talosconfig, timeout_s=_CALL_S))
 
-        first, members = _members(talos, (*talosconfig.endpoints, *talosconfig.nodes))
+        first, specs = _members(talos, (*talosconfig.endpoints, *talosconfig.nodes))
         configurations, silent = {}, []
-        for member in members:
+        for member in map(_member, specs):
             try:
                 configurations[member.name] = talos(str(member.said["address"])).machine_configuration()
             except LiveError as error:
                 silent.append(f"{member.name}: {error}")
         secrets, kubeconfig = _secrets(configurations.values()), first.kubeconfig()
         stated = [stated_in(text.reveal(), f"{name}.yaml") for name, text in configurations.items()]
+        members = tuple(_member(spec, stated) for spec in specs)
         masters = [str(m.said["address"]) for m in members if m.said["role"] == "control-plane"]
         try:
-            objects = _objects(kubeconfig, ways, masters)
-            stated.insert(0, stated_in(json.dumps(objects), "cluster.json"))
+            snapshot = _workloads(kubeconfig, ways, masters)
+            stated.insert(0, stated_snapshot(snapshot, running=True))
         except LiveError as error:
             silent.append(f"Kubernetes workloads: {error}")
     return Running((*stated, Stated(members)), secrets, kubeconfig, tuple(silent))
@@ -103,9 +108,7 @@ def through_its_endpoints(talosconfig: Talosconfig, path: Path) -> Target:
     return Target(path.stem, state_root() / path.stem, reach=(way,))
 
 
-def _members(
-    talos: Callable[[str], TalosClient], addresses: Sequence[str]
-) -> tuple[TalosClient, tuple[Part, ...]]:
+def _members(talos: Callable[[str], TalosClient], addresses: Sequence[str]) -> tuple[TalosClient, list[Any]]:
     """Gives the first machine that answers, and the members of the cluster as it knows them."""
     from meshlab.live.talos.resources import MEMBER
 
@@ -118,56 +121,57 @@ def _members(
             why = str(error)
             continue
         if specs:
-            return client, tuple(map(_member, specs))
+            return client, specs
         why = f"{address} lists no cluster members: Talos discovery is disabled"
     raise InputError.single("--live", why, "use an os:admin talosconfig with reachable endpoints")
 
 
-def _member(spec: Any) -> Part:
+def _member(spec: Any, configurations: Sequence[Stated] = ()) -> Part:
     from meshlab.model.exchange.stated import Part
 
     addresses = [str(ip_address(one.ip)) for one in spec.addresses]
     role = "control-plane" if spec.machine_type in _CONTROL_PLANE else "worker"
-    said = {"address": addresses[0], "role": role}
+    said = {"address": _own_address(addresses, configurations), "role": role}
     return Part(Machine, spec.hostname.partition(".")[0], said, "Talos cluster discovery")
 
 
+def _own_address(addresses: Sequence[str], configurations: Sequence[Stated]) -> str:
+    """Return a member's first address that is not a virtual IP. Talos lists a VIP with the node that holds it."""
+    parts = [part for one in configurations for part in one.parts]
+    vips = {part.get("address") for part in parts if part.get("technology") == "vip"}
+    first, *others = [address for address in addresses if address not in vips] or addresses
+    # kube-vip's address is in the machine configuration only as the endpoint.
+    if first in {urlsplit(str(one.networks.get("endpoint", ""))).hostname for one in configurations}:
+        subnet = ip_network(f"{first}/{64 if ':' in first else 24}", strict=False)
+        return next((address for address in others if ip_address(address) in subnet), first)
+    return first
+
+
 def _secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
-    from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError
+    from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError, UnsupportedConfiguration
 
     why = "no machine returned its Talos configuration, so the cluster cannot be imported"
     for text in configurations:
         try:
             return SecretsBundle.from_configuration(text)
+        except UnsupportedConfiguration as error:
+            raise InputError.single(
+                "--live", str(error), "bind your own clients for read-only access"
+            ) from None
         except SecretsBundleError as error:  # a worker has no keys
             why = str(error)
     raise InputError.single("--live", why, "use a talosconfig with the os:admin role")
 
 
-def _objects(kubeconfig: Secret[str], ways: Ways, masters: Sequence[str]) -> dict[str, Any]:
-    """Return the objects that affect capacity, as `kubectl get -o json` lists them."""
+def _workloads(kubeconfig: Secret[str], ways: Ways, masters: Sequence[str]) -> Snapshot:
+    """Read the objects that affect capacity. Raises `LiveError` if no API server responds."""
     from meshlab.live.kubernetes import connect
-    from meshlab.model.exchange.files.kubernetes.objects import BUILT_IN
+    from meshlab.live.kubernetes_snapshot import read_kubernetes
+    from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 
     with connect(kubeconfig, dial=ways.dial, endpoints=ways.api_servers(masters)) as api:
-        return {
-            "kind": "List",
-            "apiVersion": "v1",
-            "items": [one for kind in BUILT_IN for one in list_served(api, kind)],
-        }
-
-
-def list_served(api: Any, kind: str) -> list[dict[str, Any]]:
-    """List a built-in kind in all namespaces; the list is empty if the server does not serve an optional kind."""
-    from meshlab.live.kubernetes import KubernetesError
-    from meshlab.model.exchange.files.kubernetes.objects import BUILT_IN
-
-    try:
-        return list(api.list(BUILT_IN[kind], kind))
-    except KubernetesError as error:
-        if error.code != 404 or kind in ("Node", "Pod"):
-            raise
-        return []
+        api.text("GET", "/version")  # one timeout instead of one for each kind
+        return read_kubernetes(api, WORKLOAD_KINDS)
 
 
 def keep(found: Running, topology: Topology, target: Target) -> None:
@@ -185,7 +189,7 @@ def keep(found: Running, topology: Topology, target: Target) -> None:
     with opened(target, topology.name) as context:
         box = context.strongbox
         ours = ADOPTED in box and context.connections.talos_secrets.cluster_id == found.secrets.cluster_id
-        if box.names() and not ours:
+        if set(box.names()) - {OWNERSHIP} and not ours:
             raise InputError.single(
                 "--live",
                 f"{target.directory} already holds secrets for a cluster named {topology.name}",

@@ -14,6 +14,7 @@ from meshlab.provision.adopt import adopted, check_only, insist_on_our_own, look
 from meshlab.provision.compare import settled_in_this_life
 from meshlab.provision.notices import AWS_ONLY_HINT
 from meshlab.provision.ordering import free_steps_first
+from meshlab.provision.ownership import cluster_resources, find_unowned
 from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
 from meshlab.provision.plan.plan import CHANGING, Action, Plan
 from meshlab.provision.plan.step import Step
@@ -28,6 +29,7 @@ from meshlab.provision.systems.aws.variants import insist_on_what_is_made
 from meshlab.provision.systems.kubernetes.strangers import strangers
 from meshlab.provision.systems.omni.planned import left_in_omni
 from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.strongbox.planned import STRONGBOX
 from meshlab.provision.systems.table import SYSTEMS
 from meshlab.provision.systems.talos.upkeep.recovering import copies
 
@@ -58,6 +60,7 @@ class Drift:
 
 
 _STRANGER = "not in the spec: to remove the node, run `apply --retire` with a spec that includes it"
+_UNOWNED = "not created or adopted by this meshlab state: `apply --adopt` takes it over"
 _MEMBER = "not a control-plane node in the spec: `apply --repair-members` removes it from etcd"
 
 
@@ -70,6 +73,7 @@ def plan_bringup(
     fresh: bool = False,
     looked: bool = True,
     for_export: bool = False,
+    report_only: bool = False,
 ) -> Plan:
     """Gives the plan that makes the target be what the topology says; of an adopted cluster, one that only looks.
 
@@ -88,6 +92,8 @@ def plan_bringup(
         Whether to compare with the live systems; without it no action is known (a preview without any access).
     for_export
         The plan is only written to files. An Omni template has no addresses, so assumed ones are accepted.
+    report_only
+        The plan will not be run, so locks and resources that are not owned do not refuse it.
     """
     ours = not adopted(topology, target)
 
@@ -105,7 +111,17 @@ def plan_bringup(
         draft.steps = free_steps_first(draft, settled_in_this_life(situation.journal))
 
     name = f"Bring up {topology.name}"
-    plan = planned(topology, target, name, write, purpose="bring-up", mode=mode, fresh=fresh, looked=looked)
+    plan = planned(
+        topology,
+        target,
+        name,
+        write,
+        purpose="bring-up",
+        mode=mode,
+        fresh=fresh,
+        looked=looked,
+        report_only=report_only,
+    )
     if ours and plan.mode == "direct":
         insist_on_a_way(Draft(topology, target), plan)
     return plan
@@ -187,6 +203,47 @@ def _destroy_aws(draft: Draft) -> None:
     aws_gone(draft, [*remains, "the cluster's secret store and journal on this computer"])
 
 
+def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) -> Plan:
+    """Return the plan that records the spec's existing resources as owned, with one step for each.
+
+    The steps hold unique ids, so an approval does not cover a resource of the same name that is created later.
+
+    Raises
+    ------
+    CannotPlan
+        There is nothing to adopt.
+    """
+    steps: list[Step] = []
+    if not adopted(topology, target):
+        steps += plan_bringup(topology, target, mode, fresh=True, looked=False)
+        steps += destroy(topology, target, mode, fresh=True, looked=False)
+
+    def write(draft: Draft, situation: Situation) -> None:
+        context = situation.context
+        found = find_unowned(steps, context)
+        resources = found.distinct if steps else cluster_resources(context.connections.systems, context)
+        uids: dict[str, list[str]] = {}
+        for resource in resources:
+            if not resource.owned:
+                uids.setdefault(str(resource), []).append(resource.uid)
+        unread = "".join(f"; {system} was not checked ({why})" for system, why in found.unread.items())
+        if not uids:
+            raise CannotPlan(f"found nothing to adopt for {topology.name}{unread}")
+        caution = f"later plans can change what is adopted, and `destroy` deletes it with its data{unread}"
+        for number, name in enumerate(uids, 1):
+            draft.add(
+                f"strongbox/adopt-{number}",
+                "strongbox.adopt",
+                f"Adopt {name}",
+                "Records the resource as owned by this meshlab state. The resource itself is not changed.",
+                STRONGBOX,
+                settings={"uids": uids[name]},
+                caution=caution if number == 1 else "",
+            )
+
+    return planned(topology, target, f"Adopt the resources of {topology.name}", write, mode=mode)
+
+
 def left_out(plan: Plan, topology: Topology) -> list[str]:
     """Gives the machines that a destroy leaves as they are."""
     taken = {effect.component for step in plan for effect in step.effects}
@@ -199,7 +256,8 @@ def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift
         context = situation.context
         nodes = beside.submit(strangers, context, [machine.name for machine in topology.machines])
         members = beside.submit(lambda: situation.etcd)
-        plan = plan_bringup(topology, target, mode, fresh=True)
+        plan = plan_bringup(topology, target, mode, fresh=True, report_only=True)
+        unowned = find_unowned((step for step in plan if step not in plan.unseen), context)
         differs = [step for step in plan if plan.actions[step.id] in CHANGING]
         by = {step.id: last_change(context, step.id) for step in differs if step.system == "aws"}
         extra = nodes.result()
@@ -208,6 +266,10 @@ def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift
     def of(step: Step, text: str) -> Difference:
         return Difference(step.id, step.title, str(plan.actions[step.id]), text)
 
+    unowned_steps: dict[str, str] = {}
+    for step_id, resources in unowned.by_step.items():
+        for resource in resources:
+            unowned_steps.setdefault(str(resource), step_id)
     hidden = [
         of(s, f"not checked: depends on {plan.below[s.id]}, which does not exist")
         for s in differs
@@ -220,6 +282,7 @@ def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift
                 for s in differs
                 if s.id not in plan.below
             ),
+            *(Difference(step, name, "unowned", _UNOWNED) for name, step in unowned_steps.items()),
             *(Difference("kubernetes/nodes", f"Node {name}", "extra", _STRANGER) for name in extra),
             *(
                 Difference("talos/etcd-voters", f"etcd member {one.name}", "extra", _MEMBER)

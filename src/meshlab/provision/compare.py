@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
@@ -29,6 +30,7 @@ from meshlab.provision.systems.outcome import (
     Unreachable,
 )
 
+_OMNI_KUBECONFIG = "omni/kubeconfig"
 LOOKERS = 4
 """For each system: one that is slow keeps no other waiting."""
 
@@ -56,6 +58,13 @@ def compare(plan: Plan, context: Context, journal: Journal | None = None) -> Pla
         A look gave no clear answer, or what is done once in a cluster's life was done and is not there; the text says
         which and what to do.
     """
+    return compare_with_results(plan, context, journal)[0]
+
+
+def compare_with_results(
+    plan: Plan, context: Context, journal: Journal | None
+) -> tuple[Plan, dict[str, Result]]:
+    """Return the result of `compare`, and what each step found."""
     ours = settled_in_this_life(journal) if journal else frozenset[str]()
     looks = _looked(plan, context)
     actions: dict[str, Action] = {}
@@ -74,7 +83,17 @@ def compare(plan: Plan, context: Context, journal: Journal | None = None) -> Pla
         for step in plan
         if actions[step.id] is Action.CHANGE and isinstance(look := looks[step.id], Found)
     }
-    return replace(plan, actions=actions, reasons=reasons, edits=edits, unlooked=unlooked, below=below)
+    # While a new machine has not joined Omni, the differences of the existing cluster are unknown.
+    updated = edits.keys() | ({"omni/cluster"} & below.keys() & ours)
+    steps = tuple(_as_update(step) if step.id in updated else step for step in plan)
+    compared = replace(
+        plan, steps=steps, actions=actions, reasons=reasons, edits=edits, unlooked=unlooked, below=below
+    )
+    return compared, {name: look.result for name, look in looks.items() if isinstance(look, Found)}
+
+
+def _as_update(step: Step) -> Step:
+    return replace(step, title=re.sub(r"^Create(?: and attach)? ", "Update ", step.title))
 
 
 def _looked(plan: Plan, context: Context) -> dict[str, Look]:
@@ -84,6 +103,7 @@ def _looked(plan: Plan, context: Context) -> dict[str, Look]:
     absent: set[str] = set()
     waiting = [step for step in plan if step.id not in looks]
     flying: dict[Future[Look], str] = {}
+    failures: dict[str, StepFailed] = {}
     context = context.within(look=Once())
     with context.connections.one_look(), ExitStack() as stack:
         systems = {step.system for step in waiting}
@@ -95,11 +115,21 @@ def _looked(plan: Plan, context: Context) -> dict[str, Look]:
             flying |= {pools[step.system].submit(_look, step, known): step.id for step in ready}
             for future in wait(flying, return_when=FIRST_COMPLETED).done:
                 name = flying.pop(future)
-                looks[name] = look = future.result()
+                try:
+                    look = future.result()
+                except StepFailed as error:
+                    if _OMNI_KUBECONFIG not in plan.ancestors(name) or error.reaction != "stop":
+                        raise
+                    failures[name] = error
+                    look = Unreachable("the kubeconfig must be reissued first")
+                looks[name] = look
                 if isinstance(look, Found):
                     results[name] = look.result
                 elif isinstance(look, Absent) or (isinstance(look, Below) and look.missing in absent):
                     absent.add(name)
+    kubeconfig = looks.get(_OMNI_KUBECONFIG)
+    if failures and not (isinstance(kubeconfig, Found) and kubeconfig.differs):
+        raise next(iter(failures.values()))
     return looks
 
 

@@ -9,7 +9,8 @@ from dataclasses import replace
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.provision.cluster.workspace import Workspace
-from meshlab.provision.compare import compare, waits
+from meshlab.provision.compare import compare, compare_with_results, waits
+from meshlab.provision.ownership import NotOwned, check_plan, find_unowned
 from meshlab.provision.plan.draft import Draft, Mode
 from meshlab.provision.plan.plan import Action, Plan, Purpose, in_order
 from meshlab.provision.run.attach import begun
@@ -35,6 +36,7 @@ def planned(
     mode: Mode | None = None,
     fresh: bool = False,
     looked: bool = True,
+    report_only: bool = False,
 ) -> Plan:
     """Gives the plan whose steps `write` adds to a draft, by the cluster's situation.
 
@@ -52,6 +54,8 @@ def planned(
         Make a new plan although one is open.
     looked
         Whether a bring-up or destroy is compared with the live systems; without it no action is known.
+    report_only
+        The plan will not be run, so locks and resources that are not owned do not refuse it.
 
     Raises
     ------
@@ -81,10 +85,26 @@ def planned(
         journal = situation.journal
         plan = replace(plan, life=journal.life(), serial=journal.next_serial())
         if purpose in TO_A_STATE:
-            return compare(plan, situation.context, journal)
+            return compare(plan, situation.context, journal) if report_only else _checked(plan, situation)
+        if looked:
+            check_plan(plan, situation.context)
     actions = {s.id: Action.CHECK if s.intent == "check" or waits(s) else Action.CHANGE for s in steps}
     edits = {step: tuple(edit.masked() for edit in foreseen) for step, foreseen in draft.edits.items()}
     return replace(plan, actions=actions, edits=edits)
+
+
+def _checked(plan: Plan, situation: Situation) -> Plan:
+    """Compare a plan with the live systems, and refuse it if it touches anything locked or not owned."""
+    context = situation.context
+    try:
+        compared, results = compare_with_results(plan, context, situation.journal)
+    except StepFailed as error:
+        # Advice such as "delete it" or "change the spec" is wrong for someone else's resource.
+        if error.reaction == "needs-you" and (unowned := find_unowned(plan, context).distinct):
+            raise NotOwned(unowned) from None
+        raise
+    check_plan(compared, context.within(results=results))
+    return compared
 
 
 def _work(plan: Plan) -> object:

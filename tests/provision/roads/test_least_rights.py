@@ -58,7 +58,8 @@ def allow_on_kubernetes(plan: Plan, topology: Topology, narrow: Target) -> None:
         for one in yaml_text.load_all(policies(plan, topology, narrow.region)[RBAC]):
             space = one["metadata"].get("namespace", "kube-system")
             if api.find("v1", "Namespace", space) is None:
-                api.replace({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": space}})
+                metadata = {"name": space, "labels": {"kubernetes.io/metadata.name": space}}
+                api.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
             api.apply(one)
         asked = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
         made = api.request(

@@ -166,10 +166,10 @@ def test_what_somebody_changes_in_omni_is_a_drift(moved: Topology, managed: Targ
         omni.update(patch, patch.spec)
         found = drift(moved, managed)
         (difference,) = [one for one in found.differences if one.step == "omni/cluster"]
-        assert difference.text.startswith(f"ConfigPatches {patch.id} differs: meshlab@")
+        assert difference.text.startswith(f"ConfigPatches {patch.id} ") and ": meshlab@" in difference.text
         assert "changed it at 20" in difference.text
         edits = plan_bringup(moved, managed).edits["omni/cluster"]
-        assert edits and "zone: dc-2" not in str([edit.lines() for edit in edits]), "others wrote it"
+        assert [(edit.there, edit.wanted) for edit in edits] == [("dc-2", "dc-1")]
         there = omni.get(types.CONFIG_PATCH, patch.id)
         there.spec.data = before
         omni.update(there, there.spec)

@@ -31,6 +31,7 @@ from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.situation import situation_of
+from meshlab.provision.systems.omni.joining import valid_tokens
 from meshlab.provision.systems.omni.rendering import template
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
@@ -189,7 +190,7 @@ def test_the_media_hold_a_token_that_lets_machines_in_and_nobody_else_reads_them
         assert len(here.client.resources(types.JOIN_TOKEN)) == 1
         media(spec, str(tmp_path / "target.json"), written, yes=True)
         media(spec, str(tmp_path / "target.json"), written)
-        (token,) = (one.id for one in here.client.resources(types.JOIN_TOKEN) if "meshlab" in one.spec.name)
+        (token,) = valid_tokens(here.client, "hybrid")
         arguments = (written / "kernel-arguments").read_text().split()
         assert f"siderolink.api={here.omni.url}?jointoken={token}" in arguments
         schematic = yaml_text.load((written / "schematic.yaml").read_text())
@@ -244,10 +245,11 @@ def test_a_terminated_instance_is_forgotten_while_omni_still_calls_it_connected(
 ) -> None:
     step = destroy(cluster, target, "omni", looked=False)["remove/omni/machines"]
     address = step.settings["addresses"][0]
-    there = [instance(address, "ours", "", connected=True), instance(address, "theirs", "", connected=True)]
+    there = [instance(address, "ours", "", connected=True), instance(address, "theirs", "", connected=False)]
     omni = SimpleNamespace(machines=lambda: there)
     monkeypatch.setattr("meshlab.provision.systems.omni.leaving.asking_omni", lambda *_: nullcontext(omni))
     with opened(target, cluster.name) as context:
+        context.ownership.record(["i-ours"])
         assert operation_for(step).probe(context) == Absent()
         terminated.add("i-ours")
         assert operation_for(step).probe(context) == Found({"machines": ["ours"]})

@@ -72,6 +72,12 @@ def _value(topology: Topology, name: str, value: Any) -> Any:
         if not isinstance(value, bool):
             raise InputError.single(name, f"must be True or False, got {value!r}")
         return value
+    if name == "installer_image":
+        if isinstance(value, Mapping):
+            return tuple(f"{machine}={image}" for machine, image in value.items())
+        if not isinstance(value, str):
+            raise InputError.single(name, f"must be an image or a dict of images by machine, got {value!r}")
+        return (value,)
     if name == "snapshot":
         return Path(str(value)).expanduser()
     if name == "rekey":

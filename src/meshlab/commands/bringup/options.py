@@ -106,6 +106,18 @@ LeaveOut = Annotated[
         metavar="MACHINE", help="when destroying, skip this dead machine; it is not wiped (repeatable)"
     ),
 ]
+InstallerImage = Annotated[
+    list[str] | None,
+    _operation(
+        "--installer-image",
+        "with --upgrade talos: install this image, even if its extensions differ (repeatable)",
+        "[MACHINE=]IMAGE",
+    ),
+]
+Adopt = Annotated[
+    bool,
+    _operation("--adopt", "take ownership of the spec's resources that this state did not create"),
+]
 AwsOnly = Annotated[
     bool,
     typer.Option(

@@ -20,19 +20,17 @@ from meshlab.commands.output import (
     one_line,
     ready,
     say,
-    table,
     target_of,
     topology_of,
     working,
     write,
     writing,
 )
-from meshlab.model.errors import CheckFailed, InputError, LiveError
+from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.provision.bringup import Drift
     from meshlab.provision.doctor.preflight import Preflight
     from meshlab.provision.guard.rule import Verdict
     from meshlab.provision.plan.plan import Plan
@@ -76,6 +74,8 @@ def plan(
     ] = False,
     as_json: Json = False,
     aws_only: options.AwsOnly = False,
+    adopt: options.Adopt = False,
+    installer_image: options.InstallerImage = None,
 ) -> None:
     """Preview a bring-up or maintenance operation without changing anything.
 
@@ -162,6 +162,8 @@ def apply(
     pause_before_irreversible: options.PauseBeforeIrreversible = False,
     verbose: Verbose = False,
     skip_check: options.SkipCheck = None,
+    adopt: options.Adopt = False,
+    installer_image: options.InstallerImage = None,
 ) -> None:
     """Bring up the cluster, run a maintenance operation, or resume a run.
 
@@ -198,6 +200,8 @@ def apply(
         if asked.retire
         else "; now run `meshlab apply`, so that future control-plane nodes use the new seal type of Vault"
         if asked.reseal
+        else "; now run `meshlab plan` to see what the spec would change"
+        if adopt
         else ""
     )
     _report(run, asked.command(str(spec), target), as_json, f"done: {len(run.plan)} steps{verified}{left}")
@@ -239,52 +243,11 @@ def destroy(
     _report(run, asked.command(str(spec), target), as_json, "\n".join(done))
 
 
-def drift(
-    spec: Spec, target: TargetName = "embedded", mode: options.By = None, as_json: Json = False
-) -> None:
-    """Compare the live systems with the spec. Example: `meshlab drift cluster.yaml`
-
-    Exits with 1 if they differ, or with 3 if no difference was found but something could not be checked.
-    """
-    from meshlab.provision.bringup import drift as look
-
-    topology = topology_of(spec)
-    where = target_of(target, topology)
-    with working(f"comparing {where.name} with {spec.name}"):
-        found = look(topology, where, mode)
-    document = {
-        "drift": [{"step": d.step, "title": d.title, "difference": d.text} for d in found.differences],
-        "unseen": [{"step": d.step, "title": d.title, "reason": d.text} for d in found.unseen],
-        "below": [{"step": d.step, "title": d.title, "reason": d.text} for d in found.below],
-    }
-    answer(document, as_json, _drift_told(found))
-    if found:
-        raise typer.Exit(CheckFailed.exit_code if found.differences else LiveError.exit_code)
-
-
 def _request(arguments: dict[str, Any]) -> Asked:
     """Build the request from a command's arguments, which are named after its fields."""
     given = {one.name: arguments[one.name] for one in fields(Asked) if arguments.get(one.name)}
     given |= {name: tuple(value) for name, value in given.items() if isinstance(value, list)}
     return Asked(**given)
-
-
-def _drift_told(found: Drift) -> str:
-    """The differences one by one; what could not be looked at in one line each kind."""
-    if not found:
-        return "no drift"
-    rows = [[d.step, d.title, d.text] for d in found.differences]
-    count = len(rows)
-    lines = [f"{count} difference{'' if count == 1 else 's'}" if rows else "no differences found"]
-    if rows:
-        lines = [table(lines[0], ["step", "description", "difference"], rows)]
-    if found.below:
-        names = ", ".join(d.step for d in found.below[:4]) + (" …" if len(found.below) > 4 else "")
-        lines.append(f"{len(found.below)} dependent steps could not be checked: {names}")
-    if found.unseen:
-        rows = [[d.step, d.title, d.text] for d in found.unseen]
-        lines.append(table("not checked (no response)", ["step", "description", "reason"], rows))
-    return "\n".join(lines)
 
 
 def bring_up(spec: Path, target: Target, verbose: bool = False) -> Attached:

@@ -52,8 +52,40 @@ def insist(store: ResourceStore, kind: Any, resource: Any) -> None:
     spec = kind.spec_class.FromString(resource.spec.proto_spec)
     check = _CHECKS.get(kind.name)
     problems = list(check(store, resource.metadata, spec)) if check else []
+    problems += _cluster_lock(store, kind, resource.metadata)
     if problems:
         raise Fault("INVALID_ARGUMENT", f"failed to validate: {'; '.join(problems)}")
+
+
+def _locked(store: ResourceStore, cluster: str) -> bool:
+    found = store.get(types.CLUSTER, cluster)
+    return found is not None and types.CLUSTER_LOCKED in found.metadata.annotations
+
+
+def _cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Iterator[str]:
+    """Like Omni (commit b1ea5df2), accept config patches and an update that removes the lock."""
+    if kind is types.CLUSTER:
+        cluster, refused = metadata.id, types.CLUSTER_LOCKED in metadata.annotations
+    else:
+        new_set = kind is types.MACHINE_SET and store.get(kind, metadata.id) is None
+        cluster, refused = (
+            metadata.labels.get(types.LABEL_CLUSTER, ""),
+            new_set or kind is types.MACHINE_SET_NODE,
+        )
+    if refused and _locked(store, cluster):
+        yield f'writing "{metadata.id}" is not allowed: the cluster "{cluster}" is locked'
+
+
+def require_unlocked(store: ResourceStore, kind: Any, metadata: Any) -> None:
+    """Raise `Fault` instead of tearing down a locked cluster, its machine sets and nodes, or a locked node."""
+    if kind not in (types.CLUSTER, types.MACHINE_SET, types.MACHINE_SET_NODE):
+        return
+    cluster = metadata.id if kind is types.CLUSTER else metadata.labels.get(types.LABEL_CLUSTER, "")
+    refusal = "failed to validate: deletion is not allowed"
+    if _locked(store, cluster):
+        raise Fault("INVALID_ARGUMENT", f'{refusal}: the cluster "{cluster}" is locked')
+    if types.LOCKED in metadata.annotations:
+        raise Fault("INVALID_ARGUMENT", f"{refusal}: machine set node is locked")
 
 
 def insist_on_unused(store: ResourceStore, kind: Any, id: str) -> None:

@@ -9,7 +9,7 @@ from meshlab.emulate.cosi.store import Conflict, ResourceStore, matches, watch_e
 from meshlab.emulate.omni.access import permissions
 from meshlab.emulate.omni.audit import AuditLog
 from meshlab.emulate.omni.machines import HOLDER
-from meshlab.emulate.omni.rules import has_install_disks, insist, insist_on_unused
+from meshlab.emulate.omni.rules import has_install_disks, insist, insist_on_unused, require_unlocked
 from meshlab.emulate.omni.signed import metadata_of
 from meshlab.emulate.omni.talos_door import TalosDoor
 from meshlab.emulate.talos.api.faults import Fault
@@ -140,6 +140,7 @@ class StateService:
         kind = self._kind(request.type, ENDED)
         there = self._store.get(kind, request.id, request.namespace)
         if there is not None and there.metadata.phase == "running":
+            require_unlocked(self._store, kind, there.metadata)
             self._log.note("teardown", identity, kind.name, request.id)
         return cosi.TeardownResponse(destroy_ready=self._store.teardown(kind, request.id, request.namespace))
 

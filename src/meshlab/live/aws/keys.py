@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
-from meshlab.live.aws.objects import Key, tag_list
+from meshlab.live.aws.objects import Key, tag_list, tags_of
 from meshlab.live.aws.session import AwsSession
 
 POLICY = "vault-unseal"
@@ -83,18 +84,23 @@ def keys_tagged(aws: AwsSession, tags: Mapping[str, str]) -> list[Key]:
     """
     found = []
     for row in aws.rows("kms", "list_keys", "Keys"):
-        try:
-            on_key = aws.rows("kms", "list_resource_tags", "Tags", KeyId=row["KeyId"])
-        except AwsError as error:
-            if error.code not in ("AccessDeniedException", "NotFoundException"):
-                raise
-            continue
-        there = {tag["TagKey"]: tag["TagValue"] for tag in on_key}
+        there = key_tags(aws, row["KeyId"])
         if all(there.get(name) == value for name, value in tags.items()):
             one = key(aws, row["KeyId"])
             if one is not None:
                 found.append(one)
     return found
+
+
+def key_tags(aws: AwsSession, key_id: str) -> dict[str, str]:
+    """Return a key's tags; none if the key is gone or its policy hides them."""
+    try:
+        rows = aws.rows("kms", "list_resource_tags", "Tags", KeyId=key_id)
+    except AwsError as error:
+        if error.code not in ("AccessDeniedException", "NotFoundException"):
+            raise
+        return {}
+    return {tag["TagKey"]: tag["TagValue"] for tag in rows}
 
 
 def delete_alias(aws: AwsSession, alias: str) -> None:
@@ -184,6 +190,30 @@ def set_hops(aws: AwsSession, instance_id: str, hops: int) -> None:
     """Says how far answers of the metadata service go: 2 is to the pods. It goes on asking for tokens."""
     options = {"HttpTokens": "required", "HttpEndpoint": "enabled", "HttpPutResponseHopLimit": hops}
     aws.call("ec2", "modify_instance_metadata_options", InstanceId=instance_id, **options)
+
+
+@dataclass(frozen=True)
+class IamEntity:
+    """A role or an instance profile. `id` is its name, and IAM never reuses `unique_id`."""
+
+    kind: str
+    id: str
+    unique_id: str
+    created: datetime
+    tags: Mapping[str, str]
+
+
+def role_and_profile(aws: AwsSession, name: str) -> list[IamEntity]:
+    """Return the role and the instance profile of this name, if they exist."""
+    found = []
+    for kind, operation, field in (
+        ("role", "get_role", "Role"),
+        ("instance profile", "get_instance_profile", "InstanceProfile"),
+    ):
+        if reply := _read(aws, operation, **{f"{field}Name": name}):
+            row = reply[field]
+            found.append(IamEntity(kind, name, row[f"{field}Id"], row["CreateDate"], tags_of(row)))
+    return found
 
 
 def role_exists(aws: AwsSession, name: str) -> bool:

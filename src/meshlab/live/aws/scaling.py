@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from meshlab.live.aws.objects import tag_list, tags_of
@@ -37,6 +38,8 @@ class ScalingGroup:
     members: Mapping[str, str]
     deleting: bool
     tags: Mapping[str, str]
+    arn: str = ""
+    created: datetime | None = None
 
     @property
     def active(self) -> list[str]:
@@ -64,6 +67,8 @@ def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
             members={one["InstanceId"]: one["LifecycleState"] for one in row.get("Instances", ())},
             deleting=bool(row.get("Status")),
             tags=tags_of(row),
+            arn=row["AutoScalingGroupARN"],
+            created=row["CreatedTime"],
         )
         for row in aws.rows(
             "autoscaling", "describe_auto_scaling_groups", "AutoScalingGroups", Filters=filters

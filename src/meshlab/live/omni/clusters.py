@@ -71,7 +71,7 @@ def changes(client: OmniClient, text: str, beside: Sequence[template.Wanted] = (
         whole = (
             labelled.beside_others(item, present) if present and item.kind is types.MACHINE_LABELS else item
         )
-        if present is None or not _same(whole, present):
+        if present is None or not matches(whole, present):
             found.append(Change(item.kind, item.id, whole, present))
     found += [_going(item) for item in there.values()]
     if beside:  # Omni keeps who has lost the label of his class
@@ -102,7 +102,8 @@ def of_cluster(client: OmniClient, name: str) -> list[Resource]:
     return [*kept, *([cluster] if cluster else [])]
 
 
-def _same(wanted: template.Wanted, there: Resource) -> bool:
+def matches(wanted: template.Wanted, there: Resource) -> bool:
+    """Return whether a resource needs no update."""
     return (
         there.phase == "running"
         and (bool(there.spec == wanted.spec) or _means_the_same(wanted, there))
@@ -156,12 +157,19 @@ def delete(client: OmniClient, name: str, wait: Wait) -> None:
     sync(client, [_going(item) for item in labelled.ours(client, name)], wait)
 
 
-def release(client: OmniClient, cluster: str, machine: str) -> list[str]:
-    """Take a machine one step nearer to leaving its cluster; gives what Omni still cleans up, its patches last."""
+def release(
+    client: OmniClient, cluster: str, machine: str, owned: Callable[[Resource], bool] = lambda _: True
+) -> list[str]:
+    """Take a machine one step nearer to leaving its cluster; gives what Omni still cleans up, its patches last.
+
+    Only the patches that `owned` accepts are deleted.
+    """
     labels = client.find(types.MACHINE_LABELS, machine)
     if labels is not None and labels.labels.get(labelled.CLUSTER) == cluster:
         _put(client, labelled.taken_off(labels), labels)  # or its class would take it again
-    if client.find(types.MACHINE_SET_NODE, machine) and not client.remove(types.MACHINE_SET_NODE, machine):
+    node = client.find(types.MACHINE_SET_NODE, machine)
+    member = node is not None and node.labels.get(types.LABEL_CLUSTER) == cluster
+    if member and not client.remove(types.MACHINE_SET_NODE, machine):
         return [f"{types.MACHINE_SET_NODE.plural} {machine}"]
     patches = client.resources(
         types.CONFIG_PATCH, {types.LABEL_CLUSTER: cluster, types.LABEL_MACHINE: machine}
@@ -169,7 +177,7 @@ def release(client: OmniClient, cluster: str, machine: str) -> list[str]:
     patches += client.resources(
         types.CONFIG_PATCH, {labelled.CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
     )
-    own = [patch.id for patch in patches if not patch.owner]
+    own = [patch.id for patch in patches if not patch.owner and owned(patch)]
     return [f"{types.CONFIG_PATCH.plural} {id}" for id in own if not client.remove(types.CONFIG_PATCH, id)]
 
 

@@ -47,6 +47,12 @@ def patch(cluster: str, machine: str, text: str) -> Wanted:
     return Wanted(types.CONFIG_PATCH, f"400-{machine}-meshlab", spec, of, {"name": "meshlab"})
 
 
+def is_generated_patch(item: Resource) -> bool:
+    """Return whether a config patch has an id that meshlab generates. That alone does not prove ownership."""
+    install_disk = f"000-cm-{item.labels.get(types.LABEL_MACHINE)}-install-disk"
+    return item.id == install_disk or item.id.endswith(("-meshlab", "-meshlab-registries"))
+
+
 def as_yaml(wanted: Iterable[Wanted]) -> str:
     """Write such resources as ``omnictl apply`` takes them."""
     documents = [

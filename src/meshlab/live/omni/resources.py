@@ -18,6 +18,7 @@ LABEL_SYSTEM_PATCH = f"{PREFIX}system-patch"
 LABEL_BY_CLASS = f"{PREFIX}managed-by-machine-set-node-controller"
 """On a node that Omni chose by itself, from a machine class."""
 BY_TEMPLATE = f"{PREFIX}managed-by-cluster-templates"
+CLUSTER_LOCKED = f"{PREFIX}cluster-locked"
 LOCKED = f"{PREFIX}locked"
 """Annotations."""
 

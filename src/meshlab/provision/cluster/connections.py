@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     import ssl
 
     from meshlab.live.aws.session import AwsSession, Exchange
-    from meshlab.live.kubernetes import KubernetesApi
+    from meshlab.live.kubernetes import KubernetesApi, Timeouts
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.secret import Secret
     from meshlab.live.talos.client import TalosClient
@@ -293,15 +293,13 @@ class Connections:
         KubernetesError
             403: the one that the target names cannot be read.
         """
-        from meshlab.live.kubernetes import Timeouts, connect
-
-        answer = self.target.patience.call
-        timeouts = Timeouts(connect_s=min(3.0, answer), answer_s=answer)
         if self._bound.kubernetes is not None:
             from meshlab.live.kubernetes_bound import BoundKubernetesApi
 
             with self._lock:
-                self._kubernetes = self._kubernetes or BoundKubernetesApi(self._bound.kubernetes, timeouts)
+                self._kubernetes = self._kubernetes or BoundKubernetesApi(
+                    self._bound.kubernetes, self._timeouts
+                )
                 return self._kubernetes
         if self.target.clients is not None and KUBECONFIG not in self.strongbox:
             raise StrongboxError(not_bound("kubernetes"))
@@ -311,17 +309,41 @@ class Connections:
         with self._lock:
             if self._kubernetes is None or self._asked_with != kept:
                 self._asked_with = kept
-                config = self.talosconfig
-                masters = config.endpoints if config and not config.through_omni else ()
-                self._kubernetes = self._open.enter_context(
-                    connect(
-                        kept,
-                        dial=self.reach.dial,
-                        timeouts=timeouts,
-                        endpoints=self.reach.api_servers(masters),
-                    )
-                )
+                self._kubernetes = self._open.enter_context(self._connect(kept))
             return self._kubernetes
+
+    def stored_kubernetes(self) -> KubernetesApi:
+        """Return a new client with the stored kubeconfig, even if the user supplied other credentials."""
+        return self._connect(self.strongbox.need(KUBECONFIG))
+
+    @property
+    def named_kubeconfig_has_our_ca(self) -> bool:
+        """Whether the target's kubeconfig trusts only this cluster's CAs. Omni's CA is shared by all clusters."""
+        from meshlab.live.kubeconfig import Kubeconfig
+        from meshlab.live.kubernetes import KubernetesError
+        from meshlab.live.talos.pki import prints
+
+        try:
+            stored = Kubeconfig.read(self.strongbox.need(KUBECONFIG))
+            named = set(prints(Kubeconfig.read(_named(self.target.kubeconfig)).authority))
+        except (KubernetesError, ValueError):  # connecting reports an unusable file
+            return False
+        return not stored.token and bool(named) and named <= set(prints(stored.authority))
+
+    @property
+    def _timeouts(self) -> Timeouts:
+        from meshlab.live.kubernetes import Timeouts
+
+        answer = self.target.patience.call
+        return Timeouts(connect_s=min(3.0, answer), answer_s=answer)
+
+    def _connect(self, kubeconfig: Secret[bytes]) -> KubernetesApi:
+        from meshlab.live.kubernetes import connect
+
+        config = self.talosconfig
+        masters = config.endpoints if config and not config.through_omni else ()
+        endpoints = self.reach.api_servers(masters)
+        return connect(kubeconfig, dial=self.reach.dial, timeouts=self._timeouts, endpoints=endpoints)
 
     def api_ready(self, master: str) -> bool:
         """Tells whether the API server of a control plane says that it is ready; through Omni, whether any does."""

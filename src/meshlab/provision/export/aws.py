@@ -1,6 +1,6 @@
 """AWS' part of a bring-up for Terraform or OpenTofu, in their JSON syntax, which is the one for what programs write.
 
-Everything has the tags by which meshlab finds its own: what Terraform has made is in place for `meshlab plan`.
+Everything has the tags by which meshlab finds it, so `meshlab apply --adopt` can take it over.
 Attributes are those of the provider hashicorp/aws 6 (registry.terraform.io/providers/hashicorp/aws).
 """
 

@@ -32,7 +32,11 @@ def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
     objects = rbac(needed)
     # No Namespace is among the objects: `kubectl delete -f` of this file would take all that is in it.
     spaces = sorted({one["metadata"].get("namespace", "kube-system") for one in objects} - {"kube-system"})
-    first = "".join(f"# If the namespace does not exist: kubectl create namespace {one}\n" for one in spaces)
+    # The field manager hands the namespace to meshlab, which would otherwise refuse to label it.
+    first = "".join(
+        f"# If the namespace does not exist: kubectl create namespace {one} --field-manager={NAME}\n"
+        for one in spaces
+    )
     files = {
         IAM if number == 1 else f"iam-{number}.json": json.dumps(part, indent=2) + "\n"
         for number, part in enumerate(split_policy(document), 1)

@@ -12,7 +12,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Literal
 
-from meshlab.model import InputError, MeshlabError, State
+from meshlab.model import InputError, MeshlabError, State, Topology
 from meshlab.model.formats import VERSIONS, check_document, marker
 from meshlab.model.reading import read_json
 from meshlab.provision.plan.edit import Edit
@@ -87,6 +87,8 @@ class Plan:
     unlooked: tuple[str, ...] = ()
     below: Mapping[str, str] = field(default_factory=dict, compare=False)
     format: int = VERSIONS["plan"]
+    observed: Topology | None = field(default=None, compare=False, repr=False)
+    """The spec with the workloads that ran when the plan was made, for the drain preview. It is not saved."""
 
     def __post_init__(self) -> None:
         seen: set[str] = set()

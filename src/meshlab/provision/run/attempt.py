@@ -8,12 +8,14 @@ import traceback
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
+from typing import TypeVar
 
 from meshlab.model.errors import LiveError
 from meshlab.provision.cluster.journal import Fenced, Journal, JournalError
 from meshlab.provision.cluster.records import SETTLED, Kind, Record, open_intent
 from meshlab.provision.cluster.strongbox import StrongboxError
 from meshlab.provision.guard.gate import Gate, StepRefused
+from meshlab.provision.ownership import check_step
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.resolve import resolve
 from meshlab.provision.run.tokens import client_token
@@ -22,6 +24,7 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Found, Result, StepFailed, Unclear, Unreachable
 
+T = TypeVar("T")
 Boundary = Callable[[str, str], None]
 """Called at each boundary of a step with (boundary, step); tests kill the process there."""
 
@@ -80,12 +83,12 @@ class Attempt:
             return None
         try:
             probe = self._operation.probe(self._ready())
+            if isinstance(probe, Found) and not probe.differs:
+                return self._adopt("already in place", probe.result)
         except (Fenced, JournalError):
             raise
         except Exception:  # whatever it is, the step's own turn looks again, and reports it
             return None
-        if isinstance(probe, Found) and not probe.differs:
-            return self._adopt("already in place", probe.result)
         return None
 
     def _settle(self) -> Result:
@@ -112,18 +115,24 @@ class Attempt:
             if record.step == self._step.id and record.life == self._journal.life()
         ]
 
-    def _look(self) -> Result | None:
-        """Looks before acting: what is there already is adopted."""
+    def _read(self, call: Callable[[], T]) -> T:
+        """Make a read-only call, retrying transient failures."""
         deadline = time.monotonic() + self._context.target.patience.retries
         pause = BACKOFF_S
         while True:
             try:
-                probe = self._operation.probe(self._ready())
-                break
+                return call()
             except StepFailed as error:
                 if error.reaction not in ("retry", "unknown") or time.monotonic() >= deadline:
                     raise
                 pause = self._pause(pause, f"cannot check the current state yet: {error}")
+
+    def _check_ownership(self, *, writing: bool) -> None:
+        self._read(lambda: check_step(self._operation, self._ready(), writing=writing))
+
+    def _look(self) -> Result | None:
+        """Probe before acting: an owned resource that already matches settles the step."""
+        probe = self._read(lambda: self._operation.probe(self._ready()))
         if isinstance(probe, Unclear):
             if self._step.intent == "remove":
                 return None  # taking it away finds out, and is harmless where there is nothing
@@ -178,6 +187,7 @@ class Attempt:
             try:
                 self._check_preconditions()
                 with self._admitted():
+                    self._check_ownership(writing=True)
                     return self._once()
             except StepFailed as error:
                 if error.reaction not in ("retry", "unknown") or time.monotonic() >= deadline:
@@ -200,6 +210,7 @@ class Attempt:
     def _once(self) -> Result:
         self._attempts += 1
         context = self._ready()
+        marks = self._operation.marks_resources and self._step.intent == "ensure"
         self._boundary("before-intent", self._step.id)
         self._journal.add(
             self._run,
@@ -209,6 +220,7 @@ class Attempt:
             attempt=self._attempts,
             token=context.token,
             natural_key=self._step.natural_key,
+            data={"owner": context.ownership.owner_id()} if marks else {},
         )
         self._boundary("after-intent", self._step.id)
         if self._step.intent == "remove":
@@ -242,6 +254,8 @@ class Attempt:
             raise StepFailed(f"{self._step.title} cannot start: {'; '.join(unmet)}")
 
     def _adopt(self, reason: str, result: Result) -> Result:
+        if self._step.intent != "remove":
+            self._check_ownership(writing=False)
         self._journal.add(
             self._run, self._step.id, Kind.ADOPTED, reason, attempt=self._attempts, data=result,
             natural_key=self._step.natural_key,

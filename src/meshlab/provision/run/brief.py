@@ -31,7 +31,7 @@ def brief(plan: Plan, verdicts: Mapping[str, Verdict] | None = None) -> str:
     wide = max(map(len, by_system), default=0)
     for system, steps in by_system.items():
         lines.append(f"  {system:{wide}}  {_actions(plan, steps)}{_dollars(steps)}")
-        if len(plan.changes) <= FEW:
+        if len(plan.changes) <= FEW or steps[0].operation == "strongbox.adopt":
             lines += [f"  {'':{wide}}    {step.title}" for step in steps]
     final = [step for step in plan.changes if step.irreversible]
     if final:

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from meshlab.provision.cluster.connections import Connections
 
 Lease = dict[str, Any]
+PLAN = "meshlab/plan"
+"""Annotation of the Lease: what is done."""
 _WHERE = ("coordination.k8s.io/v1", "Lease", "meshlab", "kube-system")
 _LEASES = "leases.coordination.k8s.io"
 RIGHTS = frozenset(
@@ -57,6 +59,8 @@ class InCluster:
         version, kind, name, namespace = _WHERE
         with self._refusals():
             found = self.api().find(*_WHERE)
+        if found and PLAN not in found["metadata"].get("annotations", {}):
+            raise Forbidden(f"Lease {namespace}/{name} was not created by meshlab: rename or delete it")
         return found or {
             "apiVersion": version,
             "kind": kind,

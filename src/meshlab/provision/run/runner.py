@@ -25,6 +25,7 @@ from meshlab.provision.cluster.strongbox import Strongbox, StrongboxError
 from meshlab.provision.cluster.workspace import ClientsRequired, RunDirectory, Workspace
 from meshlab.provision.compare import only_checks
 from meshlab.provision.guard.observed import guard_of
+from meshlab.provision.ownership import check_plan
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attempt import Attempt, Boundary
@@ -140,7 +141,7 @@ def carry(
                 on_pause=seal_journal,
             )
             try:
-                if problem := _account_problem(plan, context, journal):
+                if problem := _account_problem(plan, context, journal) or _destroy_problem(plan, context):
                     journal.set_outcome(plan.run, Outcome.FAILED, problem)
                     seal_journal()
                     return Outcome.FAILED
@@ -180,6 +181,18 @@ def _account_problem(plan: Plan, context: Context, journal: Journal) -> str:
         # An AWS outage must not block repairs on premises, but a destroy wipes machines before it calls AWS.
         if moved or plan.purpose == "destroy":
             return str(error)
+    return ""
+
+
+def _destroy_problem(plan: Plan, context: Context) -> str:
+    """Return why a destroy must not start, or "". Its first steps would delete data before a later one refuses."""
+    if plan.purpose == "destroy":
+        try:
+            check_plan(plan, context)
+        except CannotPlan as error:
+            return str(error)
+        except StepFailed:  # the step that needs this read repeats and reports it
+            return ""
     return ""
 
 

@@ -22,11 +22,9 @@ from meshlab.model import LiveError, MeshlabError
 from meshlab.provision.cluster.journal import Fenced
 from meshlab.provision.cluster.lease import Busy
 from meshlab.provision.cluster.workspace import Workspace
-from meshlab.provision.run.keepers import Forbidden, Keeper
+from meshlab.provision.run.keepers import PLAN, Forbidden, Keeper
 
 LEASE_S = 15.0
-PLAN = "meshlab/plan"
-"""Annotation of the Lease: what is done."""
 Found = Literal["ours", "another's", "unknown"]
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from meshlab.live.target import Target
 from meshlab.once import Once
 from meshlab.provision.cluster.journal import Journal
+from meshlab.provision.cluster.ownership import Ownership
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.systems.outcome import Absent, Found, NothingToAsk, Probe, Result, StepFailed
 
@@ -44,6 +45,11 @@ class Context:
     say: Callable[[str], None] = _silent
     stop: threading.Event = field(default_factory=threading.Event)
     look: Once | None = None
+
+    @property
+    def ownership(self) -> Ownership:
+        """The records of what this state created or adopted."""
+        return self.shared("ownership", lambda: Ownership(self.strongbox, self.journal))
 
     def shared(self, question: str, ask: Callable[[], T]) -> T:
         """Gives an answer; while a plan is compared with what is, the one that another step has got."""

@@ -3,16 +3,37 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed, Unreachable
 from meshlab.provision.systems.rights import Right
+
+_MAX_NAMED = 8
+
+
+def unowned_message(resources: Iterable[LiveResource]) -> str:
+    """Return the refusal for resources that are not owned, with the ways to continue."""
+    names = list(dict.fromkeys(map(str, resources)))
+    more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
+    return (
+        f"refusing to touch what this meshlab state did not create or adopt: {', '.join(names[:_MAX_NAMED])}{more}."
+        " If meshlab created it, use that state's target or restore its backup. To take it over, run"
+        " `meshlab apply SPEC --adopt` (Python: plan(adopt=True)). Otherwise check the credentials, or rename the"
+        " cluster or the resource"
+    )
+
+
+def require_owned(resources: Iterable[LiveResource]) -> None:
+    """Raise `StepFailed` unless this state created or adopted all of these resources."""
+    if unowned := [one for one in resources if not one.owned]:
+        raise StepFailed(unowned_message(unowned), "needs-you")
 
 
 class Operation(ABC):
@@ -28,6 +49,8 @@ class Operation(ABC):
     """Whether a probe right after the effect may not see it yet (AWS reads)."""
     founds: ClassVar[str] = ""
     """The engine of the raft group that it founds; nothing where it founds none."""
+    marks_resources: ClassVar[bool] = False
+    """Whether it creates resources with the owner id, which is then journaled with its intent."""
 
     def __init__(self, step: Step) -> None:
         self.step = step
@@ -48,6 +71,15 @@ class Operation(ABC):
     def rights(self) -> set[Right]:
         """Gives what its credentials must be allowed on AWS, Kubernetes and Vault, whatever it finds there."""
         return set()
+
+    def resources(self, context: Context) -> list[LiveResource]:
+        """Return the existing resources that the step finds by name or tag. It runs only if all are owned."""
+        return []
+
+    def affected_machines(self, context: Context, machines: Mapping[str, Sequence[str]]) -> set[str]:
+        """Return which of these machines the step may change. `machines` has their addresses by UUID."""
+        address = self.settings.get("address")
+        return {uuid for uuid, addresses in machines.items() if address is None or address in addresses}
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         """Says which preconditions do not hold, each with its reason; nothing where all do."""

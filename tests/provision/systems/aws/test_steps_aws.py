@@ -31,6 +31,7 @@ from meshlab.once import Once
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.cluster.journal import Fenced, Journal
 from meshlab.provision.cluster.lease import Lease
+from meshlab.provision.cluster.ownership import Ownership
 from meshlab.provision.cluster.records import Kind, Outcome
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import Workspace
@@ -42,7 +43,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.run.executor import Executor
 from meshlab.provision.systems.aws.access.sealing import access_removal, access_steps
 from meshlab.provision.systems.aws.authors import last_change
-from meshlab.provision.systems.aws.calls import PART, TAG
+from meshlab.provision.systems.aws.calls import OWNER, PART, TAG
 from meshlab.provision.systems.aws.instances import LaunchTemplate
 from meshlab.provision.systems.aws.network import Vpc
 from meshlab.provision.systems.aws.planned import aws_gone, aws_removal, aws_steps
@@ -112,6 +113,10 @@ class Account:
     @property
     def strongbox(self) -> Strongbox:
         return Strongbox(self.workspace.strongbox, self.workspace.strongbox_key)
+
+    @property
+    def owner_id(self) -> str:
+        return Ownership(self.strongbox, None).owner_id()
 
     def connections(self) -> Connections:
         """Connections for a test's own calls, after the read lag unless the test controls the clock."""
@@ -329,7 +334,7 @@ def test_an_api_port_open_to_the_world_is_not_planned(account: Account, cluster:
 def test_two_of_one_thing_are_left_to_a_person(account: Account, cluster: Topology) -> None:
     with account.connections() as c:
         for _ in range(2):
-            create_vpc(c.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc"})
+            create_vpc(c.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc", OWNER: account.owner_id})
     until(lambda: len(account.ours("vpc")) == 2, "the cloud to show what was made")
     assert account.carry(account.plan(cluster)) is Outcome.NEEDS_YOU
 
@@ -372,7 +377,7 @@ def test_a_late_vpc_that_the_other_runner_has_found_stays(account: Account, clus
 def test_a_double_is_told_from_what_is_used_and_goes_with_it(account: Account, cluster: Topology) -> None:
     assert account.carry(account.plan(cluster)) is Outcome.DONE
     with account.connections() as c:
-        create_vpc(c.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc"})
+        create_vpc(c.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc", OWNER: account.owner_id})
     until(lambda: len(account.ours("vpc")) == 2, "the cloud to show what was made")
     assert account.compared(account.plan(cluster, serial=1)).empty
     assert account.carry(account.plan(cluster, "destroy", serial=2)) is Outcome.DONE

@@ -19,6 +19,7 @@ from meshlab.emulate.aws.rules.keys import OF_AWS
 from meshlab.live.target import Target
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
 from meshlab.model.exchange import import_design
+from meshlab.provision.bringup import plan_adoption
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.export.files import AWS, OMNI, exported
 from meshlab.provision.plan.draft import Mode
@@ -151,9 +152,13 @@ def _plain(value: Any, names: dict[str, str]) -> Any:
     if isinstance(value, list):
         # EC2 notes on an instance which template it came from; the export's come from none.
         told = [one for one in value if "aws:ec2launchtemplate" not in str(one) or "Key" not in one]
+        # Only meshlab's own calls set the owner id.
+        told = [one for one in told if not (isinstance(one, dict) and "meshlab:owner" in one.values())]
         return sorted((_plain(one, names) for one in told), key=lambda one: json.dumps(one, sort_keys=True))
     if isinstance(value, str):
-        return re.sub(r"[\w-]+", lambda word: names.get(word[0], word[0]), value)
+        return re.sub(
+            r"[\w-]+", lambda word: names.get(word[0], word[0]), value.partition(" meshlab:owner=")[0]
+        )
     return value
 
 
@@ -232,7 +237,8 @@ def test_apply_fills_exported_groups_and_terraform_sees_no_drift(instant, cluste
     before = instances(instant)
     assert members(instant) == {group: [] for group in before}
 
-    assert applied(instant, cluster, 0) == {f"aws/group/{one.name}" for one in cluster.control_plane}
+    assert instant.carry(plan_adoption(cluster, instant.target)) is Outcome.DONE
+    assert applied(instant, cluster, 1) == {f"aws/group/{one.name}" for one in cluster.control_plane}
 
     assert members(instant) == instances(instant) == before
     tofu("plan", "-detailed-exitcode")

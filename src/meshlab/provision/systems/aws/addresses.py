@@ -9,6 +9,7 @@ from meshlab.model import Machine
 from meshlab.model.components import LoadBalancer
 from meshlab.model.review.endpoint.host import address, host, machine_at
 from meshlab.planning.tables import prices
+from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.plan.step import Cost
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
 
 ENDPOINT = "aws/endpoint"
+_OWNED_BY = " meshlab:owner="
 
 
 def address_step(draft: Draft, machine: Machine, *needs: str) -> str:
@@ -144,7 +146,8 @@ def zones_of(context: Context) -> list[PrivateZone]:
     """Gives the private zones that were made for the cluster."""
     from meshlab.live.aws.names import private_zones
 
-    return [zone for zone in private_zones(context.connections.aws) if zone.comment == mark(context)]
+    zones = private_zones(context.connections.aws)
+    return [zone for zone in zones if zone.comment.partition(_OWNED_BY)[0] == mark(context)]
 
 
 class PrivateName(AwsOperation):
@@ -169,6 +172,13 @@ class PrivateName(AwsOperation):
 
     def find_all(self, context: Context) -> list[Any]:
         return zones_of(context)
+
+    def classify(self, thing: Any, context: Context) -> LiveResource:
+        ownership, owner = context.ownership, thing.comment.partition(_OWNED_BY)[2]
+        legacy = self.in_journal(thing.id, ownership)
+        return ownership.classify(
+            f"AWS hosted zone {thing.name} ({thing.id})", thing.id, owner, legacy=legacy
+        )
 
     def probe(self, context: Context) -> Probe:
         found = super().probe(context)
@@ -214,9 +224,8 @@ class PrivateName(AwsOperation):
 
         thing, vpc = self.find(context), context.result("aws/vpc")["id"]
         if thing is None:
-            thing = names.create_zone(
-                aws, str(self.settings["name"]), vpc, mark(context), token=context.token
-            )
+            comment = mark(context) + _OWNED_BY + context.ownership.owner_id()
+            thing = names.create_zone(aws, str(self.settings["name"]), vpc, comment, token=context.token)
         elif vpc not in names.networks_of(aws, thing.id):
             names.associate_zone(aws, thing.id, vpc)
         names.point(aws, thing, self.settings["addresses"])

@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.live import permission
 from meshlab.provision.cluster.journal import Fenced, Journal
+from meshlab.provision.cluster.ownership import LiveResource, Ownership
 from meshlab.provision.cluster.records import SETTLED, Kind, Record, open_intent
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting
+from meshlab.provision.systems.interface import Operation, Waiting, require_owned
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Reaction, Result, StepFailed, Unclear
 from meshlab.provision.systems.rights import Right
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 CALL = Takes(1.5, 0.5, 0.2)
 TAG = "meshlab:cluster"
 PART = "meshlab:part"
+OWNER = "meshlab:owner"
 MACHINE = "meshlab:machine"
 REMOVE = "remove/"
 """What the id of a removal begins with; the rest is the step that made the thing."""
@@ -147,6 +149,7 @@ class AwsOperation(Operation):
     """
 
     lags = True
+    marks_resources = True
     kind: ClassVar[str] = ""
     looks: ClassVar[tuple[str, ...]] = ()
     makes: ClassVar[tuple[str, ...]] = ()
@@ -157,8 +160,37 @@ class AwsOperation(Operation):
         return {Right("aws", action) for action in actions(type(self), self.step)}
 
     def tags(self, context: Context) -> dict[str, str]:
-        """Gives the tags that make the object ours and findable: cluster and part are unique together."""
-        return resource_tags(context.cluster, str(self.settings["part"]))
+        """Return the tags of a new resource: cluster and part find it, and the owner id proves that it is ours."""
+        return resource_tags(context.cluster, str(self.settings["part"])) | {
+            OWNER: context.ownership.owner_id()
+        }
+
+    def resources(self, context: Context) -> list[LiveResource]:
+        with aws_errors(self.step.title):
+            return [self.classify(thing, context) for thing in self.find_all(context)]
+
+    def classify(self, thing: Any, context: Context) -> LiveResource:
+        """Decide whether a result of `find_all` is owned."""
+        ownership = context.ownership
+        description = f"AWS {self.kind.replace('-', ' ')} {thing.id}"
+        legacy = self.in_journal(thing.id, ownership)
+        return ownership.classify(description, thing.id, thing.tags.get(OWNER, ""), legacy=legacy)
+
+    def in_journal(self, id: str, ownership: Ownership) -> bool:
+        """Return whether the journal has this id, or an earlier release was interrupted while creating the resource."""
+        if any(row.kind in SETTLED and row.data.get("id") == id for row in ownership.rows):
+            return True
+        step = self.step.id.removeprefix(REMOVE)
+        begun = [row.seq for row in ownership.legacy_rows(step) if row.kind is Kind.INTENT]
+        return bool(begun) and not any(
+            row.seq > begun[-1] and row.kind in SETTLED and row.step.removeprefix(REMOVE) == step
+            for row in ownership.rows
+        )
+
+    def _require_owned(self, found: list[Any], context: Context) -> None:
+        """Reads are eventually consistent, so a listing can contain what the check before the step did not."""
+        if context.look is None:  # a plan reports all such resources together
+            require_owned(self.classify(thing, context) for thing in found)
 
     def find_all(self, context: Context) -> list[Any]:
         """Gives every object with our tags."""
@@ -176,6 +208,7 @@ class AwsOperation(Operation):
         found = self.find_all(context)
         if not found and self._let_an_earlier_attempt_show(context):
             found = self.find_all(context)
+        self._require_owned(found, context)
         if len(found) > 1:
             known = _known(context)
             used = [thing for thing in found if thing.id in known]
@@ -313,6 +346,7 @@ class AwsOperation(Operation):
         from meshlab.live.aws.errors import AwsError
 
         found = self.find_all(context)
+        self._require_owned(found, context)
         try:
             for thing in found:
                 gone(lambda thing=thing: self.remove(thing, context.connections.aws, context))

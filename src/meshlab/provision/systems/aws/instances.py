@@ -54,11 +54,16 @@ def terminated(context: Context, ids: Collection[str]) -> set[str]:
     """
     from meshlab.live.aws.sweep import existing
 
-    made = _made(context).intersection(ids)
+    made = recorded_ids(context).intersection(ids)
     if not made:
         return set()
     with aws_errors("listing EC2 instances"):
         return made - set(existing(context.connections.aws, made))
+
+
+def recorded_ids(context: Context) -> set[str]:
+    """Return the ids of the resources that this state created or adopted, including deleted ones."""
+    return (_made(context) | context.ownership.uids) - {""}
 
 
 def _made(context: Context) -> set[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
@@ -55,6 +56,9 @@ class VpcDns(AwsOperation):
     repeatable = True
     looks = ("ec2:DescribeVpcAttribute",)
     makes = ("ec2:ModifyVpcAttribute",)
+
+    def resources(self, context: Context) -> list[LiveResource]:
+        return []  # it takes the VPC's id from the step that checked it
 
     def probe(self, context: Context) -> Probe:
         vpc, aws = context.result("aws/vpc")["id"], context.connections.aws

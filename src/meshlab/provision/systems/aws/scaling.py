@@ -14,6 +14,7 @@ from meshlab.live.aws import scaling
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.model import MachineGroup, Topology
 from meshlab.provision.cluster.journal import Journal
+from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.cluster.records import SETTLED
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.draft import Draft
@@ -21,6 +22,7 @@ from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.aws.calls import (
     CALL,
     MACHINE,
+    OWNER,
     PART,
     REMOVE,
     TAG,
@@ -30,6 +32,7 @@ from meshlab.provision.systems.aws.calls import (
     ours,
 )
 from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.interface import require_owned
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
@@ -115,7 +118,16 @@ def _settings(draft: Draft, machine: str) -> dict[str, str]:
 def suspend_group_of(instance: Instance, context: Context) -> None:
     """Suspend an instance's group, if it has one of ours: with resumed health checks, a stop would terminate it."""
     if (name := instance.tags.get(scaling.GROUP_TAG, "")).startswith(f"{context.cluster}/"):
+        groups = scaling.groups_tagged(context.connections.aws, TAG, context.cluster)
+        require_owned(_classify(group, context) for group in groups if group.id == name)
         gone(lambda: scaling.suspend(context.connections.aws, name))
+
+
+def _classify(group: scaling.ScalingGroup, context: Context) -> LiveResource:
+    ownership = context.ownership
+    legacy = ownership.created_by_legacy_step(_STEP + group.id.rpartition("/")[2], group.created)
+    description = f"AWS Auto Scaling group {group.id}"
+    return ownership.classify(description, group.arn, group.tags.get(OWNER, ""), legacy=legacy)
 
 
 class AutoScalingGroup(AwsOperation):
@@ -143,6 +155,9 @@ class AutoScalingGroup(AwsOperation):
     def find_all(self, context: Context) -> list[Any]:
         groups = scaling.groups_tagged(context.connections.aws, TAG, context.cluster)
         return [group for group in groups if group.tags.get(PART) == self.settings["part"]]
+
+    def classify(self, thing: Any, context: Context) -> LiveResource:
+        return _classify(thing, context)
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         if active := ", ".join(thing.active):

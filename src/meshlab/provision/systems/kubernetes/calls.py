@@ -19,7 +19,8 @@ def kubernetes_errors(what: str) -> Iterator[None]:
     except KubernetesError as error:
         silent = unanswered(error.status)
         reaction: Reaction = "retry" if silent or error.status == 409 else "stop"
-        raise StepFailed(f"{what}: {error}", reaction, silent=silent) from None
+        hint = "; a plain `meshlab apply` reissues meshlab's own kubeconfig" if error.status == 401 else ""
+        raise StepFailed(f"{what}: {error}{hint}", reaction, silent=silent) from None
 
 
 def unanswered(status: int) -> bool:

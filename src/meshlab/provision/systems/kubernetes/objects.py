@@ -9,10 +9,12 @@ from typing import Any
 
 from meshlab.live.secret import Secret
 from meshlab.model.units import quantity
+from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.ownership import apply_owned, existing_object
 from meshlab.provision.systems.kubernetes.rolling import left_behind, rolls, taken_up
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.rights import Right, on_kubernetes, on_object, resource_of
@@ -39,6 +41,7 @@ class Apply(Operation):
 
     name = "kubernetes.apply"
     repeatable = True
+    marks_resources = True
 
     def rights(self) -> set[Right]:
         wanted = self.settings["manifest"]
@@ -48,6 +51,9 @@ class Apply(Operation):
 
     def manifest(self, context: Context) -> dict[str, Any]:
         return dict(self.settings["manifest"])
+
+    def resources(self, context: Context) -> list[LiveResource]:
+        return existing_object(context, self.step.id, self.manifest(context))
 
     def probe(self, context: Context) -> Probe:
         wanted = self.manifest(context)
@@ -77,7 +83,7 @@ class Apply(Operation):
     def perform(self, context: Context) -> Result:
         wanted = self.manifest(context)
         with kubernetes_errors(self.step.title):
-            there = context.connections.kubernetes.apply(wanted)
+            there = apply_owned(context, wanted)
         if rolls(there):
             self._follow(context, wanted)
         return {"name": wanted["metadata"]["name"]}
@@ -185,7 +191,10 @@ class Writes(Operation):
     repeatable = True
 
     def rights(self) -> set[Right]:
-        return on_object("patch create delete", _WRITTEN)
+        return on_object("get patch create delete", _WRITTEN)
+
+    def resources(self, context: Context) -> list[LiveResource]:
+        return existing_object(context, self.step.id, _WRITTEN)
 
     def probe(self, context: Context) -> Probe:
         return Absent()

@@ -118,6 +118,7 @@ def _start(context: Context, pods: Placement) -> dict[str, Pod]:
         try:
             found = _listed(context, pods)
             for name in sorted(pods.keys() - found.keys()):
+                _require_unused(context, name)
                 context.connections.kubernetes.apply(probe.pod(name, _schedulable(context, pods[name])))
         except KubernetesError as error:
             if unanswered(error.status):
@@ -129,6 +130,13 @@ def _start(context: Context, pods: Placement) -> dict[str, Pod]:
 
     deadline_s = context.target.patience.pods_running
     return wait_for_pods(context, running, deadline_s, "probe pods", lambda: _listed(context, pods).values())
+
+
+def _require_unused(context: Context, name: str) -> None:
+    """Applying a probe over another pod of its name would label that pod, and the cleanup would delete it."""
+    pods = context.connections.kubernetes.list("v1", "Pod", probe.NAMESPACE, fields=f"metadata.name={name}")
+    if any(probe.LABEL not in pod["metadata"].get("labels", {}) for pod in pods):
+        raise StepFailed(f"pod {probe.NAMESPACE}/{name} was not created by meshlab: rename or delete it")
 
 
 def _schedulable(context: Context, nodes: Sequence[str]) -> list[str]:

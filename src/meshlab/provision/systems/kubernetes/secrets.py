@@ -10,11 +10,13 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live.secret import Secret
 from meshlab.provision.cluster.connections import VAULT_AUTHORITY
+from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.objects import APPLYING, differences
+from meshlab.provision.systems.kubernetes.ownership import apply_owned, existing_object
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.rights import Right, on_object
 
@@ -30,6 +32,7 @@ class _SecretObject(Operation):
     """A Kubernetes Secret whose content is made once, kept in the strongbox, and never in the plan."""
 
     repeatable = True
+    marks_resources = True
 
     def rights(self) -> set[Right]:
         return on_object("get delete" if self.step.intent == "remove" else APPLYING, self.manifest())
@@ -45,6 +48,9 @@ class _SecretObject(Operation):
     def kept(self, context: Context) -> bool:
         return all(name in context.strongbox for name in self.settings["kept"])
 
+    def resources(self, context: Context) -> list[LiveResource]:
+        return existing_object(context, self.step.id, self.manifest())
+
     def probe(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
             there = context.connections.kubernetes.read(self.manifest())
@@ -59,7 +65,7 @@ class _SecretObject(Operation):
 
     def perform(self, context: Context) -> Result:
         with kubernetes_errors(self.step.title):
-            context.connections.kubernetes.apply(self._filled(context))
+            apply_owned(context, self._filled(context))
         return {"name": self.settings["name"]}
 
     def _filled(self, context: Context) -> dict[str, Any]:

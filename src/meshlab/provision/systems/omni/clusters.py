@@ -2,19 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from meshlab.provision.cluster.connections import KUBECONFIG, TALOSCONFIG
+from meshlab.provision.cluster.ownership import LiveResource
+from meshlab.provision.cluster.records import Kind
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting
+from meshlab.provision.systems.interface import Operation, Waiting, require_owned
 from meshlab.provision.systems.omni import registries
 from meshlab.provision.systems.omni.calls import asking_omni, away, is_at, uuid_of
 from meshlab.provision.systems.omni.checks import check_backups
+from meshlab.provision.systems.omni.differences import differences
 from meshlab.provision.systems.omni.inspection import guard_installation
-from meshlab.provision.systems.omni.interruptions import interrupted, running_nodes
+from meshlab.provision.systems.omni.interruptions import affects, interrupted, running_nodes
+from meshlab.provision.systems.omni.ownership import (
+    MARKED,
+    classify,
+    marked,
+    preserving_others,
+    template_resources,
+)
 from meshlab.provision.systems.omni.rendering import beside, set_of, template
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
@@ -37,6 +48,10 @@ _MOVED = (
     "the spec moves {} into or out of a machine class, which makes Omni wipe it. Drain and remove it with `--retire`"
     " first, or keep its previous group"
 )
+_OTHER_SETS = (
+    "the machines in {} would have to move to meshlab's machine sets, which makes Omni wipe them. Keep applying"
+    " this cluster's template with omnictl; for reboots and upgrades, bind its talosconfig and kubeconfig"
+)
 _DROPPED = (
     "Omni would wipe {}, which the spec no longer has. Run `meshlab apply --retire` with a spec that includes it, or"
     " delete the machine in Omni if it is lost"
@@ -49,6 +64,27 @@ class Cluster(Operation):
     name = "omni.cluster"
     founds = "etcd"
     repeatable = True
+    marks_resources = True
+
+    def resources(self, context: Context) -> list[LiveResource]:
+        from meshlab.live.omni import labelled
+
+        with asking_omni(context, self.step.title) as omni:
+            if self.step.intent != "remove":
+                return template_resources(context, omni, self.settings)
+            outside = labelled.ours(omni, context.cluster)
+        ownership = context.ownership
+        return [classify(ownership, item) for item in outside if item.type in MARKED]
+
+    def affected_machines(self, context: Context, machines: Mapping[str, Sequence[str]]) -> set[str]:
+        from meshlab.live.omni import resources as types
+
+        if self.step.intent == "remove":
+            return set(machines)
+        with asking_omni(context, self.step.title) as omni:
+            changes = self._changes(context, omni)
+            nodes = [omni.get(types.MACHINE_SET_NODE, uuid) for uuid in machines]
+        return {node.id for node in nodes if any(affects(change, node) for change in changes)}
 
     def _uuids(self, context: Context) -> dict[str, str]:
         return {name: uuid_of(context, step) for name, step in self.settings["joined_by"].items()}
@@ -58,7 +94,8 @@ class Cluster(Operation):
 
         machines = self._uuids(context)
         others = [*beside(self.settings, machines), *registries.patches(context, machines.values())]
-        return clusters.changes(omni, template(self.settings, machines), others)
+        changes = clusters.changes(omni, template(self.settings, machines), others)
+        return list(preserving_others(context, changes))
 
     def probe(self, context: Context) -> Probe:
         from meshlab.live.omni import clusters, labelled
@@ -67,6 +104,8 @@ class Cluster(Operation):
         if self.step.intent == "remove":
             with asking_omni(context, self.step.title) as omni:
                 left = clusters.of_cluster(omni, context.cluster) + labelled.ours(omni, context.cluster)
+            if not (any(item.type in MARKED for item in left) or _has_written(context)):
+                return Absent()  # someone else has labelled machines for a cluster of this name
             return Found({"resources": len(left)}) if left else Absent()
         context.insist(*self.settings["joined_by"].values())
         with asking_omni(context, self.step.title) as omni:
@@ -90,7 +129,13 @@ class Cluster(Operation):
             self._forget_replaced(context, omni, ours)
             changes = self._changes(context, omni)
             guard_installation(context, omni, self.settings, changes)
-            clusters.sync(omni, changes, self._waiting(context, omni))
+            ownership = context.ownership
+            existing = [change.there for change in changes if change.there and change.kind.name in MARKED]
+            require_owned(classify(ownership, item) for item in existing)
+            owner = ownership.owner_id()
+            clusters.sync(omni, [marked(change, owner) for change in changes], self._waiting(context, omni))
+            # `omnictl cluster template sync` drops annotations, so the ids are recorded too.
+            ownership.record(one.uid for one in template_resources(context, omni, self.settings) if one.owned)
         return {"cluster": context.cluster}
 
     def _forget_replaced(self, context: Context, omni: OmniClient, ours: set[str]) -> None:
@@ -132,6 +177,8 @@ class Cluster(Operation):
             return (_MOVED.format(", ".join(moved)),)
         if dropped := self._dropped(context, begun, machines):
             return (_DROPPED.format(", ".join(dropped)),)
+        if others := self._other_sets(context.cluster, begun):
+            return (_OTHER_SETS.format(", ".join(others)),)
         extensions = self.settings.get("extensions")
         if begun and extensions and extensions != (list(has.spec.extensions) if has else []):
             return (_OTHER_EXTENSIONS,)
@@ -163,6 +210,15 @@ class Cluster(Operation):
         instances = [one for one in dropped if any(is_at(one, address) for address in self.settings["cloud"])]
         replaced = {one.id for one in away(context, instances)}
         return [one.spec.network.hostname or one.id for one in dropped if one.id not in replaced]
+
+    @staticmethod
+    def _other_sets(cluster: str, nodes: list[Resource]) -> list[str]:
+        """Return the machine sets that have machines and that no meshlab template defines."""
+        from meshlab.live.omni import resources as types
+
+        used = {node.labels[types.LABEL_MACHINE_SET] for node in nodes}
+        used -= {f"{cluster}-control-planes", f"{cluster}-workers"}
+        return sorted(name for name in used if not name.startswith(f"{cluster}-{set_of('')}"))
 
     def _moved(self, cluster: str, nodes: list[Resource], machines: list[Resource]) -> list[str]:
         """Gives the machines that the spec has in a class and Omni not in that one, or the other way round."""
@@ -225,33 +281,22 @@ class Cluster(Operation):
         return wait
 
 
+def _has_written(context: Context) -> bool:
+    """Return whether this state has begun to create or delete the cluster in Omni."""
+    steps = ("omni/cluster", "remove/omni/cluster")
+    return any(row.step in steps and row.kind is Kind.INTENT for row in context.ownership.current_rows)
+
+
 def _edits(
     changes: list[Change], authors: Mapping[tuple[str, str], Author], nodes: Mapping[str, Resource]
 ) -> Iterator[Edit]:
     """Says where the cluster is not as its template says, and who has made it so where Omni tells."""
     for change in changes:
-        name = f"{change.kind.plural} {change.id}"
-        there = _hidden(change)
-        wanted = registries.masked(change.id, _text(change.wanted)) if change.wanted else None
-        words = {"create": "is missing", "update": "differs", "delete": "is not in the plan"}[change.verb]
-        by = authors.get((change.kind.name, change.id))
-        text = f"{name} {words}" + (f": {by}" if by else "")
-        yield Edit(name, there, wanted, text, interrupted(change, nodes))
-
-
-def _text(item: Any) -> str:
-    """Gives what a resource says: a patch its text, a machine's labels these, another one its fields."""
-    labels = ", ".join(f"{key}={value}" for key, value in sorted(item.labels.items()))
-    return str(getattr(item.spec, "data", "") or str(item.spec).strip() or labels or "there")
-
-
-def _hidden(change: Change) -> Any:
-    """Gives what is there; of a patch nothing is shown, for others may have written a password into it."""
-    from meshlab.live.secret import Secret
-
-    text = _text(change.there) if change.there else None
-    patch = text is not None and change.kind.plural == "ConfigPatches"
-    return Secret(text, name="a patch in Omni") if patch else text
+        edits = differences(change)
+        if author := authors.get((change.kind.name, change.id)):
+            edits[-1] = replace(edits[-1], words=f"{edits[-1]}: {author}")
+        interrupts = interrupted(change, nodes)
+        yield from (replace(edit, interrupts=interrupts) for edit in edits)
 
 
 class Running(Waiting):
@@ -314,7 +359,7 @@ class Talosconfig(Operation):
 
 
 class Kubeconfig(Operation):
-    """An administrator's access to the Kubernetes API through Omni, for a year; a new one before it ends."""
+    """A one-year admin token for Omni's Kubernetes API proxy, reissued if it expires or is revoked."""
 
     name = "omni.kubeconfig"
     repeatable = True
@@ -328,9 +373,24 @@ class Kubeconfig(Operation):
         end = Credentials.read(kept).token_ends
         soon = end is not None and end - datetime.now(UTC) < RENEWAL
         said = f"expires on {end:%Y-%m-%d}" if end else ""
-        return Found(
-            {"kept": KUBECONFIG}, (Edit("token", said, "renewed", f"the token {said}"),) if soon else ()
-        )
+        if soon:
+            return Found({"kept": KUBECONFIG}, (Edit("token", said, "renewed", f"the token {said}"),))
+        if self._rejected(context):
+            edit = Edit("token", "revoked", "reissued", "Omni rejects the stored token (HTTP 401)")
+            return Found({"kept": KUBECONFIG}, (edit,))
+        return Found({"kept": KUBECONFIG})
+
+    @staticmethod
+    def _rejected(context: Context) -> bool:
+        """Deleting a signing key in Omni revokes every token that it signed, whatever its expiry date."""
+        from meshlab.live.kubernetes import KubernetesError
+
+        try:
+            with context.connections.stored_kubernetes() as api:
+                api.text("GET", "/version")
+        except KubernetesError as error:  # the Kubernetes steps report any other failure
+            return error.status == 401
+        return False
 
     def perform(self, context: Context) -> Result:
         with asking_omni(context, self.step.title) as omni:

@@ -14,10 +14,12 @@ from meshlab.live.checks import CheckResult
 from meshlab.live.omni import install_disks, labelled
 from meshlab.live.omni import resources as types
 from meshlab.model.review.versions.known import numbers
+from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.omni.calls import asking_omni, is_at, known_as, to_be_had, uuid_of
 from meshlab.provision.systems.omni.joining import boots_with, installed, is_valid
+from meshlab.provision.systems.omni.ownership import classify
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import talos_errors
 from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks
@@ -236,6 +238,17 @@ class Inspected(Waiting):
     """
 
     name = "omni.inspected"
+
+    def resources(self, context: Context) -> list[LiveResource]:
+        """Return the machine's install disk selection if the spec would overwrite it."""
+        with asking_omni(context, self.step.title) as omni:
+            if not install_disks.uses_resources(omni):
+                return []
+            machine = known_as(to_be_had(context, omni), self.settings, "")
+            selection = omni.find(types.INSTALL_DISK, machine.id) if machine else None
+        if selection is None or install_disks.selected(selection) == self.settings["disks"]["install_disk"]:
+            return []
+        return [classify(context.ownership, selection)]
 
     def look(self, context: Context) -> Probe:
         context.insist(*self.step.reads)

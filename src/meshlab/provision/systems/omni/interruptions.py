@@ -12,6 +12,7 @@ from meshlab.provision.systems.talos.config_drift import patch_applies_in_place
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.omni.clusters import Change
+    from meshlab.live.omni.template import Wanted
     from meshlab.live.talos.resources import Resource
 
 
@@ -20,6 +21,20 @@ def running_nodes(omni: OmniClient, cluster: str, uuids: Mapping[str, str]) -> d
     nodes = {one.id: one for one in omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: cluster})}
     configured = nodes.keys() & {one.id for one in omni.machines() if not one.spec.maintenance}
     return {name: nodes[uuid] for name, uuid in uuids.items() if uuid in configured}
+
+
+def affects(change: Change, node: Resource) -> bool:
+    """Return whether a change reconfigures, reinstalls or removes the machine of a ``MachineSetNode``."""
+    if change.kind is types.CONFIG_PATCH:
+        return any(_applies_to(patch, node) for patch in (change.wanted, change.there) if patch is not None)
+    if change.kind is types.MACHINE_SET:
+        return change.wanted is None and change.id == node.labels[types.LABEL_MACHINE_SET]
+    return change.kind is types.EXTENSIONS or change.id == node.id
+
+
+def _applies_to(patch: Wanted | Resource, node: Resource) -> bool:
+    in_set = patch.labels.get(types.LABEL_MACHINE_SET) in (None, node.labels[types.LABEL_MACHINE_SET])
+    return in_set and install_disks.machine_of(patch) in ("", node.id)
 
 
 def interrupted(change: Change, nodes: Mapping[str, Resource]) -> tuple[str, ...]:
@@ -31,9 +46,7 @@ def interrupted(change: Change, nodes: Mapping[str, Resource]) -> tuple[str, ...
         """Return the patch as it applies to a node after and before the change; None if it is compressed."""
         return tuple(
             (None if patch.spec.compressed_data else str(patch.spec.data))
-            if patch is not None
-            and install_disks.machine_of(patch) in ("", node.id)
-            and patch.labels.get(types.LABEL_MACHINE_SET) in (None, node.labels[types.LABEL_MACHINE_SET])
+            if patch is not None and _applies_to(patch, node)
             else ""
             for patch in (change.wanted, change.there)
         )

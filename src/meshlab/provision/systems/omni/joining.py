@@ -30,6 +30,7 @@ class JoinToken(Operation):
     """
 
     name = "omni.join-token"
+    marks_resources = True
 
     def probe(self, context: Context) -> Probe:
         kept = context.strongbox.get(JOIN_TOKEN)
@@ -37,7 +38,7 @@ class JoinToken(Operation):
             return Absent()
         with asking_omni(context, self.step.title) as omni:
             if self.step.intent == "remove":
-                valid = valid_tokens(omni, context.cluster)
+                valid = own_tokens(context, omni)
                 return Found({"tokens": len(valid)}) if valid else Absent()
             token = kept_token(context, omni)
             if token is not None and is_valid(token, RENEWAL):
@@ -92,8 +93,10 @@ class JoinToken(Operation):
                 omni.renew_join_token(Secret(token.id, name=JOIN_TOKEN), LIFETIME)
                 return {"kept": JOIN_TOKEN}
             # One whose answer was lost is known to nobody, and would let machines in until it ends.
-            _revoke(omni, context.cluster)
-            made = omni.create_join_token(_called(context.cluster), LIFETIME)
+            _revoke(context, omni)
+            made = omni.create_join_token(
+                _token_name(context.cluster, context.ownership.owner_id()), LIFETIME
+            )
             configuration = omni.join_config(made)
         context.strongbox.put(JOIN_CONFIG, configuration, replace=True)
         context.strongbox.put(JOIN_TOKEN, made, replace=True)
@@ -101,7 +104,7 @@ class JoinToken(Operation):
 
     def undo(self, context: Context) -> Result:
         with asking_omni(context, self.step.title, changing=True) as omni:
-            _revoke(omni, context.cluster)
+            _revoke(context, omni)
         return {}
 
     def never_happened(self, context: Context) -> bool:
@@ -117,14 +120,14 @@ class TokenRevoked(Operation):
     def probe(self, context: Context) -> Probe:
         context.result("omni/join-token")  # before there is one, none lets machines in, and that says nothing
         with asking_omni(context, self.step.title) as omni:
-            return Absent("the join token is still valid") if valid_tokens(omni, context.cluster) else Found()
+            return Absent("the join token is still valid") if own_tokens(context, omni) else Found()
 
     def perform(self, context: Context) -> Result:
         context.wait_until(
             lambda: self._installed(context), context.target.patience.machine_running, self.step.title
         )
         with asking_omni(context, self.step.title, changing=True) as omni:
-            _revoke(omni, context.cluster)
+            _revoke(context, omni)
         return {}
 
     def _installed(self, context: Context) -> Probe:
@@ -175,21 +178,47 @@ def boots_with(machine: Resource, token: Resource) -> bool:
     return any(token.id in unquote(argument) for argument in machine.spec.schematic.kernel_args)
 
 
-def _called(cluster: str) -> str:
-    """Gives the name of a cluster's join tokens, of which Omni takes 16 characters."""
+def _token_name(cluster: str, owner: str) -> str:
+    """Return the name of one state's join tokens. Omni allows 16 characters."""
+    return f"ml-{hashlib.sha256(cluster.encode()).hexdigest()[:5]}{owner[:8]}"
+
+
+def _legacy_token_name(cluster: str) -> str:
     return f"meshlab-{hashlib.sha256(cluster.encode()).hexdigest()[:8]}"
 
 
-def valid_tokens(omni: OmniClient, cluster: str) -> list[str]:
-    """Gives the join tokens of a cluster that still let machines in."""
+def _valid_for(omni: OmniClient, cluster: str) -> list[Resource]:
     from meshlab.live.omni import resources as types
 
-    tokens = omni.resources(types.JOIN_TOKEN)
-    return [one.id for one in tokens if one.spec.name == _called(cluster) and is_valid(one)]
+    prefixes = _token_name(cluster, ""), _legacy_token_name(cluster)
+    return [
+        one
+        for one in omni.resources(types.JOIN_TOKEN)
+        if one.spec.name.startswith(prefixes) and is_valid(one)
+    ]
 
 
-def _revoke(omni: OmniClient, cluster: str) -> None:
-    for token in valid_tokens(omni, cluster):
+def valid_tokens(omni: OmniClient, cluster: str) -> list[str]:
+    """Return the valid join tokens that any meshlab state created for a cluster of this name."""
+    return [token.id for token in _valid_for(omni, cluster)]
+
+
+def own_tokens(context: Context, omni: OmniClient) -> list[str]:
+    """Return the valid join tokens that this state created, including those whose response was lost."""
+    ownership, stored = context.ownership, context.strongbox.get(JOIN_TOKEN)
+    names = {_token_name(context.cluster, owner) for owner in ownership.owner_ids}
+
+    def owned(token: Resource) -> bool:
+        if token.spec.name in names or (stored is not None and token.id == stored.reveal_text()):
+            return True
+        legacy = token.spec.name == _legacy_token_name(context.cluster)
+        return legacy and ownership.created_by_legacy_step("omni/join-token", token.created)
+
+    return [token.id for token in _valid_for(omni, context.cluster) if owned(token)]
+
+
+def _revoke(context: Context, omni: OmniClient) -> None:
+    for token in own_tokens(context, omni):
         omni.revoke_join_token(Secret(token, name=JOIN_TOKEN))
 
 

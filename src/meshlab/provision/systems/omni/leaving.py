@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from meshlab.provision.systems.aws.instances import recorded_ids
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.omni.calls import asking_omni, away, is_at
+from meshlab.provision.systems.omni.ownership import may_delete
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 
@@ -34,13 +38,14 @@ class Member(Operation):
         from meshlab.live.omni import resources as types
 
         ids = self._ids(context)
+        owned = partial(may_delete, context.ownership)
 
         def free() -> Probe:
             with asking_omni(context, self.step.title, changing=True) as omni:
                 if self.settings["lost"]:
                     for id in ids:
                         omni.remove(types.LINK, id)
-                left = [part for id in ids for part in clusters.release(omni, context.cluster, id)]
+                left = [part for id in ids for part in clusters.release(omni, context.cluster, id, owned)]
                 # Of a machine that it forgets this is there longest.
                 held = any(omni.find(types.CLUSTER_MACHINE_STATUS, id) for id in ids)
             if left:
@@ -63,13 +68,14 @@ class Forgotten(Operation):
         return Found({"machines": gone}) if gone else Absent()
 
     def _gone(self, context: Context) -> list[str]:
-        """Gives the machines at the addresses of our instances that are in no cluster and away."""
+        """Return our terminated or disconnected instances that are in no cluster. Other VPCs reuse the addresses."""
+        launched = recorded_ids(context)
         with asking_omni(context, self.step.title) as omni:
             machines = omni.machines()
         instances = (
             one
             for one in machines
-            if one.spec.platform_metadata.instance_id
+            if one.spec.platform_metadata.instance_id in launched
             and not one.spec.cluster
             and any(is_at(one, address) for address in self.settings["addresses"])
         )

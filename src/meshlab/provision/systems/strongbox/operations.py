@@ -72,7 +72,22 @@ class RetireSecrets(Operation):
         return tuple(n for n in context.strongbox.names() if not n.startswith("retired/"))
 
 
+class Adopt(Operation):
+    """Record the resources in the setting `uids` as owned. No live system is changed."""
+
+    name = "strongbox.adopt"
+    repeatable = True
+
+    def probe(self, context: Context) -> Probe:
+        return Absent()
+
+    def perform(self, context: Context) -> Result:
+        context.ownership.record(self.settings["uids"])
+        return {"adopted_uids": list(self.settings["uids"])}
+
+
 OPERATIONS = (
+    Adopt,
     TalosSecrets,
     AdminTalosconfig,
     RetireSecrets,

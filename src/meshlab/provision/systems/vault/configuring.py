@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live.secret import Secret
 from meshlab.provision.cluster.connections import TALOS_SECRETS
+from meshlab.provision.cluster.ownership import LiveResource
+from meshlab.provision.cluster.records import SETTLED, Kind
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
@@ -31,6 +33,28 @@ class Configure(OnVault):
 
     repeatable = True
 
+    def names(self) -> dict[str, str]:
+        """Return the name of the ``policy``, ``auth method`` or ``secrets engine`` that the step creates."""
+        return {}
+
+    def resources(self, context: Context) -> list[LiveResource]:
+        """A policy has no unique id or metadata, so a name is owned once this state has written or adopted it."""
+        if not self.names() or not keys.has_token(context.target, context.strongbox):
+            return []
+        with active(context, self.pods) as client, vault_errors(self.step.title):
+            listings = {
+                "policy": client.policies,
+                "auth method": client.auth_methods,
+                "secrets engine": client.engines,
+            }
+            existing = [_uid(kind, name) for kind, name in self.names().items() if name in listings[kind]()]
+        ownership = context.ownership
+        written = any(
+            row.step == self.step.id and row.kind in (Kind.INTENT, *SETTLED) and "note" not in row.data
+            for row in ownership.current_rows
+        )
+        return [ownership.classify(uid, uid, legacy=written) for uid in existing]
+
     def there(self, client: VaultClient) -> bool:
         raise NotImplementedError
 
@@ -50,7 +74,12 @@ class Configure(OnVault):
     def perform(self, context: Context) -> Result:
         with active(context, self.pods) as client, vault_errors(self.step.title):
             self.configure(client, context)
+        context.ownership.record(_uid(kind, name) for kind, name in self.names().items())
         return {}
+
+
+def _uid(kind: str, name: str) -> str:
+    return f"Vault {kind} {name}"
 
 
 def writing_policy(name: str) -> set[Right]:
@@ -145,6 +174,9 @@ class Policy(Configure):
 
     name = "vault.policy"
 
+    def names(self) -> dict[str, str]:
+        return {"policy": str(self.settings["name"])}
+
     def rights(self) -> set[Right]:
         return super().rights() | writing_policy(self.settings["name"])
 
@@ -163,6 +195,9 @@ class KeyValues(Configure):
 
     name = "vault.kv"
 
+    def names(self) -> dict[str, str]:
+        return {"secrets engine": "kv/"}
+
     def rights(self) -> set[Right]:
         return super().rights() | on_vault("read", "sys/mounts") | on_vault("update", "sys/mounts/kv")
 
@@ -178,6 +213,9 @@ class KubernetesAuth(Configure):
     """Pods sign in with their service account's token, which the Kubernetes API reviews."""
 
     name = "vault.kubernetes-auth"
+
+    def names(self) -> dict[str, str]:
+        return {"auth method": "kubernetes/"}
 
     def rights(self) -> set[Right]:
         own = ("auth/kubernetes/config", f"auth/kubernetes/role/{self.settings['role']}")

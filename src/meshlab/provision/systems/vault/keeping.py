@@ -37,6 +37,9 @@ class MaySave(Configure):
 
     name = "vault.may-save"
 
+    def names(self) -> dict[str, str]:
+        return {"policy": "snapshots", "auth method": "keeper/"}
+
     def rights(self) -> set[Right]:
         own = writing_policy("snapshots") | enabling_auth("keeper") | on_vault("read create update", ROLE)
         return super().rights() | own

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.planning.tables import prices
+from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.plan.step import Cost
-from meshlab.provision.systems.aws.calls import CALL, AwsOperation, gone
+from meshlab.provision.systems.aws.calls import CALL, OWNER, TAG, AwsOperation, gone, resource_tags
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Result
 
@@ -69,7 +70,17 @@ class Key(AwsOperation):
         named = keys.key(aws, str(self.settings["alias"]))
         if named is not None:
             return [named]
-        return [key for key in keys.keys_tagged(aws, self.tags(context)) if key.state != GOING]
+        tags = resource_tags(context.cluster, str(self.settings["part"]))
+        return [key for key in keys.keys_tagged(aws, tags) if key.state != GOING]
+
+    def classify(self, thing: Any, context: Context) -> LiveResource:
+        from meshlab.live.aws import keys
+
+        ownership, tags = context.ownership, keys.key_tags(context.connections.aws, thing.id)
+        # Earlier releases journaled any key that had the alias, but tagged only their own.
+        legacy = tags.get(TAG) == context.cluster and self.in_journal(thing.id, ownership)
+        description = f"AWS KMS key {self.settings['alias']} ({thing.id})"
+        return ownership.classify(description, thing.id, tags.get(OWNER, ""), legacy=legacy)
 
     def describe(self, thing: Any) -> Result:
         return {"id": thing.id, "arn": thing.arn}

@@ -7,14 +7,16 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.aws.access.keys import DAYS, alias_of, key_cost
-from meshlab.provision.systems.aws.calls import CALL, REMOVE, AwsOperation
+from meshlab.provision.systems.aws.calls import CALL, OWNER, REMOVE, TAG, AwsOperation, aws_errors
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Result, StepFailed
 
 if TYPE_CHECKING:
+    from meshlab.live.aws.keys import IamEntity
     from meshlab.live.aws.session import AwsSession
 
 _TAKEN_BACK = {
@@ -127,12 +129,24 @@ class SealRole(AwsOperation):
         "iam:DeleteRole",
     )
 
+    def resources(self, context: Context) -> list[LiveResource]:
+        with aws_errors(self.step.title):
+            return [self.classify(thing, context) for thing in self._role_and_profile(context)]
+
     def find_all(self, context: Context) -> list[Any]:
+        return [thing for thing in self._role_and_profile(context) if thing.kind == "role"]
+
+    def _role_and_profile(self, context: Context) -> list[IamEntity]:
         from meshlab.live.aws import keys
 
-        name = str(self.settings["name"])
-        there = keys.role_exists(context.connections.aws, name)
-        return [SimpleNamespace(id=name)] if there else []
+        return keys.role_and_profile(context.connections.aws, str(self.settings["name"]))
+
+    def classify(self, thing: Any, context: Context) -> LiveResource:
+        ownership = context.ownership
+        tagged = thing.tags.get(TAG) == context.cluster
+        legacy = tagged and ownership.created_by_legacy_step("aws/vault-role", thing.created)
+        description = f"AWS IAM {thing.kind} {thing.id}"
+        return ownership.classify(description, thing.unique_id, thing.tags.get(OWNER, ""), legacy=legacy)
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         from meshlab.live.aws import keys
@@ -178,7 +192,8 @@ class SealAccess(AwsOperation):
 
         running = [one for one in super().find_all(context) if one.state != "shutting-down"]
         found = [
-            SimpleNamespace(id=one.id, access=keys.access(context.connections.aws, one.id)) for one in running
+            SimpleNamespace(id=one.id, tags=one.tags, access=keys.access(context.connections.aws, one.id))
+            for one in running
         ]
         ours = self.settings["name"]
         return [one for one in found if self.step.intent != "remove" or one.access.profile == ours]

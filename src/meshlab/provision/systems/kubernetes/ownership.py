@@ -1,0 +1,81 @@
+"""Ownership of Kubernetes objects, and of the cluster that user-supplied credentials lead to."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from meshlab.model import LiveError
+from meshlab.provision.cluster.connections import KUBECONFIG
+from meshlab.provision.cluster.ownership import OWNER_ANNOTATION, LiveResource
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.outcome import StepFailed
+
+if TYPE_CHECKING:
+    from meshlab.live.kubernetes import KubernetesApi
+
+
+def existing_object(context: Context, step: str, manifest: Mapping[str, Any]) -> list[LiveResource]:
+    """Return the object that a step's manifest names, if it exists."""
+    named = manifest["metadata"]
+    path = "/".join(filter(None, (named.get("namespace"), named["name"])))
+    description = f"Kubernetes {manifest['kind']} {path}"
+    with kubernetes_errors(f"reading {description}"):
+        found = context.connections.kubernetes.read(manifest)
+    if found is None:
+        return []
+    metadata, ownership = found["metadata"], context.ownership
+    owner = (metadata.get("annotations") or {}).get(OWNER_ANNOTATION, "")
+    # The server lists no manager that owns no field, as for a ServiceAccount or after `kubectl replace`.
+    applied = any(entry.get("manager") == "meshlab" for entry in metadata.get("managedFields", ()))
+    created = datetime.fromisoformat(metadata["creationTimestamp"])
+    legacy = applied or ownership.created_by_legacy_step(step, created)
+    return [ownership.classify(description, metadata["uid"], owner, legacy=legacy)]
+
+
+def apply_owned(context: Context, manifest: Mapping[str, Any]) -> dict[str, Any]:
+    """Apply a manifest with the owner annotation. The UID is recorded too, because an edit can drop annotations."""
+    metadata, ownership = manifest["metadata"], context.ownership
+    annotations = {**metadata.get("annotations", {}), OWNER_ANNOTATION: ownership.owner_id()}
+    marked = {**manifest, "metadata": {**metadata, "annotations": annotations}}
+    applied = context.connections.kubernetes.apply(marked)
+    ownership.record([applied["metadata"]["uid"]])
+    return applied
+
+
+def kubernetes_cluster(context: Context) -> list[LiveResource]:
+    """Return the cluster behind a bound client or the target's kubeconfig, unless its CA proves that it is ours.
+
+    A cluster is identified by the UIDs of its Nodes, which every plan's RBAC policy may list.
+    """
+    connections, clients = context.connections, context.target.clients
+    bound = clients is not None and clients.kubernetes is not None
+    if not bound and (not context.target.kubeconfig or connections.named_kubeconfig_has_our_ca):
+        return []
+    with kubernetes_errors("identifying the Kubernetes cluster"):
+        nodes = _nodes(connections.kubernetes)
+    if not nodes:
+        raise StepFailed("the Kubernetes cluster cannot be identified until a Node has registered", "retry")
+    known = nodes & context.ownership.uids or nodes & _our_nodes(context)
+    # One resource per Node, so that the cluster is still recognized after some of them were replaced.
+    return [
+        LiveResource(f"Kubernetes cluster at {connections.kubernetes.server}", uid, bool(known))
+        for uid in sorted(nodes)
+    ]
+
+
+def _our_nodes(context: Context) -> set[str]:
+    """Return the Node UIDs that the stored kubeconfig sees; none if it does not work from here."""
+    if KUBECONFIG not in context.strongbox:
+        return set()
+    try:
+        with context.connections.stored_kubernetes() as api:
+            return _nodes(api)
+    except LiveError:
+        return set()
+
+
+def _nodes(api: KubernetesApi) -> set[str]:
+    return {node["metadata"]["uid"] for node in api.list("v1", "Node")}

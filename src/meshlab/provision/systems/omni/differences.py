@@ -1,0 +1,83 @@
+"""Describe a change to an Omni resource setting by setting, without showing secrets."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+from meshlab.live import yaml_text
+from meshlab.live.omni import resources as types
+from meshlab.live.secret import Secret
+from meshlab.provision.plan.edit import Edit
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.clusters import Change
+    from meshlab.live.omni.template import Wanted
+    from meshlab.live.talos.resources import Resource
+
+_SECRET_PATH = re.compile(
+    r"token|secret|passw|passphrase|credential|auth|username|key\b|headers"
+    r"|\b(?:env|environment|variables|contents?|extraKernelArgs|pods|manifest|configuration)\b",
+    re.IGNORECASE,
+)
+"""Settings that hold credentials, or free text that often does."""
+_SECRET_VALUE = re.compile(r"://\S*[@?]|\n|(?:token|secret|password)\S*\s*[=:]", re.IGNORECASE)
+
+
+def differences(change: Change) -> list[Edit]:
+    """Return one edit for each setting that differs, or one for a resource that is created or deleted."""
+    name = f"{change.kind.plural} {change.id}"
+    before, after = _settings(change.there), _settings(change.wanted)
+    if change.there is None:
+        return [Edit(name, None, _listing(after), f"{name} is missing")]
+    if change.wanted is None:
+        return [Edit(name, _listing(before), None, f"{name} is not in the plan")]
+    edits = [
+        Edit(f"{name} {path}", _shown(path, before.get(path)), _shown(path, after.get(path)))
+        for path in sorted(before.keys() | after.keys())
+        if before.get(path) != after.get(path)
+    ]
+    return edits or [Edit(name, words=f"{name} differs")]
+
+
+def _settings(item: Wanted | Resource | None) -> dict[str, Any]:
+    """Return a resource's scalar values by dotted path."""
+    from google.protobuf.json_format import MessageToDict
+
+    if item is None:
+        return {}
+    found = {f"label {key}": value for key, value in item.labels.items()}
+    found |= {f"annotation {key}": value for key, value in item.annotations.items()}
+    if not isinstance(item.spec, types.CONFIG_PATCH.spec_class):
+        return found | dict(_flattened(MessageToDict(item.spec), ""))
+    if item.spec.compressed_data:
+        return found | {"content": "compressed"}
+    for document in filter(None, yaml_text.load_all(item.spec.data)):
+        if isinstance(document, Mapping):
+            prefix = ".".join(str(document[key]) for key in ("kind", "name") if key in document)
+            found.update(_flattened(document, prefix))
+        else:  # the keys of an RFC 6902 patch do not show which values are secret
+            found["content"] = str(document)
+    return found
+
+
+def _flattened(value: Any, path: str) -> Iterator[tuple[str, Any]]:
+    if isinstance(value, Mapping):
+        for key, inner in value.items():
+            yield from _flattened(inner, f"{path}.{key}" if path else str(key))
+    elif isinstance(value, list):
+        for index, inner in enumerate(value):
+            yield from _flattened(inner, f"{path}[{index}]")
+    else:
+        yield path, value if isinstance(value, (bool, int, float)) else str(value)
+
+
+def _shown(path: str, value: Any) -> Any:
+    if value is not None and (_SECRET_PATH.search(path) or _SECRET_VALUE.search(str(value))):
+        return Secret(str(value), name="a setting in Omni")
+    return '""' if value == "" else value
+
+
+def _listing(settings: Mapping[str, Any]) -> str:
+    return "\n".join(f"{path}: {_shown(path, value)}" for path, value in settings.items()) or "present"

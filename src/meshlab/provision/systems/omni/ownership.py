@@ -1,0 +1,145 @@
+"""Ownership of resources in Omni, and syncing a template without undoing what others have added."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from copy import deepcopy
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from meshlab.live.omni import labelled
+from meshlab.live.omni import resources as types
+from meshlab.provision.cluster.ownership import OWNER_ANNOTATION, LiveResource, Ownership
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.omni.calls import asking_omni
+from meshlab.provision.systems.omni.rendering import set_of
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.client import OmniClient
+    from meshlab.live.omni.clusters import Change
+    from meshlab.live.omni.template import Wanted
+    from meshlab.live.talos.resources import Resource
+
+MARKED = {
+    types.CLUSTER.name: "cluster",
+    types.CONFIG_PATCH.name: "config patch",
+    types.MACHINE_SET.name: "machine set",
+    types.MACHINE_CLASS.name: "machine class",
+    types.EXTENSIONS.name: "extensions configuration",
+    types.INSTALL_DISK.name: "install disk selection",
+}
+"""The types that carry an owner id. A node belongs to its machine set, and machine labels are shared by key."""
+_MANAGED_FIELDS = {
+    types.CLUSTER.name: ("talos_version", "kubernetes_version", "backup_configuration"),
+    types.MACHINE_SET.name: (
+        "machine_allocation",
+        "update_strategy",
+        "update_strategy_config",
+        "upgrade_strategy",
+        "upgrade_strategy_config",
+    ),
+}
+"""The fields that a spec decides, of the types that have others too."""
+_SCOPE_LABELS = (types.LABEL_MACHINE_SET, types.LABEL_MACHINE, types.LABEL_CONTROL_PLANE, types.LABEL_WORKER)
+
+
+def classify(ownership: Ownership, item: Resource) -> LiveResource:
+    """Decide whether a resource is owned. Omni's ids are names, so the creation time is part of the unique id."""
+    created = int(item.created.timestamp() * 1000) if item.created else ""
+    return ownership.classify(
+        f"Omni {MARKED[item.type]} {item.id}",
+        f"{item.type}/{item.id}@{created}",
+        item.annotations.get(OWNER_ANNOTATION, ""),
+        legacy=ownership.created_by_legacy_step("omni/cluster", item.created),
+    )
+
+
+def cluster_names(context: Context) -> list[str]:
+    """Return the cluster's name in the spec and, if it differs, in a bound talosconfig."""
+    bound = context.target.clients.talos if context.target.clients else None
+    return sorted({context.cluster, bound.cluster if bound and bound.cluster else context.cluster})
+
+
+def omni_cluster(context: Context) -> list[LiveResource]:
+    """Return the cluster that calls to or through Omni would reach, if it exists."""
+    with asking_omni(context, "reading the cluster in Omni") as omni:
+        found = [omni.find(types.CLUSTER, name) for name in cluster_names(context)]
+    return [classify(context.ownership, cluster) for cluster in found if cluster is not None]
+
+
+def template_resources(context: Context, omni: OmniClient, settings: Mapping[str, Any]) -> list[LiveResource]:
+    """Return the existing resources with the ids that a sync writes. This works before any machine has joined."""
+    name = context.cluster
+    groups = sorted(set(settings.get("classes", {}).values()))
+    named = [(types.CLUSTER, name)]
+    named += [
+        (types.MACHINE_SET, f"{name}-{one}") for one in ("control-planes", "workers", *map(set_of, groups))
+    ]
+    named += [(types.MACHINE_CLASS, f"{name}-{group}") for group in groups]
+    if "extensions" in settings:
+        named.append((types.EXTENSIONS, f"schematic-{name}"))
+    found = [omni.find(kind, id) for kind, id in named]
+    for label in (types.LABEL_CLUSTER, labelled.CLUSTER):
+        found += filter(labelled.is_generated_patch, omni.resources(types.CONFIG_PATCH, {label: name}))
+    ownership = context.ownership
+    return [classify(ownership, item) for item in found if item is not None]
+
+
+def preserving_others(context: Context, changes: Iterable[Change]) -> Iterator[Change]:
+    """Reduce a template's changes so that other people's resources, labels, annotations and settings are kept."""
+    from meshlab.live.omni.clusters import matches
+
+    ownership = context.ownership
+    for change in changes:
+        there = change.there
+        if there is None or change.kind is types.MACHINE_LABELS:
+            yield change
+        elif change.wanted is None:
+            if may_delete(ownership, there):
+                yield change
+        elif change.kind is not types.INSTALL_DISK or there.spec != change.wanted.spec:
+            merged = _merged(change.wanted, there)
+            if not matches(merged, there):
+                yield replace(change, wanted=merged)
+
+
+def marked(change: Change, owner: str) -> Change:
+    """Return a change that also writes the owner id. An adopted resource keeps the id of the state that created it."""
+    if change.wanted is None or change.kind.name not in MARKED:
+        return change
+    annotations = {OWNER_ANNOTATION: owner, **change.wanted.annotations}
+    return replace(change, wanted=replace(change.wanted, annotations=annotations))
+
+
+def may_delete(ownership: Ownership, item: Resource) -> bool:
+    """Return whether a part of the cluster that the spec no longer needs was generated by this state."""
+    if item.type == types.MACHINE_SET_NODE.name:  # a precondition refuses all but replaced instances
+        return True
+    if item.type == types.CONFIG_PATCH.name and not labelled.is_generated_patch(item):
+        return False
+    if item.type == types.MACHINE_SET.name:
+        prefix = f"{item.labels[types.LABEL_CLUSTER]}-{set_of('')}"
+        return item.id.startswith(prefix) and classify(ownership, item).owned
+    return classify(ownership, item).owned
+
+
+def _merged(wanted: Wanted, there: Resource) -> Wanted:
+    labels = {key: value for key, value in there.labels.items() if key not in _SCOPE_LABELS}
+    return replace(
+        wanted,
+        spec=_merged_spec(wanted, there),
+        labels={**labels, **wanted.labels},
+        annotations={**wanted.annotations, **there.annotations},
+    )
+
+
+def _merged_spec(wanted: Wanted, there: Resource) -> Any:
+    if there.type not in _MANAGED_FIELDS:
+        return wanted.spec
+    spec = deepcopy(there.spec)
+    for name in _MANAGED_FIELDS[there.type]:
+        spec.ClearField(name)
+    if wanted.kind is types.CLUSTER:
+        spec.features.ClearField("disk_encryption")
+    spec.MergeFrom(wanted.spec)
+    return spec
