@@ -109,7 +109,7 @@ def read_series(path: str | Path) -> Usage:
 
 def write_series(usage: Usage, path: Path) -> None:
     """Write series in bytes or cores as a Prometheus range result. The notes become its warnings."""
-    result = [
+    result: list[dict[str, Any]] = [
         {
             "metric": {"__name__": one.name, **one.labels},
             "values": [
