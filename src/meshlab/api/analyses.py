@@ -35,14 +35,15 @@ class Analyses(Design):
         """Return the design to analyse. A bound cluster adds its running workloads."""
         return self._valid
 
-    def _observed(self) -> Observed | None:
+    def _observed(self, design: Topology) -> Observed | None:
         """The live state to start from, if there is one."""
         return None
 
     def fail(self, *components: Names) -> SteadyState:
         """Compute the steady state of each service while components are down.
 
-        Failed members still count towards the quorum size. A bound cluster adds what is already down.
+        Failed members still count towards the quorum size. NotReady nodes and, on a bound cluster, anything else that
+        is already down count as failed.
 
         Parameters
         ----------
@@ -65,7 +66,7 @@ class Analyses(Design):
         from meshlab.api.analysis.failures import SteadyState, failable
 
         design = self._analysed()
-        return SteadyState(design, failable(self._with(design), *components), self._observed())
+        return SteadyState(design, failable(self._with(design), *components), self._observed(design))
 
     def scenarios(self) -> dict[str, Scenario]:
         """Return the bundled scenarios that apply to this cluster, with their targets chosen by role.
@@ -134,7 +135,7 @@ class Analyses(Design):
 
         design = self._analysed()
         chosen = scenario_of(design, scenario, fail, duration, at, horizon, leaders)
-        return Simulation(design, chosen, self._observed(), replicates, seed, parameters, workers)
+        return Simulation(design, chosen, self._observed(design), replicates, seed, parameters, workers)
 
     def availability(self, service: str | None = None, *, seed: int = 0) -> Availability:
         """Compute the exact long-run availability of each service from the failure and repair rates.

@@ -26,7 +26,7 @@ from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.model.snapshot.storage import save_snapshot
 from meshlab.model.spec import dump, parse, reference
 from meshlab.planning.capacity.projection import n_plus_one_date
-from meshlab.provision import plan
+from meshlab.provision.bringup import plan_bringup
 
 Object = dict[str, Any]
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
@@ -147,8 +147,9 @@ def test_removing_evidence_never_improves_a_verdict(tmp_path: Path) -> None:
             file.unlink()
         parts.append(import_design(tmp_path / str(seed)).topology)
 
+        proven = assurances(whole)
         for number, part in enumerate(parts):
-            assert assurances(part) <= assurances(whole), (seed, number)
+            assert assurances(part) <= proven, (seed, number)
             outcomes[status(whole), status(part)] += 1
     assert {("lost", "unknown"), ("lost", "lost"), ("no-growth-data", "unknown")} <= outcomes.keys()
 
@@ -240,7 +241,7 @@ def test_importing_nodes_leaves_the_plan_unchanged(mode: Any, tmp_path: Path) ->
     target = Target("test", tmp_path)
 
     def plan_hash(topology: Topology) -> str:
-        return plan(topology, target, mode=mode, looked=False).hash
+        return plan_bringup(topology, target, mode=mode, looked=False).hash
 
     assert imported.machine("worker-1").labels == (("disk", "ssd"),)
     assert plan_hash(imported) == plan_hash(design)

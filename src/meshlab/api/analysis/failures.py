@@ -19,8 +19,8 @@ from meshlab.model.scope import scope_of
 from meshlab.model.serving import NO_SERVICES
 from meshlab.parameters import Parameters
 from meshlab.parameters.measured import with_file
-from meshlab.simulate import Fault, Scenario, simulate, standing
-from meshlab.simulate.run.standing import unknown_services, workload_states
+from meshlab.simulate import Fault, Scenario, simulate
+from meshlab.simulate.run.standing import standing_with_stopped, unknown_services, workload_states
 from meshlab.simulate.scenario.bundled import bundled_scenarios, load_scenario
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.views.bar import Bar
@@ -78,10 +78,9 @@ class SteadyState(Result):
         self._topology, self._observed = topology, observed
         self.down = tuple(dict.fromkeys((*down, *topology.not_ready, *(observed.down if observed else ()))))
         self.stopped = _stopped(topology, observed.members_down if observed else ())
-        states = standing(topology, self.down)
-        states |= {name: standing(topology, (*self.down, *more))[name] for name, more in self.stopped.items()}
+        states = standing_with_stopped(topology, self.down, self.stopped)
         self.states = {name: states[name] for name in topology.service_names}
-        self._workloads = workload_states(topology, self.down)
+        self._workloads = workload_states(topology, self.down, self.stopped)
         self.coverage = scope_of(topology)
         self.unknown = unknown_services(topology, self.states, self._workloads)
 
@@ -270,7 +269,7 @@ class Simulation(Result):
             f"p95 downtime {listed(down, 3)}" if down else "no downtime at p95" if services else "no services"
         )
         if self.coverage.missing:
-            outcome = f"{_INCOMPLETE}. For the imported part: {outcome}"
+            outcome = f"{outcome}; otherwise {_INCOMPLETE}" if down else _INCOMPLETE
         return f"{self.scenario.name}: {outcome}" + (f"; degraded: {listed(degraded)}" if degraded else "")
 
     @property

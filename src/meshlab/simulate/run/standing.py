@@ -6,7 +6,7 @@ guard that checks before each step and for a notebook's toggles.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import combinations
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from meshlab.model.topology import Topology
 
 Cut = str | tuple[str, str]
+Stopped = Mapping[str, Collection[str]]
+"""By service, the running machines on which its process or pod does not serve."""
 
 
 @dataclass(frozen=True)
@@ -41,7 +43,7 @@ class WorkloadState:
 
     `nodes` has the machine of each ready pod, and `moved` counts the rescheduled pods. `interrupted` means that the
     workload serves again only after the eviction delay. `cause` is a key of `model.failover.REASONS`, ``pending``,
-    ``dependency``, ``failed`` or empty; `detail` describes it.
+    ``dependency``, ``not-ready``, ``failed`` or empty; `detail` describes it.
     """
 
     name: str
@@ -90,7 +92,21 @@ def standing(topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] =
     >>> str(standing(reference(), {"master-1", "master-2"})["etcd"])
     'no-quorum'
     """
-    given = _Failures(topology, down, list(links_cut))
+    return _states(_Failures(topology, down, list(links_cut)))
+
+
+def standing_with_stopped(topology: Topology, down: Collection[str], stopped: Stopped) -> dict[str, State]:
+    """Return `standing` for a cluster in which some services are also stopped on running machines."""
+    states = _states(_Failures(topology, down, [], stopped))
+    applications = {workload.name for workload in topology.applications}
+    for name, machines in stopped.items():
+        if name not in applications:
+            states[name] = standing(topology, (*down, *machines))[name]
+    return states
+
+
+def _states(given: _Failures) -> dict[str, State]:
+    topology = given.topology
     available = services_available(given, given.sides_of)
     found: dict[str, State] = {}
     for group in topology.raft_groups:
@@ -114,7 +130,9 @@ def raft_standing(topology: Topology, group: RaftGroup, down: Iterable[str]) -> 
     return _raft_state(given, group) if raft_available(given, group) else State.NO_QUORUM
 
 
-def workload_states(topology: Topology, down: Iterable[str]) -> tuple[WorkloadState, ...]:
+def workload_states(
+    topology: Topology, down: Iterable[str], stopped: Stopped | None = None
+) -> tuple[WorkloadState, ...]:
     """Return the state that `standing` gives each workload, with its pods and the reason.
 
     Examples
@@ -123,12 +141,15 @@ def workload_states(topology: Topology, down: Iterable[str]) -> tuple[WorkloadSt
     >>> [(one.name, one.cause) for one in workload_states(reference(), ["worker-1"]) if one.cause]
     [('solana', 'local-volume')]
     """
-    given = _Failures(topology, down, [])
+    given = _Failures(topology, down, [], stopped)
     available, workloads = services_available(given), _workloads(topology)
     lapsed = {
         w.name
         for w in workloads
-        if sum(map(given.runs_on, given.homes(w))) < required_pods(w, len(given.homes(w)))
+        if sum(
+            given.runs_on(home) and home not in given.unready_pods.get(w.name, ()) for home in given.homes(w)
+        )
+        < required_pods(w, len(given.homes(w)))
     }
     found = []
     for workload in workloads:
@@ -187,13 +208,18 @@ def _cause(given: _Failures, workload: Workload, available: dict[str, bool]) -> 
     if lost := next((node for node in bound if node and not given.running(node)), ""):
         cause = obstacle(workload) or ("evictions-suspended" if given.scheduling else "control-plane")
         return cause, f"{lost} is down and {REASONS[cause]}"
+    if unready := given.unready_pods.get(workload.name):
+        return "not-ready", f"its pod on {min(unready)} is not Ready"
     return "pending", f"Pending: {given.pending.get(workload.name, 'its node cannot join the cluster')}"
 
 
 class _Failures(BooleanConditions):
     """A cluster with permanent failures and partitions."""
 
-    def __init__(self, topology: Topology, down: Iterable[str], cuts: list[Cut]) -> None:
+    def __init__(
+        self, topology: Topology, down: Iterable[str], cuts: list[Cut], stopped: Stopped | None = None
+    ) -> None:
+        self.unready_pods = stopped or {}
         self.topology = topology
         failed = set(down)
         self._stopped = {machine.name for name in failed for machine in topology.machines_in(name)}
@@ -254,7 +280,14 @@ class _Failures(BooleanConditions):
             return self.homes(component)
         # A node that is only cut off does not learn of the eviction, so its pod keeps running.
         pods = zip(self.placement.nodes[component.name], self.homes(component), strict=True)
-        return [node or (home if home in self._unreachable else "") for node, home in pods]
+        unready = self.unready_pods.get(component.name, ())
+        nodes = []
+        for node, home in pods:
+            if home in unready:  # Kubernetes does not replace a pod because it is not Ready
+                nodes.append("")
+            else:
+                nodes.append(node or (home if home in self._unreachable else ""))
+        return nodes
 
     def ready(self, workload: Workload) -> list[str]:
         """Return the machine of each pod, or an empty string if the pod is not ready."""

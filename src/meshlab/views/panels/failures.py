@@ -13,8 +13,7 @@ from meshlab.model import Link, Machine, RaftGroup, Site, State, Topology, Zone
 from meshlab.model.components import LoadBalancer
 from meshlab.model.failover import failover_assumptions
 from meshlab.reporting.html import html_table
-from meshlab.simulate import standing
-from meshlab.simulate.run.standing import unknown_services, workload_states
+from meshlab.simulate.run.standing import standing_with_stopped, unknown_services, workload_states
 from meshlab.views.marks import MARKS, cell, png, sharp_html
 from meshlab.views.panels.parts.heap import set_aside
 from meshlab.views.panels.parts.later import Later
@@ -78,12 +77,9 @@ class FailurePanel(Panel):
             self._refresh()
 
     def _evaluate(self) -> dict[str, State]:
-        pods = workload_states(self.topology, self._down) if self.topology.applications else ()
+        pods = workload_states(self.topology, self._down, self._stopped) if self.topology.applications else ()
         self._pods = {one.name: one for one in pods}
-        own = {
-            name: standing(self.topology, {*self._down, *more})[name] for name, more in self._stopped.items()
-        }
-        return standing(self.topology, self._down) | own
+        return standing_with_stopped(self.topology, self._down, self._stopped)
 
     def verdicts(self) -> list[tuple[str, State, str]]:
         """Return (service, state, quorum margin or pod counts) for each service."""

@@ -178,7 +178,7 @@ def simulated(incident: Incident, known: Summary, seed: int = 0) -> Simulated | 
         first = replace(first, start=(start, start))  # The log lost its beginning, but the symptoms show it.
     if first.end is None and selected(known).get("resolved"):
         first = replace(first, end=(end, end))
-    if any(not one["healthy"] and one["proof"][0] in first.proof for one in known["capture"]["checks"]):
+    if any(not one["healthy"] and set(one["proof"]) & set(first.proof) for one in known["capture"]["checks"]):
         first = replace(first, end=None)  # A failing status has one timestamp, but lasts until the capture.
     try:
         made = staged(incident, first, end + RECOVERY_S, seconds(known["capture"]["at"]))

@@ -31,16 +31,17 @@ def is_running_cluster(snapshot: Snapshot) -> bool:
 def coverage_gaps(index: Index, groups: list[PodSet]) -> tuple[str, ...]:
     """Return a gap for each part of a running cluster that the snapshot lacks; see `meshlab.model.scope`."""
     snapshot = index.snapshot
+    scheduled = [pod for group in groups for pod in group.pods if pod.live and pod.node]
     workloads = (
         *_unread_workloads(snapshot),
         *_unmounted_volumes(snapshot),
         *_missing_pods(groups),
-        *_unread_volumes(index, groups),
+        *_unread_volumes(index, scheduled),
     )
     gaps = (
-        *_node_gaps(snapshot, groups),
+        *_node_gaps(snapshot, scheduled),
         *(f"{WORKLOADS}: {reason}" for reason in workloads),
-        *(f"{ASSUMED}: {reason}" for reason in _assumptions(snapshot)),
+        *(f"{ASSUMED}: {reason}" for reason in _assumptions(snapshot, groups)),
     )
     return tuple(dict.fromkeys(gaps))
 
@@ -50,11 +51,11 @@ def _read_failed(snapshot: Snapshot, kind: str) -> bool:
     return any(read.kind == kind and read.outcome in failures for read in snapshot.reads)
 
 
-def _node_gaps(snapshot: Snapshot, groups: list[PodSet]) -> Iterator[str]:
+def _node_gaps(snapshot: Snapshot, pods: list[Record]) -> Iterator[str]:
     nodes = snapshot.of("Node")
     if reason := snapshot.why_unread("Node"):
         yield f"{NODES if nodes else NODE_STATES}: {reason}"
-    hosts = {pod.node for group in groups for pod in group.pods if pod.live and pod.node}
+    hosts = {pod.node for pod in pods}
     if nodes and (unlisted := sorted(hosts - {node.name for node in nodes})):
         yield f"{NODES}: pods run on nodes that were not read ({listed(map(name_of, unlisted), 3)})"
     unreported = sorted(name_of(node.name) for node in nodes if is_not_ready(node) is None)
@@ -105,14 +106,14 @@ def _missing_pods(groups: list[PodSet]) -> Iterator[str]:
         yield f"controllers report pods that were not read ({listed(names, 3)})"
 
 
-def _unread_volumes(index: Index, groups: list[PodSet]) -> Iterator[str]:
+def _unread_volumes(index: Index, pods: list[Record]) -> Iterator[str]:
     """A volume decides where its pod can move, and only a claim or a PersistentVolume describes it."""
     described = {
         (text(volume.get("spec", "claimRef", "namespace")), text(volume.get("spec", "claimRef", "name")))
         for volume in index.of("PersistentVolume")
     }
     unread = set()
-    for pod in (pod for group in groups for pod in group.pods if pod.live and pod.node):
+    for pod in pods:
         for volume in mappings(pod.get("spec", "volumes")):
             name = text(dig(volume, "persistentVolumeClaim", "claimName"))
             if not name or (pod.namespace, name) in described:
@@ -125,11 +126,9 @@ def _unread_volumes(index: Index, groups: list[PodSet]) -> Iterator[str]:
         yield f"mounted claims or their volumes were not read ({listed(sorted(unread), 3)})"
 
 
-def _assumptions(snapshot: Snapshot) -> Iterator[str]:
+def _assumptions(snapshot: Snapshot, groups: list[PodSet]) -> Iterator[str]:
     if not snapshot.covers("Pod"):
         return
-    owners = {owner[0] for pod in snapshot.of("Pod") if (owner := pod.owner)}
-    if "ReplicaSet" in owners:
-        owners.add("Deployment")
-    if absent := [kind for kind in _CONTROLLERS if kind in owners and not snapshot.of(kind)]:
-        yield f"without {', '.join(absent)} objects, only the pods that exist are counted"
+    owners = {group.kind for group in groups if group.owner is None}
+    if absent := [kind for kind in _CONTROLLERS if kind in owners and not snapshot.covers(kind)]:
+        yield f"without all {', '.join(absent)} objects, only the pods that exist are counted"

@@ -92,7 +92,8 @@ def pod_sets(index: Index) -> list[PodSet]:
     for key in sets:
         running.setdefault((key[0], key[2]), []).append(key)
     # Operators come last, so that a controller they have already created takes precedence.
-    for one in sorted(index, key=lambda one: one.kind not in CONTROLLERS):
+    controllers = index.of_kinds({*CONTROLLERS, *(kind for _, kind in OPERATORS)})
+    for one in sorted(controllers, key=lambda one: one.kind not in CONTROLLERS):
         if (one.kind not in CONTROLLERS and (one.api_group, one.kind) not in OPERATORS) or _skip_hook(
             one, index
         ):

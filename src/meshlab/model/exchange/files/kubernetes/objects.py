@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
@@ -14,10 +14,8 @@ from meshlab.model.errors import InputError
 from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.reading.shapes import dig, mapping, mappings, text
 from meshlab.model.snapshot import Detail, Record, Snapshot
-from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.model.snapshot.records import Key
 
-BUILT_IN = {kind: resource.api_version for kind, resource in WORKLOAD_KINDS.items()}
 _ALPHANUMERIC = re.compile(r"[A-Za-z0-9]")
 _PLACEHOLDER = re.compile(r"\$[{(A-Za-z]|\{\{|^ENC\[")
 
@@ -38,13 +36,17 @@ class Index:
     def __init__(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
         self.notes: list[str] = []
+        self._sorted: dict[tuple[str, str | None], list[Record]] = {}
 
-    def __iter__(self) -> Iterator[Record]:
-        return iter(_in_import_order(self.snapshot))
+    def of_kinds(self, kinds: Collection[str]) -> list[Record]:
+        """Return the named objects of several kinds."""
+        return _in_import_order(record for record in self.snapshot if record.kind in kinds)
 
     def of(self, kind: str, namespace: str | None = None) -> list[Record]:
         """Return the named objects of a kind, in one namespace or in all."""
-        return _in_import_order(self.snapshot.of(kind, namespace))
+        if (kind, namespace) not in self._sorted:
+            self._sorted[kind, namespace] = _in_import_order(self.snapshot.of(kind, namespace))
+        return self._sorted[kind, namespace]
 
     def find(self, kind: str, namespace: str, name: Any) -> Record | None:
         """Return an object by name. A manifest without a namespace can be applied to any."""

@@ -51,7 +51,8 @@ def snapshot_interval(spec: Mapping[str, Any]) -> float:
 def cni_of(index: Index) -> str:
     """Return the CNI whose DaemonSet is among the objects, or an empty string."""
     names = [one.name for one in index.of("DaemonSet")]
-    names += [pod.owner[2] if pod.owner else pod.name.rpartition("-")[0] for pod in index.of("Pod")]
+    pods = (pod for pod in index.of("Pod") if pod.name.startswith(tuple(_CNIS)))
+    names += [pod.owner[2] if pod.owner else pod.name.rpartition("-")[0] for pod in pods]
     return next((_CNIS[name] for name in names if name in _CNIS), "")
 
 

@@ -107,6 +107,7 @@ class _Converter:
         self.nodes = {name_of(node.name): (node_labels(node), node_taints(node)) for node in index.of("Node")}
         self.counted_claims: set[tuple[str, str]] = set()
         self.has_vault = False
+        self._last_size: tuple[list[Any], tuple[Any, ...]] = [], ()
         self.autoscalers = {
             (
                 text(one.get("spec", "scaleTargetRef", "kind")) or "Deployment",
@@ -178,7 +179,7 @@ class _Converter:
                 spec = self._as_reported(spec, pod)
             elif not pod.live:
                 spec = pod_spec.admitted(spec, group.namespace, self.index)
-            size = next(iter(alike), ()) if pod.detail == Detail.TABLE else _size(spec)
+            size = next(iter(alike), ()) if pod.detail == Detail.TABLE else self._cached_size(spec)
             draft = alike.setdefault(size, _Draft(group, [], spec, labels))
             draft.pods.append(pod)
             draft.labels = dict(draft.labels.items() & labels.items())
@@ -192,6 +193,17 @@ class _Converter:
                 f"variants: the pods of {name_of(group.name)} have different requests; each size is a separate workload"
             )
         return drafts
+
+    def _cached_size(self, spec: dict[str, Any]) -> tuple[Any, ...]:
+        """Replicas follow each other and repeat their resources, so the last result is kept."""
+        inputs = [spec.get("resources"), spec.get("overhead")]
+        for key in ("containers", "initContainers"):
+            inputs.append(
+                [(one.get("resources"), one.get("restartPolicy")) for one in mappings(spec.get(key))]
+            )
+        if inputs != self._last_size[0]:
+            self._last_size = inputs, _size(spec)
+        return self._last_size[1]
 
     def _scale(self, draft: _Draft, from_template: bool) -> None:
         """Apply the controller's replica count and its autoscaler's range."""
