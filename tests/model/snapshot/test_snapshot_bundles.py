@@ -33,6 +33,7 @@ FILES = {
     "10.0.0.1/summary": "Client:\n\tTag:  v1.12.6\nServer:\n\tTag:  v1.13.9\n",
     "10.0.0.1/service-logs/etcd.state": "ID       etcd\nSTATE    Running\nHEALTH   Fail\n",
     "10.0.0.2/controller-runtime.log": "started\n",
+    "10.0.0.2/service-logs/controller-runtime.log": "started\n",
     **talos("Nodenames.kubernetes", "nodename", {"nodename": "cp-1"}),
     **talos("Members.cluster", "cp-2", {"addresses": ["10.0.0.2"]}),
     **talos("Infos.cluster", "current", {"clusterName": "lab"}),
@@ -104,7 +105,7 @@ def test_damaged_resource_is_a_failed_read(tmp_path):
 
 
 def test_omni_bundle_does_not_trust_the_stage_of_a_disconnected_machine(tmp_path):
-    files = {"uuid-a/controller-runtime.log": "started\n"}
+    files = {"uuid-a/summary": "Client:\n"}
     for name, connected in (("a", True), ("b", False)):
         files |= omni("MachineStatuses", f"uuid-{name}", {"connected": connected, "cluster": "lab"})
         files |= omni("ClusterMachineStatuses", f"uuid-{name}", {"ready": True, "stage": 4})

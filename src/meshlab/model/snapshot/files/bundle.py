@@ -46,6 +46,7 @@ _READ_TYPES = {
     "nodenames",
 }
 """Other resources are never opened. Some of them hold keys."""
+_UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _RESOURCE_TYPE = re.compile(rb'\n +type: "?[\w.]+\.(?:talos|sidero)\.dev')
 
 
@@ -97,6 +98,9 @@ class Bundle:
             return False  # Manifests are often kept in a folder named "resources".
         if path["other"] == "summary" and not head.startswith(b"Client:"):
             return False
+        is_machine = _address(path["folder"]) or _UUID.fullmatch(path["folder"])
+        if path["other"] == "controller-runtime.log" and not is_machine:
+            return False  # The log can be saved in any folder.
         self._folders.setdefault(path["folder"], _Folder(file[: path.end("folder")]))
         return True
 

@@ -98,7 +98,9 @@ def _kept_spec(record: Record) -> dict[str, Any]:
 
 def _reduce_custom_resource(record: Record) -> dict[str, Any]:
     """Keep only known fields. Helm values hold credentials, and Argo CD repeats them in the status."""
-    data = {key: record.data[key] for key in ("apiVersion", "kind", "metadata") if key in record.data}
+    data: dict[str, Any] = {
+        key: record.data[key] for key in ("apiVersion", "kind", "metadata") if key in record.data
+    }
     if spec := _kept_spec(record):
         data["spec"] = spec
     status = {}
