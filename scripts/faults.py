@@ -56,7 +56,7 @@ db-pool-exhausted:
 
 | Rule key | Meaning |
 |---|---|
-| `title`, `signatures` | Required. Titles and advice may use `{component}`. |
+| `title`, `signatures` | Required. Titles and advice may use `{component}`; titles also `{program}`. |
 | `role` | `cause` (default), `intermediate`, `symptom`, or `harmless` to silence matching lines. |
 | `severity` | `critical`, `major` (default) or `minor`. |
 | `subject` | `node` (default) or `pod`. |

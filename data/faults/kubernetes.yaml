@@ -183,7 +183,7 @@ api-away:
     effect: kill kubernetes-api --machine master-1
 
 leads-no-more:
-  title: a controller on {component} cannot renew its leader election lease
+  title: '{program} on {component} cannot renew its leader election lease'
   kind: lease
   role: symptom
   severity: minor
@@ -612,6 +612,22 @@ unhealthy:
       lines: |
         [talos] service[kubelet](Running): Health check failed: expected HTTP status OK, got 500 Internal Server Error
 
+replicas-unavailable:
+  title: '{component} has fewer ready pods than desired'
+  kind: pending
+  role: symptom
+  severity: minor
+  subject: pod
+  during-boot: true
+  check:
+    - kubectl -n {namespace} get events --field-selector type=Warning
+    - kubectl get events -A --field-selector type=Warning
+  advice:
+    do: read the events of the controller and of its pods
+    why: a pod that a quota or an admission check rejects is never created, so only its controller reports the reason
+  injection:
+    effect: kill tron --machine worker-3
+
 observation-gap:
   title: metrics of {component} are missing
   role: symptom
@@ -683,7 +699,7 @@ kubelet-config:
         E$klog run.go:72] "command failed" err="failed to run Kubelet: running with swap on is not supported, please disable swap"
 
 invalid-flag:
-  title: '{component} is started with an invalid flag or feature gate'
+  title: '{program} on {component} is started with an invalid flag or feature gate'
   kind: config
   role: cause
   severity: major
@@ -802,7 +818,7 @@ image-store:
         E$klog log.go:32] "CreateContainer in sandbox from runtime service failed" err="failed to create containerd container: parent snapshot sha256:ab12 does not exist: not found"
 
 encryption-key:
-  title: '{component} cannot decrypt stored secrets'
+  title: '{program} on {component} cannot decrypt stored secrets'
   kind: config
   role: cause
   severity: critical

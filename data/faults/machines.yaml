@@ -198,7 +198,7 @@ stalled:
         watchdog: BUG: soft lockup - CPU#3 stuck for 22s! [etcd:4211]
 
 ended:
-  title: a process exited with a fatal error on {component}
+  title: '{program} on {component} exited with a fatal error'
   kind: crash
   role: symptom
   severity: major
@@ -328,7 +328,7 @@ clock-step:
         [talos] adjusting time (jump) by 1m30s via 192.0.2.123, state TIME_OK, status STA_NANO
 
 certificate:
-  title: '{component} rejects a TLS certificate'
+  title: '{program} on {component} rejects a TLS certificate'
   role: intermediate
   severity: major
   leads-to: [peer-lost, election, no-leader, lease, unhealthy]
@@ -358,7 +358,7 @@ certificate:
     effect: member expire master-2
 
 certificate-name:
-  title: '{component} rejects a certificate issued for other names'
+  title: '{program} on {component} rejects a certificate issued for other names'
   kind: certificate
   role: cause
   severity: major
@@ -395,7 +395,7 @@ certificate-shown:
     limitation: reported only when the peers' logs are missing
 
 certificate-authority:
-  title: '{component} rejects a certificate signed by an unknown authority'
+  title: '{program} on {component} rejects a certificate signed by an unknown authority'
   kind: certificate
   role: cause
   severity: major
@@ -462,7 +462,7 @@ oom-kill:
         Out of memory: Killed process 4211 (vault) total-vm:7340032kB, anon-rss:6291456kB, file-rss:0kB, shmem-rss:0kB, UID:100 pgtables:12800kB oom_score_adj:999
 
 crash:
-  title: a service on {component} keeps restarting
+  title: '{program} on {component} keeps restarting'
   role: intermediate
   severity: major
   during-boot: true
@@ -514,7 +514,7 @@ limit:
         [$nanos ERROR solana_accounts_db::append_vec] Failed to map the data file (size: 4194304): Cannot allocate memory (os error 12). Please increase sysctl vm.max_map_count or equivalent for your platform.
 
 open-files:
-  title: a process on {component} ran out of file descriptors or inotify watches
+  title: '{program} on {component} ran out of file descriptors or inotify watches'
   kind: limit
   role: cause
   severity: major
@@ -816,7 +816,7 @@ kernel-limit:
         cgroup: fork rejected by pids controller in /kubepods/burstable/pod1
 
 port-in-use:
-  title: a port that {component} needs is already in use
+  title: a port that {program} on {component} needs is already in use
   kind: config
   role: cause
   severity: major
@@ -867,7 +867,7 @@ overheating:
         thermal thermal_zone0: acpitz: critical temperature reached
 
 heap-exhausted:
-  title: a process on {component} cannot allocate memory
+  title: '{program} on {component} cannot allocate memory'
   kind: crash
   role: cause
   severity: major

@@ -388,7 +388,7 @@ link-down:
         igc 0000:02:00.0 eth0: NIC Link is Down
 
 tls-mismatch:
-  title: '{component} and its peer disagree about using TLS'
+  title: '{program} on {component} and its peer disagree about using TLS'
   kind: config
   role: cause
   severity: major

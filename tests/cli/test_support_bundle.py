@@ -55,6 +55,7 @@ def bundle_of(folder, documents):
 @pytest.fixture(scope="module")
 def store(tmp_path_factory):
     folder, nodes = tmp_path_factory.mktemp("bundle"), {"items": [node(*pair) for pair in NODES.items()]}
+    nodes["metadata"] = {"resourceVersion": "7"}  # A list without it looks truncated.
     load_incident(bundle_of(folder, {"kubernetesResources/nodes.yaml": [nodes]}), store=folder / "store")
     return str(folder / "store")
 

@@ -101,7 +101,7 @@ def first(known: dict[str, Any]) -> dict[str, Any]:
 def test_an_old_fault_in_a_healthy_cluster_is_resolved_and_quoted(triage: Triage) -> None:
     stall = slow_disk(12 * HOUR)
     known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + stall})
-    assert (known["ongoing"], known["capture"]["healthy"]) == (False, True)
+    assert (known["ongoing"], known["capture"]["healthy"]) == (False, None)  # No pods were read.
     assert (first(known)["kind"], first(known)["resolved"]) == ("slow-disk", True)
     assert first(known)["quote"]["text"] in dict(stall).values()
     assert not known["ranking"]["advice"][0]["destructive"]

@@ -52,8 +52,9 @@ def diagnose(
 
     writer = _Writer(found, evidence, capture, baseline, bursts)
     related = {signal for one in split for signal in one.context}
-    errors = capture.healthy is not True and any(one.template.level != "warning" for one in bursts)
-    nothing = nothing_failed(found, complaints=errors, healthy=capture.healthy is True)
+    passing = capture.passing and not capture.scope.gaps
+    errors = not passing and any(one.template.level != "warning" for one in bursts)
+    nothing = nothing_failed(found, complaints=errors, healthy=passing)
     active = (
         one
         for one in bursts
@@ -88,7 +89,9 @@ def _ongoing(
     states = {one.status.resolved for one in split}
     if capture.failing or False in states:
         return True
-    if None in states or not (capture.healthy or (classified and until >= capture.at)):
+    if None in states or capture.scope.gaps:
+        return None
+    if not (capture.passing or (classified and until >= capture.at)):
         return None
     return False
 
@@ -285,4 +288,5 @@ def _name(cause: Hypothesis) -> str:
         source = " on ".join(dict.fromkeys(filter(None, (lead.program, lead.component)))) or lead.file
         return f"unclassified errors from {source}"
     others = len({one.component for one in cause.signals}) - 1
-    return lead.fault.describe(lead.component) + (f" (and {others} more)" if others else "")
+    program = lead.finding.details.get("program", "") if lead.finding else ""
+    return lead.fault.describe(lead.component, program) + (f" (and {others} more)" if others else "")

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -18,7 +18,8 @@ from meshlab.incident.collect.files.store import LIST, LOGS
 from meshlab.incident.collect.observe.observed import observed
 from meshlab.incident.collect.observe.samples import Samples, is_of_samples, read_samples
 from meshlab.incident.detect.capture import Capture, capture_state, unreported
-from meshlab.incident.detect.interface import Evidence, Finding
+from meshlab.incident.detect.interface import Evidence, Finding, as_said
+from meshlab.incident.detect.metrics import without_mixed_clusters
 from meshlab.incident.detect.observations import facts
 from meshlab.incident.detect.signatures import scan
 from meshlab.incident.detect.state import heard, leaders, members, seals, silent
@@ -32,6 +33,7 @@ from meshlab.incident.store.events import rows
 from meshlab.incident.store.ingest import Ingested, Progress, ingest, insist_on_lines, told
 from meshlab.incident.store.lines import original_lines
 from meshlab.incident.store.rows import ALWAYS, Row, ordered
+from meshlab.incident.store.snapshot import assemble
 from meshlab.incident.store.spans import capture_time, log_spans
 from meshlab.incident.store.templates import templates
 from meshlab.incident.store.topology import derived, seen
@@ -39,6 +41,7 @@ from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.errors import Problem
 from meshlab.model.formats import check_document
 from meshlab.model.reading import read_json
+from meshlab.model.snapshot import Snapshot
 from meshlab.model.spec import load
 
 GATHERED, FORMAT = "gathered.json", "meshlab-gathered-1"
@@ -65,6 +68,7 @@ class Gathered:
     read: Ingested
     findings: tuple[Finding, ...]
     known: Mapping[str, Any]
+    snapshot: Snapshot = field(default_factory=Snapshot, compare=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
         """Gives what was read and found, and how the cluster stood, for JSON."""
@@ -255,8 +259,11 @@ def _analyse(
     folder, cluster, within = read.folder, known.topology, asked_within(known)
     samples, unwatched = (samples, []) if samples else _watch(read, cluster, designed)
 
-    whole = Evidence(ordered(rows(folder, bursts=True)), cluster, read.names, scan(folder, catalogue))
-    capture = capture_state(whole, capture_time(folder) or math.nan)
+    stored_rows, mixed = without_mixed_clusters(ordered(rows(folder, bursts=True)))
+    whole = Evidence(stored_rows, cluster, read.names, scan(folder, catalogue))
+    status_rows = as_said(row for row in whole.rows if "capture" in row.keys)
+    snapshot = assemble(read.objects, read.not_read, read.names, status_rows)
+    capture = capture_state(snapshot, whole, capture_time(folder) or math.nan, read.not_read)
     evidence = _limited(whole, capture, within)
     logged = findings(evidence)
     if not samples and not within[1] < capture.at:
@@ -274,22 +281,22 @@ def _analyse(
     about = _about_watch(read, samples) if samples else {"gathered": True, "leaders": leaders(whole)}
     incident = replace(
         known,
-        topology=cluster if designed else derived(read, summary["members"], cluster),
+        topology=cluster if designed else derived(read, snapshot, summary["members"], cluster),
         timeline=timeline(named, logged, watch),
         rows=named,
         findings=found,
-        not_collected=(*known.not_collected, *unwatched),
+        not_collected=(*known.not_collected, *unwatched, *mixed),
         about={**known.about, **about},
     ).save(folder)
     (folder / GATHERED).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
-    return Gathered(incident, read, found, summary)
+    return Gathered(incident, read, found, summary, snapshot)
 
 
 def _limited(evidence: Evidence, capture: Capture, within: tuple[float, float]) -> Evidence:
     """Return the evidence of a period, including status checks that failed earlier and still fail."""
     if within == ALWAYS:
         return evidence
-    failing = {check.proof for check in capture.failing}
+    failing = {place for check in capture.failing for place in check.proofs}
 
     def selected(row: Row) -> bool:
         return row.t_lo <= within[1] and (row.t_hi + row.took >= within[0] or row.evidence in failing)

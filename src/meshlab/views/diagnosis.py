@@ -14,6 +14,7 @@ def diagnosis_html(summary: Summary) -> str:
     more = [Entry(f"{others} more in .episodes(); choose one with .select()")] if others > 0 else []
     parts = {
         "State": limited(content.state(summary), 4, ".state()"),
+        "Coverage": limited(content.coverage(summary), 4, ".report()"),
         "Episode": [*content.current_episode(summary), *more],
         "Causes": causes,
         "Unusual": limited(content.messages(summary, shown=causes), 3, ".anomalies()"),

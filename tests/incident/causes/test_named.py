@@ -19,13 +19,15 @@ from meshlab.model import Topology
 EXAMPLES = yaml_text.load(Path(__file__).with_name("named.yaml").read_text(encoding="utf-8"))
 BY_ANSWERS = {"talos-away"}
 """Named by what a watch is answered, as tests/incident/observe/test_credible.py holds."""
+BY_STATE = {"replicas-unavailable"}
+"""Named by the state at capture; see tests/incident/test_state_at_capture.py."""
 
 
 def test_every_fault_is_a_candidate_or_has_lines_that_name_it(cluster: Topology) -> None:
     """That what the embedded cluster says is read as its fault is held in tests/emulate/faults/test_said.py."""
     watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
     without_signature = {name for name, fault in FAULTS.items() if not fault.signatures}
-    assert without_signature - watched - BY_ANSWERS - sayings().keys() - EXAMPLES.keys() == set()
+    assert without_signature - watched - BY_ANSWERS - BY_STATE - sayings().keys() - EXAMPLES.keys() == set()
 
 
 @pytest.mark.parametrize("word", EXAMPLES)

@@ -1,4 +1,4 @@
-"""What kubectl describes is a tree by its indentation, and its events are rows that say whose they are."""
+"""What kubectl describes is one record, and its events are rows that say whose they are."""
 
 from __future__ import annotations
 
@@ -31,22 +31,9 @@ def records(text: str) -> list[Record]:
     return found
 
 
-def test_keys_values_and_rows_are_told_by_indentation():
+def test_a_description_is_split_into_its_object_and_its_events():
     whole, _, event = records(NODE)
-    assert whole.item == {
-        "description": {
-            "Name": "node-a",
-            "Roles": "<none>",
-            "Conditions": {
-                "": "",
-                ":rows": [
-                    ["Type", "Status", "LastHeartbeatTime"],
-                    ["Ready", "False", "Thu, 05 Mar 2026 07:01:09 +0000"],
-                ],
-            },
-            "System Info": {"": "", "Boot ID": "7"},
-        }
-    }
+    assert whole.item == {"description": NODE.partition("\nEvents:")[0]}
     assert (event.first, event.cells) == (
         10,
         {
@@ -68,8 +55,3 @@ def test_keys_values_and_rows_are_told_by_indentation():
 )
 def test_no_description_is_too_spoiled_to_be_read(lines):
     records("\n".join(["Name:  a", *lines]))
-
-
-def test_keys_within_each_other_a_thousand_times_are_rows_in_the_end() -> None:
-    [whole] = records("Name:  deep\n" + "\n".join(f"{' ' * n}key:" for n in range(1_000)))
-    assert "key" in whole.item["description"]

@@ -42,10 +42,23 @@ def state(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per check of the state at capture, failing ones first."""
     checks = sorted(summary["capture"]["checks"], key=lambda one: one["healthy"] is not False)
     rows = [
-        (*_fields(one, "kind", "name", "node", "healthy", "status"), _time(one["since"])) for one in checks
+        (
+            *_fields(one, "kind", "name", "node", "healthy", "status"),
+            _time(one["since"]),
+            one.get("namespace", ""),
+        )
+        for one in checks
     ]
     return _frame(
-        rows, kind=TEXT, name=TEXT, node=TEXT, healthy="boolean", status=TEXT, evidence=TEXT, since=TIME
+        rows,
+        kind=TEXT,
+        name=TEXT,
+        node=TEXT,
+        healthy="boolean",
+        status=TEXT,
+        evidence=TEXT,
+        since=TIME,
+        namespace=TEXT,
     )
 
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from tempfile import mkdtemp
+from tempfile import TemporaryDirectory, mkdtemp
 from typing import TYPE_CHECKING, Any, Literal
 
 from meshlab.api.arguments import integer, require_widgets
@@ -35,6 +35,8 @@ from meshlab.incident.report.files.summary import (
 from meshlab.incident.report.words import percent
 from meshlab.incident.store.events import insist_unchanged
 from meshlab.model import InputError, MeshlabError, Topology
+from meshlab.model.snapshot import Snapshot
+from meshlab.model.snapshot.storage import save_snapshot
 from meshlab.model.spec import load
 from meshlab.model.topology import UnknownComponent
 from meshlab.views.bar import Bar
@@ -60,7 +62,7 @@ _ARGUMENTS = {
 
 
 def load_incident(
-    source: PathArgument | Iterable[PathArgument],
+    source: PathArgument | Iterable[PathArgument] | Snapshot,
     cluster: Topology | PathArgument | None = None,
     *,
     at: TimeArgument = None,
@@ -79,6 +81,7 @@ def load_incident(
     ----------
     source
         A log file, folder, archive (such as a ``talosctl support`` bundle) or glob pattern, or a list of them;
+        a snapshot, or the file that ``meshlab snapshot`` wrote;
         a folder written by ``meshlab observe``, ``meshlab incident ingest`` or `store`; or ``"slow-disk"``, a
         bundled synthetic example. If only the subfolders tell which machine wrote a file, pass their parent folder.
     cluster
@@ -113,7 +116,8 @@ def load_incident(
     'cp-1'
     >>> warnings = incident.logs(program="etcd", level="warning")
     """
-    paths, seed = source_paths(source), integer("seed", seed, 0)
+    paths = [] if isinstance(source, Snapshot) else source_paths(source)
+    seed = integer("seed", seed, 0)
     if cluster is not None and not isinstance(cluster, Topology):
         cluster = load(Path(cluster).expanduser())
     options: dict[str, Any] = {
@@ -125,7 +129,11 @@ def load_incident(
         "rules": None if rules is None else source_paths(rules, "rules"),
         "at": None if at is None else timestamp("at", at),
     }
-    with ExitStack() as cleanup, Bar("Reading logs") as bar:
+    with ExitStack() as cleanup, ExitStack() as inputs, Bar("Reading logs") as bar:
+        if isinstance(source, Snapshot):
+            # Findings cite a file and a line, so the snapshot is stored like any other evidence.
+            folder = inputs.enter_context(TemporaryDirectory(prefix="meshlab-"))
+            paths = [save_snapshot(source, Path(folder) / "snapshot.zip")]
         scratch = Path(mkdtemp(prefix="meshlab-"))
         cleanup.callback(shutil.rmtree, scratch, ignore_errors=True)
         try:
@@ -197,9 +205,10 @@ class Incident(Result):
         return (coverage(summary), *caveats(self._stored, summary, recording, parsed=self._anything_parsed))
 
     def state(self) -> pd.DataFrame:
-        """Return the state of nodes, services, pods, etcd members, seals and tunnels at capture, failures first.
+        """Return the state of each node, service, pod, controller, Raft member and tunnel at capture, failures first.
 
-        The columns are ``kind``, ``name``, ``node``, ``healthy``, ``status``, ``evidence`` and ``since``.
+        The columns are ``kind``, ``name``, ``node``, ``healthy``, ``status``, ``evidence``, ``since`` and
+        ``namespace``.
         """
         return frames.state(self._summary)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.incidents.evidence import At, Episode, episode_at, selection_time
+from meshlab.commands.incidents.evidence import At, Episode, episode_at, selection_time, temporary_folder
 from meshlab.commands.incidents.recording import Counting, found
 from meshlab.commands.output import Json, Seed, answer, ready, say, topology_of, working, write
 from meshlab.model import InputError
@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 def explain(
     folder: Annotated[
-        Path, typer.Argument(metavar="FOLDER", help="incident directory from `observe` or `ingest`")
+        Path,
+        typer.Argument(
+            metavar="FOLDER", help="incident directory from `observe` or `ingest`, or a saved snapshot"
+        ),
     ],
     report: Annotated[
         Path | None, typer.Option("--report", help="write an HTML report and a Markdown copy")
@@ -38,11 +41,20 @@ def explain(
     Recordings are compared with simulations. Imported logs are ranked by their messages, and the report simulates the
     top cause.
     """
-    from meshlab.incident.pipeline import gathered_in, read_incident
+    from zipfile import is_zipfile
+
+    from meshlab.incident.pipeline import gather, gathered_in, read_incident
     from meshlab.incident.post_mortem import post_mortem
     from meshlab.incident.record import ABOUT, SAMPLES, begin
 
     ready(report)
+    if folder.is_file() and (folder.suffix == ".zip" or is_zipfile(folder)):
+        time = selection_time(at, episode)
+        with temporary_folder() as store:
+            gathered = gather([folder], store, topology=topology_of(spec) if spec else None, name=folder.name)
+            summary = episode_at(gathered.known, time, episode)
+            _explain_logs(gathered.incident, summary, report, seed, as_json, links=False)
+        return
     if spec and not (folder / ABOUT).exists() and (folder / SAMPLES).exists():
         begin(folder, topology_of(spec), folder.name, {})
     incident = read_incident(folder)
@@ -70,8 +82,10 @@ def explain(
     answer(result.to_dict(), as_json, "" if as_json else found(result, every))
 
 
-def _explain_logs(incident: Incident, known: Summary, report: Path | None, seed: int, as_json: bool) -> None:
-    """Print the diagnosis of imported logs, and write their report."""
+def _explain_logs(
+    incident: Incident, known: Summary, report: Path | None, seed: int, as_json: bool, *, links: bool = True
+) -> None:
+    """Print the diagnosis of imported logs, and write their report. `links` needs evidence that stays on disk."""
     from meshlab.commands.incidents.screen import show
     from meshlab.incident.report.files.impact import impacts
     from meshlab.incident.report.files.simulated import episode_of, simulated
@@ -88,7 +102,7 @@ def _explain_logs(incident: Incident, known: Summary, report: Path | None, seed:
         from meshlab.views.plots.log_report import render_log_report
 
         assert incident.folder is not None
-        _write(report, *render_log_report(incident.folder, known, report.parent, played))
+        _write(report, *render_log_report(incident.folder, known, report.parent, played, links=links))
     show(known, as_json, **more)
 
 

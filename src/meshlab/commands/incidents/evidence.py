@@ -72,7 +72,8 @@ def triage(
 ) -> None:
     """Diagnose an incident from saved logs, keeping no files. Example: `meshlab triage saved`
 
-    Shows the state at capture, then the ongoing or most severe episode. Also reads an incident directory.
+    Shows the state at capture, then the ongoing or most severe episode. Also reads an incident directory or a
+    saved snapshot.
     """
     from meshlab.commands.incidents.screen import show
     from meshlab.incident.loading import open_incident
@@ -82,7 +83,7 @@ def triage(
     time, first = selection_time(at, episode), Path(paths[0])
     summary = gathered_in(first) if len(paths) == 1 and first.is_dir() and not options else None
     if summary is None:
-        with _passing_folder() as made, _progress() as progress:
+        with temporary_folder() as made, _progress() as progress:
             _, summary = open_incident(
                 list(map(Path, paths)), made, reuse=False, progress=progress, **options
             )
@@ -123,7 +124,7 @@ def _progress() -> Iterator[Callable[[str], None]]:
 
 
 @contextmanager
-def _passing_folder() -> Iterator[Path]:
+def temporary_folder() -> Iterator[Path]:
     """Gives a folder that is gone afterwards, also where the command is ended or its terminal closed."""
 
     def end(number: int, _: object) -> None:

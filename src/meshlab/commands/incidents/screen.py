@@ -54,6 +54,7 @@ def screen(summary: Summary) -> str:
     paragraphs = [
         {
             "state": limited(content.state(summary), 3),
+            "coverage": limited(content.coverage(summary), 3),
             "episode": [*content.current_episode(summary), *_episode_count(summary)],
         },
         {"causes": causes},

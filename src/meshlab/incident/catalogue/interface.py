@@ -111,6 +111,16 @@ class Fault:
         """How often this fault, once detected, is the root cause."""
         return PRIORS[self.role]
 
-    def describe(self, component: str) -> str:
-        """Return the title for a component, or for a pair written as ``a--b``."""
-        return fill(self.title, {"component": " and ".join(component.split("--"))})
+    def describe(self, component: str, program: str = "") -> str:
+        """Return the title for a component, or for a pair written as ``a--b``.
+
+        A known program is named with the component, unless the component is named after it, as ``vault-0`` is.
+        """
+        title = self.title
+        if program and program in component:
+            title = title.replace("{program} on {component}", "{component}")
+        elif program and "{program}" not in title:
+            title = title.replace("{component}", "{program} on {component}")
+        return fill(
+            title, {"component": " and ".join(component.split("--")), "program": program or "a process"}
+        )

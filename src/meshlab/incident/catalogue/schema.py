@@ -167,8 +167,9 @@ class RuleReader:
             (node, "title"),
             *((advice, key) for key in ("do", "why", "never", "destructive")),
         ):
-            for name in sorted(set(VARIABLE.findall(parent.get(key, ""))) - {"component"}):
-                self._unknown(parent, key, "variable", name, ["component"])
+            allowed = ["component", "program"] if key == "title" else ["component"]
+            for name in sorted(set(VARIABLE.findall(parent.get(key, ""))).difference(allowed)):
+                self._unknown(parent, key, "variable", name, allowed)
         variables = set(_COMMAND_VARIABLES).union(*map(patterns.group_names, fault.signatures))
         for parent, key, commands in (
             (node, "check", fault.check),

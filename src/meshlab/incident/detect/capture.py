@@ -1,22 +1,37 @@
-"""The state of the cluster when the evidence was captured: nodes, services, pods, etcd, seals and tunnels."""
+"""The state of the cluster when the evidence was captured: one check for each object of its snapshot."""
 
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from meshlab.incident.detect.bursts import finding
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, as_said, fault_of
+from meshlab.incident.collect.files import NotRead
+from meshlab.incident.detect.bursts import finding, grouped
+from meshlab.incident.detect.coverage import CONTROLLERS, Scope, scope_of
+from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
 from meshlab.incident.detect.subjects import identify
+from meshlab.incident.parse.parsers.state import CHECK_KINDS
 from meshlab.incident.store.events import rfc3339
-from meshlab.incident.store.rows import Row
+from meshlab.model.reading.shapes import mappings
+from meshlab.model.snapshot import Health, Record, Snapshot
+from meshlab.model.snapshot.health import unix_time
+from meshlab.model.snapshot.kinds import SYSTEM_KINDS
+from meshlab.model.snapshot.records import Key
 
 STARTING_S = 300.0
-"""A pod or service that has been starting for less than this is neither healthy nor failing."""
-_STARTING = ("containercreating", "podinitializing", "pending", "preparing", "waiting", "starting", "running")
+"""A pod that has been starting for less than this is neither healthy nor failing."""
+_STARTING = ("ContainerCreating", "PodInitializing", "Pending")
+_CONTROLLER_CHECKS = tuple(CHECK_KINDS[kind] for kind in CONTROLLERS)
+_POD_NAMES = {
+    "Deployment": re.compile(r"(.+)-\w{5,10}-\w{5}"),
+    "StatefulSet": re.compile(r"(.+)-\d+"),
+    "DaemonSet": re.compile(r"(.+)-\w{5}"),
+}
+"""How each controller names its pods. A table row has no owner references."""
 _FAILING = {
     "node": ("node", "not Ready"),
     "machine": ("machine", "not ready"),
@@ -24,15 +39,24 @@ _FAILING = {
     "service": ("service", "unhealthy"),
     "tunnel": ("tunnel", "down"),
     "seal": ("Vault server", "sealed"),
+    "autopilot": ("Vault Raft member", "unhealthy"),
+    "instance": ("instance", "not running"),
+    "apiserver": ("API server", "not ready"),
     "pod": ("pod", "not ready"),
+    **{CHECK_KINDS[kind]: (kind, "not ready") for kind in CONTROLLERS},
 }
 _PASSING = {"node": "Ready", "machine": "ready", "tunnel": "up", "seal": "unsealed", "pod": "ready"}
 _MAX_NAMES = 3
+_MAX_PROOFS = 3
 
 
 @dataclass(frozen=True)
 class Check:
-    """The status of one object at capture. `since` is its last transition in Unix seconds, if known."""
+    """The status of one object at capture.
+
+    `since` is its last transition in Unix seconds, if known. `record` leads to its owners and events in the snapshot.
+    `other_proofs` are the other lines that show the object failing.
+    """
 
     kind: str
     name: str
@@ -42,6 +66,12 @@ class Check:
     since: float | None
     proof: str
     namespace: str = ""
+    record: Record | None = field(default=None, compare=False)
+    other_proofs: tuple[str, ...] = ()
+
+    @property
+    def proofs(self) -> tuple[str, ...]:
+        return self.proof, *self.other_proofs
 
     @property
     def label(self) -> str:
@@ -58,7 +88,8 @@ class Check:
             "healthy": self.healthy,
             "status": self.status,
             "since": None if self.since is None else rfc3339(self.since),
-            "proof": [self.proof],
+            "proof": list(self.proofs),
+            "namespace": self.namespace,
         }
 
 
@@ -66,12 +97,15 @@ class Check:
 class Capture:
     """Status checks, and the time in Unix seconds at which the evidence ends (NaN if nothing has a timestamp).
 
-    `checked_at` is the latest node heartbeat, or `at` without one. The checks say nothing about later log lines.
+    `checked_at` is the time of the snapshot, else the latest node heartbeat, else `at`. The checks say nothing about
+    later log lines.
     """
 
     checks: tuple[Check, ...] = ()
     at: float = math.nan
     checked_at: float = math.nan
+    snapshot: Snapshot = field(default_factory=Snapshot, compare=False, repr=False)
+    scope: Scope = field(default_factory=Scope)
 
     @cached_property
     def failing(self) -> tuple[Check, ...]:
@@ -79,29 +113,41 @@ class Capture:
 
     @cached_property
     def nodes_healthy(self) -> bool:
-        """Whether node or service status was captured, and everything except pods passes."""
+        """Whether node or service status was captured, and everything except workloads passes."""
         stated = any(check.kind in ("node", "machine", "service") for check in self.checks)
-        return stated and all(check.kind == "pod" for check in self.failing)
+        return stated and all(check.kind in ("pod", *_CONTROLLER_CHECKS) for check in self.failing)
+
+    @property
+    def passing(self) -> bool:
+        """Whether node or service status was captured, and every check passes."""
+        return self.nodes_healthy and not self.failing
 
     @property
     def healthy(self) -> bool | None:
-        return False if self.failing else self.nodes_healthy or None
+        """Whether the cluster is healthy; None if no check fails, but a part that was not read could."""
+        if self.failing:
+            return False
+        return True if self.passing and self.scope.complete else None
 
     def summary(self) -> str:
-        """Describe the nodes and everything that fails, one sentence per kind of object."""
+        """Describe the nodes and what fails, one sentence per kind of object."""
+        # Controllers mostly repeat what their pods show.
+        pods_fail = any(check.kind == "pod" for check in self.failing)
+        shown = [check for check in self.checks if not (pods_fail and check.kind in _CONTROLLER_CHECKS)]
+        few = sum(not check.healthy for check in shown) <= _MAX_NAMES
         sentences: list[str] = []
         for kind, (noun, problem) in _FAILING.items():
-            checks = [check for check in self.checks if check.kind == kind]
+            checks = [check for check in shown if check.kind == kind]
             failing = [check.label for check in checks if not check.healthy]
             passing = _PASSING.get(kind, "healthy")
             if not checks or (sentences and not failing):
                 continue
             if len(checks) == 1:
-                noun = noun if kind in ("etcd", "seal") else noun.capitalize()
+                noun = noun if kind == "etcd" else noun[0].upper() + noun[1:]
                 sentences.append(f"{noun} {checks[0].label} is {problem if failing else passing}.")
             elif failing:
                 count = f"{len(failing)} of {len(checks)} {noun}s {'is' if len(failing) == 1 else 'are'}"
-                names = f": {', '.join(failing)}" if len(self.failing) <= _MAX_NAMES else ""
+                names = f": {', '.join(failing)}" if few else ""
                 sentences.append(f"{count} {problem}{names}.")
             else:
                 every = "Both" if len(checks) == 2 else f"All {len(checks)}"
@@ -114,61 +160,126 @@ class Capture:
             "summary": self.summary(),
             "healthy": self.healthy,
             "checks": [check.to_dict() for check in self.checks],
+            "coverage": self.scope.to_dict(),
         }
 
 
-def capture_state(evidence: Evidence, at: float) -> Capture:
-    """Return the latest status of each object in evidence that ends at `at`."""
-    latest: dict[tuple[str, ...], Check | None] = {}
-    heartbeats = []
-    for row in as_said(row for row in evidence.rows if row.keys.get("capture") in tuple(_FAILING)):
-        kind, name = str(row.keys["capture"]), str(row.keys.get("name", row.component))
-        node = evidence.name(row.keys["node"]) if row.keys.get("node") else row.component
-        if kind in ("node", "machine"):
-            name = node = evidence.name(name) if kind == "node" else node
-        if kind == "node" and (seen := _time(row, "seen")) is not None and row.keys.get("healthy"):
-            heartbeats.append(seen)
-        namespace, healthy = str(row.keys.get("namespace", "")), _verdict(row, at)
-        status = str(row.keys.get("status", ""))
-        check = Check(kind, name, node, bool(healthy), status, _time(row, "since"), row.evidence, namespace)
-        key = kind, name, node if kind in ("service", "tunnel") else namespace
-        latest[key] = None if healthy is None else check
-    checks = tuple(filter(None, (latest[key] for key in sorted(latest))))
-    return Capture(checks, at, max(heartbeats, default=at))
+def capture_state(
+    snapshot: Snapshot, evidence: Evidence, at: float, not_read: Sequence[NotRead] = ()
+) -> Capture:
+    """Return the status of each object in a snapshot. `at` is the last timestamp of the evidence, or NaN."""
+    if snapshot.at is not None and not at > snapshot.at:
+        at = snapshot.at
+    starting = {pod for pod in snapshot.of("Pod") if _is_starting(pod, at)}
+    rolling_out = {_controller(snapshot, pod) for pod in starting}
+    failed_copies = grouped(
+        (one for one in snapshot.superseded if one.health.state == "down"), lambda one: one.key
+    )
+    checks, undecided = [], []
+    for record in _checked_records(snapshot):
+        health = snapshot.health(record)
+        in_rollout = health.state == "degraded" and record.key in rolling_out
+        if health.state == "unknown" or record in starting or in_rollout:
+            undecided.append(record)
+        else:
+            checks.append(_check(record, health, failed_copies.get(record.key, ()), evidence))
+    checks.sort(key=lambda one: (one.kind in _CONTROLLER_CHECKS, one.kind, one.name, one.namespace, one.node))
+
+    ready = (node.condition("Ready") for node in snapshot.of("Node") if node.health.state == "up")
+    heartbeats = filter(None, (_plausible(unix_time(one.get("lastHeartbeatTime"))) for one in ready))
+    checked_at = snapshot.at or max(heartbeats, default=at)
+    return Capture(tuple(checks), at, checked_at, snapshot, scope_of(snapshot, not_read, undecided))
 
 
-def _time(row: Row, key: str) -> float | None:
-    value = row.keys.get(key)
-    return float(value) if isinstance(value, int | float) and 0 < value < 1e11 else None
+def _checked_records(snapshot: Snapshot) -> Iterator[Record]:
+    """Yield one record for each object whose state bears on the cluster's current health."""
+    disconnected = {one.node for one in snapshot.of("OmniMachine") if one.health.state == "down"}
+    for record in snapshot:
+        stale = record.kind == "TalosMachine" and record.name in disconnected
+        if record.kind in CHECK_KINDS and not stale and not _is_irrelevant(record):
+            yield record
 
 
-def _verdict(row: Row, at: float) -> bool | None:
-    """Return whether an object is healthy, or None if it says nothing about the cluster's current health."""
-    keys = row.keys
-    if keys.get("healthy") is not False:
-        return True if keys.get("healthy") else None
-    # Terminated pods stay in the API until they are garbage collected, often for months.
-    if keys.get("phase") in ("Failed", "Succeeded") or keys.get("owner") == "Job":
-        return None
-    status, since = str(keys.get("status", "")).lower(), _time(row, "since")
-    # An extension service without its optional configuration waits indefinitely.
-    if keys["capture"] == "service" and str(keys.get("name")).startswith("ext-") and "waiting" in status:
-        return None
-    starting = keys["capture"] == "pod" and status.startswith(_STARTING) and not keys.get("restarts")
-    return None if starting and since is not None and at - since < STARTING_S else False
+def _is_irrelevant(record: Record) -> bool:
+    health = record.health
+    if record.kind == "Pod":
+        # Failed pods stay in the API until they are garbage collected, often for months.
+        of_job = record.owner is not None and record.owner[0] == "Job"
+        return record.status.get("phase") == "Failed" or (of_job and health.state == "down")
+    if record.kind == "TalosService":
+        # An extension service without its optional configuration waits indefinitely.
+        unconfigured = record.name.startswith("ext-") and health.reason == "Waiting"
+        return unconfigured or (health.state == "unknown" and health.reason == "Stopped")
+    if record.kind == "EC2Instance":
+        return record.status.get("phase") == "terminated"
+    # Being connected to Omni does not make a machine ready.
+    return record.kind == "OmniMachine" and health.state != "down"
+
+
+def _is_starting(pod: Record, at: float) -> bool:
+    restarted = any(one.get("restartCount") for one in mappings(pod.status.get("containerStatuses")))
+    since = pod.health.since
+    return pod.health.reason in _STARTING and not restarted and since is not None and at - since < STARTING_S
+
+
+def _plausible(time: float | None) -> float | None:
+    """Discard Go's zero time and other timestamps that cannot be real."""
+    return time if time is not None and 0 < time < 1e11 else None
+
+
+def _check(record: Record, health: Health, failed_copies: Sequence[Record], evidence: Evidence) -> Check:
+    kind, name = CHECK_KINDS[record.kind], record.name
+    node = evidence.name(record.node) if record.node else ""
+    if kind in ("node", "machine"):
+        name = node = node or evidence.name(name)
+    elif kind == "pod" and not node and evidence.names.static_pod_node(name):
+        node = evidence.name(f"pod/{name}")
+    namespace = "" if record.kind in SYSTEM_KINDS else str(record.get("metadata", "namespace") or "")
+    healthy = health.state in ("up", "finished")
+    since = _plausible(health.since)
+    status = health.reason + (",SchedulingDisabled" if record.get("spec", "unschedulable") else "")
+    others = () if healthy else tuple(copy.source for copy in failed_copies[:_MAX_PROOFS])
+    return Check(kind, name, node, healthy, status, since, record.source, namespace, record, others)
+
+
+def _controller(snapshot: Snapshot, pod: Record) -> Key | None:
+    """Return the key of a pod's Deployment, StatefulSet or DaemonSet."""
+    if pod.owner and (owner := snapshot.find(*pod.owner)):
+        return owner.key if owner.kind in CONTROLLERS else owner.owner
+    for kind, pattern in _POD_NAMES.items():
+        if match := pattern.fullmatch(pod.name):
+            # A row without a NAMESPACE column is filed under "default".
+            owner = snapshot.find(kind, pod.namespace, match[1]) or snapshot.find(kind, "default", match[1])
+            if owner and owner.get("metadata", "namespace") in ("", pod.namespace):
+                return owner.key
+    return None
 
 
 def unreported(capture: Capture, found: Sequence[Finding], evidence: Evidence) -> Iterator[Finding]:
-    """Yield a symptom for each failing check that no finding cites."""
+    """Yield a symptom for each failing check that no finding cites, unless its node or its pods account for it."""
     cited = {place for one in found if fault_of(one) for place in one.proof}
+    pods = (check.record for check in capture.failing if check.kind == "pod" and check.record)
+    with_failing_pods = {_controller(capture.snapshot, pod) for pod in pods}
     for check in capture.failing:
-        if check.proof not in cited:
-            noun, problem = _FAILING[check.kind]
-            since = capture.at if check.since is None else check.since
-            start = (since, since) if math.isfinite(since) else UNKNOWN
-            component = check.name if check.kind == "pod" else check.node or check.name
-            text = f"{noun} {check.label} is {problem} at capture: {check.status}".removesuffix(": ")
-            fault = "ends-again" if "CrashLoopBackOff" in check.status else "unhealthy"
-            details = identify(component, evidence)
-            details |= {"pod": check.name, "namespace": check.namespace} if check.namespace else {}
-            yield finding(fault, component, text, (), start=start, proof=(check.proof,), details=details)
+        follows = check.status == "NodeNotReady" or (check.record and check.record.key in with_failing_pods)
+        if cited.isdisjoint(check.proofs) and not follows:
+            yield _symptom(check, capture.at, evidence)
+
+
+def _symptom(check: Check, at: float, evidence: Evidence) -> Finding:
+    noun, problem = _FAILING[check.kind]
+    since = at if check.since is None else check.since
+    start = (since, since) if math.isfinite(since) else UNKNOWN
+    text = f"{noun} {check.label} is {problem} at capture: {check.status}".removesuffix(": ")
+    if check.kind in _CONTROLLER_CHECKS:
+        fault, component = "replicas-unavailable", f"{check.kind}/{check.name}"
+        details = {"namespace": check.namespace} if check.namespace else {}
+    else:
+        fault = "ends-again" if "CrashLoopBackOff" in check.status else "unhealthy"
+        component = check.name if check.kind == "pod" else check.node or check.name
+        details = identify(component, evidence)
+        if check.namespace:
+            details |= {"pod": check.name, "namespace": check.namespace}
+        if check.kind in ("service", "etcd"):
+            details["program"] = check.name if check.kind == "service" else "etcd"
+    return finding(fault, component, text, (), start=start, proof=check.proofs, details=details)

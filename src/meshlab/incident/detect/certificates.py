@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from meshlab.incident.detect.bursts import bursts, finding, subject
 from meshlab.incident.detect.clocks import OFF_S, ahead, rejections, to_limit
 from meshlab.incident.detect.interface import Evidence, Finding
+from meshlab.incident.detect.subjects import failing_program
 from meshlab.incident.detect.words import clock, day, times
 from meshlab.incident.parse.timestamps import full
 from meshlab.model.units import duration
@@ -22,7 +23,8 @@ def expired(evidence: Evidence) -> Iterator[Finding]:
         text = f"a certificate expired on {when}: {machine or 'a program'} rejected it {duration(late)} later"
         if off.get(machine, late) > late:
             text += f"; but its clock is {duration(off[machine])} ahead, so it may still be valid"
-        yield finding("certificate", machine, text, rows)
+        program = failing_program(rows[0])
+        yield finding("certificate", machine, text, rows, details={"program": program} if program else {})
 
 
 def shown(evidence: Evidence) -> Iterator[Finding]:

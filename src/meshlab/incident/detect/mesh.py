@@ -81,7 +81,7 @@ def _down(evidence: Evidence, seen: Mapping[Pair, Sequence[Row]]) -> Iterator[Fi
             continue
         text = f"{joined(pair)} have no working KubeSpan tunnel"
         text += _shaken(rows)
-        if not any(row.keys.get("received") for row in rows):
+        if all(row.keys.get("received") == 0 for row in rows):
             text += ", and neither end received anything" * (len(rows) > 1) + " (receiveBytes 0)"
         if any(_rotates(row) for row in rows):
             text += "; their endpoints rotate"

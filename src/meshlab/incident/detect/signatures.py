@@ -29,7 +29,7 @@ from meshlab.incident.detect.interface import (
     span,
 )
 from meshlab.incident.detect.kubernetes.pods import pod_of, workload_of
-from meshlab.incident.detect.subjects import identify
+from meshlab.incident.detect.subjects import failing_program, identify
 from meshlab.incident.detect.values import whole
 from meshlab.incident.detect.words import first, short, times
 from meshlab.incident.parse.blocks import ANSI
@@ -179,13 +179,15 @@ def _finding(
 ) -> Finding:
     fault, count = burst[0].fault, _count(burst)
     decisive = min(burst, key=lambda match: fault.signatures.index(match.matcher.signature))
-    text = f"{fault.describe(name)} ({times(count)}): {_quote(decisive)}{_variants(burst)}"
+    details = _details(decisive)
+    title = fault.describe(name, details.get("program", ""))
+    text = f"{title} ({times(count)}): {_quote(decisive)}{_variants(burst)}"
     return replace(
         finding(fault, component, text, rows, decisive.row, confirmation),
         last=span(rows)[1] or UNKNOWN,
         count=count,
         corroborated=confirmation is not None,
-        details=_details(decisive),
+        details=details,
         definition=None if fault.group else fault,
     )
 
@@ -226,4 +228,6 @@ def _details(match: Match) -> dict[str, str]:
     details = endpoint.groupdict() if endpoint else {}
     if match.fault.subject == "pod":
         details |= _pod(match)
+    if "{program}" in match.fault.title and (program := failing_program(match.row)):
+        details["program"] = program
     return details | patterns.captures(match.matcher.signature, match.text)

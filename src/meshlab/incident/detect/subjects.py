@@ -7,9 +7,22 @@ import re
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.detect.vault.pods import is_pod, pod
 from meshlab.incident.parse.names import is_address
+from meshlab.incident.store.rows import Row
 from meshlab.incident.store.topology import STANDS_IN
 
 _ROUTABLE = re.compile(r"(?!127\.|169\.254\.)\d+(?:\.\d+){3}")
+_REPORTERS = ("kernel", "talos", "systemd", "kubectl", "kubernetes", "go")
+"""Writers that report the failures of other programs, and log formats that name no program."""
+
+
+def failing_program(row: Row) -> str:
+    """Return the program whose failure a row reports, or an empty string if the row does not identify it."""
+    if named := row.keys.get("container") or (row.actor == "talos" and row.keys.get("service")):
+        return str(named)
+    if row.actor == "talos" and row.keys.get("controller"):
+        return "Talos"
+    is_event = "reason" in row.keys and "object" in row.keys
+    return "" if is_event or row.actor in _REPORTERS else row.actor
 
 
 def identify(component: str, evidence: Evidence) -> dict[str, str]:

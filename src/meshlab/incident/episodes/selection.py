@@ -93,8 +93,11 @@ def _choose(episodes: Sequence[Document], at: float | None, within: tuple[float,
 
 def _headline(known: Document, episode: Document | None, captured: float) -> str:
     state = known["capture"]["summary"]
+    limit = known["capture"].get("coverage", {}).get("summary", "")
+    # A failure stands whatever else was not read.
+    lead = state if known["capture"]["healthy"] is False else f"{state} {limit}".strip()
     if episode is None:
-        return f"{state} No known failure pattern was found.".strip()
+        return f"{lead} No known failure pattern was found.".strip()
     start, end = _seconds(episode["from"]), _seconds(episode["to"])
     label = {True: "Earlier", False: "Ongoing", None: "Possibly ongoing"}[episode["resolved"]]
     if episode["resolved"] and not episode["notable"]:
@@ -108,7 +111,7 @@ def _headline(known: Document, episode: Document | None, captured: float) -> str
     if captured - end >= RETRY_S:
         last = "" if episode["resolved"] else "last logged "
         parts.append(f"{last}{_roughly(captured - end)} before {'capture' if state else 'the logs end'}")
-    return f"{state} {label}: {', '.join(parts)}.".strip()
+    return f"{lead} {label}: {', '.join(parts)}.".strip()
 
 
 def _roughly(seconds: float) -> str:

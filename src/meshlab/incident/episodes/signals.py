@@ -138,10 +138,11 @@ class _History:
         self._capture, self._baseline = capture, baseline
         self._rows = {match.row.evidence: match.row for match in evidence.matched}
         self._rows |= {row.evidence: row for row in evidence.rows}
-        self._failing = {check.proof: check for check in capture.failing}
+        self._failing = {place: check for check in capture.failing for place in check.proofs}
         self._checks: dict[tuple[str, str], Check] = {}
         self._status_files = {check.proof.rpartition(":")[0] for check in capture.checks}
-        self._namespaces = {check.namespace for check in capture.checks if check.namespace}
+        self._status_files |= {one.file for one in capture.snapshot.superseded if one.kind in ("Node", "Pod")}
+        self._namespaces = {check.namespace for check in capture.checks if check.kind == "pod"} - {""}
         self._nodes = {check.node for check in capture.checks if check.node}
         self._nodes |= {alias for node in self._nodes for alias in evidence.names.machines.get(node, ())}
         for check in capture.checks:
@@ -265,7 +266,7 @@ class _History:
         if check := self._check_of(signal):
             return check.healthy
         return (
-            signal.file in self._status_files
+            (signal.file in self._status_files and not self._capture.scope.gaps)
             or any(folder in self._namespaces or folder in self._nodes for folder in signal.file.split("/"))
             or (
                 signal.program in _NODE_PROGRAMS
@@ -300,18 +301,18 @@ class _History:
             error = signal.fault is not None or (
                 signal.burst is not None and signal.burst.template.level != "warning"
             )
-            unchecked = error and self._capture.healthy and logged < RETRY_S / 2
+            unchecked = error and self._capture.passing and logged < RETRY_S / 2
             if logged > timeout or (self._capture.checks and not signal.serious and not unchecked):
                 return True, quiet
             return None, "its log ends without showing a recovery"
-        if chronic and not persistent and (vouched or (self._capture.healthy and not signal.serious)):
+        if chronic and not persistent and (vouched or (self._capture.passing and not signal.serious)):
             return True, f"logged routinely, and {passing}"
         if vouched:
             if self._during_startup(signal) or not (signal.serious or signal.sustained):
                 return True, f"transient, and {passing}"
             if signal.role != "cause" or not (persistent or signal.sustained):
                 return None, f"logged shortly before capture, although {passing}"
-        if self._capture.healthy and not signal.serious:
+        if self._capture.passing and not signal.serious:
             return None, "logged shortly before capture by a program that no status check covers"
         if persistent or (signal.count > 1 and silence <= max(4 * interval, RETRY_S / 2)):
             return False, "no recovery is logged before the evidence ends"

@@ -269,6 +269,6 @@ class _Facts:
         seen = (sign for sign in explains if self._is_watched(sign) and sign.start[1] <= one.start[1])
         at = self._at(min(seen, key=lambda sign: sign.start, default=one))
         ends: Sequence[str] = one.component.split("--")
-        name = _fault(one).describe(one.component)
+        name = _fault(one).describe(one.component, one.details.get("program", ""))
         follows = tuple(dict.fromkeys((sign.kind, sign.component) for sign in explains))
         return Named(_key(one), name, tuple(ends), one.text, one.proof, at, probability, follows)

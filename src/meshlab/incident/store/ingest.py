@@ -15,11 +15,13 @@ from meshlab.incident.collect.files.places import about_node_file, node_folders
 from meshlab.incident.parse.names import Names
 from meshlab.incident.parse.parallel import readings
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import SECTION, UNPARSED, LineCounts, Piece, Run
+from meshlab.incident.parse.parsers.snapshot import SavedSnapshot
+from meshlab.incident.parse.records import OBJECT, SECTION, UNPARSED, LineCounts, Piece, Run
 from meshlab.incident.store.conclusions import conclude, span
 from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.origin import file_origin, section_origin
 from meshlab.incident.store.rows import ALWAYS
+from meshlab.incident.store.snapshot import FileObjects
 from meshlab.incident.store.spans import RING_BUFFER
 from meshlab.incident.store.store import FILE, Entry, Writer, entries, entry
 from meshlab.model import InputError
@@ -37,7 +39,7 @@ class Ingested:
 
     `tallies` says per file what became of its lines, `not_read` which files were not read and why, `clocks` what is
     known of each clock, `contradictions` which lines cannot both be right about time,
-    `names` which machine goes by which names; `sources` are the copies.
+    `names` which machine goes by which names; `sources` are the copies, and `objects` the snapshot records in them.
     """
 
     folder: Path
@@ -47,6 +49,7 @@ class Ingested:
     names: Names = field(repr=False)
     sources: Sequence[Source] = field(default=(), repr=False)
     contradictions: Sequence[str] = ()
+    objects: Sequence[FileObjects] = field(default=(), repr=False)
 
 
 def ingest(
@@ -77,6 +80,7 @@ def ingest(
     """
     names, clocks = Names(topology, given), Clocks(zone=zone, year=year)
     tallies: dict[str, LineCounts] = {}
+    objects: list[FileObjects] = []
     sources = opened(paths, folder)
     files = list(sources)
     nodes = node_folders(source.name for source in files)
@@ -85,24 +89,26 @@ def ingest(
             if progress:
                 progress(source.name)
             about = about_node_file(source.name, nodes) or source.about
-            _store(pieces, source, about, writer, names, clocks)
+            objects.append(FileObjects(source, tally))
+            _store(pieces, objects[-1], about, writer, names, clocks)
             tallies[source.name] = tally
     names.settle()
     settled = clocks.settled(lambda name: names.meant(name).component)
     conclude(folder, names, settled)
     left, kept = tuple(sources.not_read), tuple(sources.kept)
-    return Ingested(folder, tallies, left, settled.told(), names, kept, settled.contradictions)
+    return Ingested(folder, tallies, left, settled.told(), names, kept, settled.contradictions, objects)
 
 
 def _store(
     pieces: Iterable[Piece | Run],
-    source: Source,
+    objects: FileObjects,
     about: Mapping[str, str],
     writer: Writer[Entry],
     names: Names,
     clocks: Clocks,
 ) -> None:
-    """Store the records of one file, and show them to `names` and `clocks`."""
+    """Store the records of one file, and show them to `objects`, `names` and `clocks`."""
+    source = objects.source
     file, origin, command = source.name, file_origin(about), about.get("command", "")
     listing = command in ("talosctl processes", "talosctl mounts", "talosctl support")
     ring_buffer = source.size > RING_BUFFER and "program" in about
@@ -110,13 +116,17 @@ def _store(
         if isinstance(piece, Run):
             writer.put(entries(piece, file, clocks.follow(piece, file, origin.clock), origin))
             continue
-        if piece.form == SECTION:
+        if piece.reader == SavedSnapshot.name:
+            piece = piece._replace(form=OBJECT)
+        elif piece.form == SECTION:
             origin = section_origin(piece.said.fields, names) if piece.said.fields else file_origin(about)
         elif piece.form == UNPARSED and (
             listing or (ring_buffer and piece.line == 1 and not piece.said.stamp)
         ):
             # Neither a script in a process list nor the remnant of an overwritten line reports a failure.
             piece = piece._replace(said=LogRecord(piece.said.text, level="debug" if listing else ""))
+        if piece.said.state is not None:
+            objects.add(piece.said.state, piece.line)
         machine = _machine(piece) if piece.outer else ""
         names.see(piece.said, machine, origin.subject, file)
         clock = clocks.see(piece, file, machine or origin.clock)

@@ -1,6 +1,6 @@
 """Derive a cluster's topology from the evidence, for incidents that come without a spec.
 
-Node objects go through the ``kubectl`` importer, and the result is completed like any imported design, so every
+The snapshot's Nodes go through the importer, and the result is completed like any imported design, so every
 assumed value is listed in the `gaps` of its component.
 """
 
@@ -25,6 +25,7 @@ from meshlab.model.exchange.possible import possible
 from meshlab.model.exchange.stated import Part, Stated, few_enough, merge
 from meshlab.model.reading import parse_yaml_documents
 from meshlab.model.reading.shapes import mapping, mappings, text, texts
+from meshlab.model.snapshot import Detail, Snapshot
 from meshlab.model.spec import reference
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ _INVENTORY = "inventory: "
 """Prefix of the gap that marks a derived topology; unlike `origin`, gaps are saved with the spec."""
 _HEAD, _MAX_BYTES = 64 << 10, 16 << 20
 _RESOURCE = re.compile(
-    rb'type"?: ?"?(?:Members|Infos|PlatformMetadatas|KubeSpanPeerStatuses|SiderolinkStatuses)\.[\w.]*talos\.dev'
+    rb'type"?: ?"?(?:Members|Infos|PlatformMetadatas|SiderolinkStatuses)\.[\w.]*talos\.dev'
 )
 _CNI_LOG = re.compile(r"kube-system/.*\b(cilium|calico|flannel)\b")
 _MIN_UNLISTED = 3
@@ -59,7 +60,9 @@ def seen(names: Names, name: str) -> Topology:
     return complete(Stated(tuple(parts)), name, ORIGIN)
 
 
-def derived(read: Ingested, groups: Sequence[Mapping[str, Any]], provisional: Topology) -> Topology:
+def derived(
+    read: Ingested, snapshot: Snapshot, groups: Sequence[Mapping[str, Any]], provisional: Topology
+) -> Topology:
     """Return the topology that the evidence describes, or `provisional` if its control plane is unknown.
 
     `groups` holds the last known members of etcd and Vault.
@@ -68,8 +71,8 @@ def derived(read: Ingested, groups: Sequence[Mapping[str, Any]], provisional: To
     voters = {
         one["group"]: tuple(name_of(name.rpartition(" ")[2]) for name in one["voters"]) for one in groups
     }
-    stated = _inventory(read)
-    files = sorted({part.where.partition(": node ")[0] for part in stated.of(Machine)})
+    stated = _inventory(read, _from_snapshot(snapshot, voters.get("etcd", ())))
+    files = sorted({re.sub(r"(?::\d+)?: Node .*", "", part.where) for part in stated.of(Machine)})
     basis = f"nodes are taken from {', '.join(files[:2])}, as they were at capture"
     if not _control_plane(stated.parts):
         stated = merge([stated, _from_logs(read, voters.get("etcd", ()))])
@@ -82,7 +85,9 @@ def derived(read: Ingested, groups: Sequence[Mapping[str, Any]], provisional: To
     stated = replace(stated, parts=parts, versions=versions, doubts=(_INVENTORY + basis, *stated.doubts))
     try:
         few_enough([len(stated.of(Machine))], ORIGIN)
-        return possible(stated, stated.name or provisional.name.partition(".")[0], ORIGIN)
+        return possible(
+            stated, stated.name or name_of(snapshot.name) or provisional.name.partition(".")[0], ORIGIN
+        )
     except InputError:  # A contradictory inventory must not prevent the diagnosis.
         return provisional
 
@@ -109,26 +114,43 @@ def _control_plane(parts: Iterable[Part]) -> set[str]:
     return {part.name for part in parts if part.get("role") == "control-plane"}
 
 
-def _inventory(read: Ingested) -> Stated:
-    """Merge Node objects and Talos resources. Node objects take precedence."""
-    nodes, resources = [], {}
-    for source in read.sources:
-        objects = _objects(source)
-        own = [{**one, "kind": "Node"} for one in objects if "nodeInfo" in mapping(one.get("status"))]
-        if own:
-            from meshlab.model.exchange.files.kubectl import Kubectl
+def _from_snapshot(snapshot: Snapshot, voters: Sequence[str]) -> Stated:
+    """Return the machines and the overlay network of a snapshot."""
+    from meshlab.model.exchange.files.kubernetes.nodes import stated_nodes
+    from meshlab.model.exchange.files.kubernetes.objects import Index
 
-            document = json.dumps({"apiVersion": "v1", "kind": "List", "items": own}, default=str)
-            with suppress(InputError):
-                nodes.append(Kubectl().read(document, source.name, {}))
-        for one in objects:
+    records = [node for node in snapshot.of("Node") if "nodeInfo" in node.status]
+    records.sort(key=lambda node: (node.file, node.line))
+    nodes = Stated()
+    with suppress(InputError):
+        nodes = stated_nodes(Index(Snapshot(records)))
+    # Tables and descriptions are often pasted only in part.
+    printed = all(node.detail != Detail.FULL for node in records)
+    if printed and (len(records) == 1 or len(_control_plane(nodes.parts)) < len(voters)):
+        nodes = Stated()
+    parts = [
+        _machine(name_of(one.name), role, text(one.status.get("address")), one.file)
+        for one in snapshot.of("TalosMachine")
+        if not records and (role := text(one.status.get("role")))
+    ]
+    # `wg show` also lists peers, of any WireGuard interface.
+    peers = [peer for peer in snapshot.of("KubeSpanPeer") if "wireguard" not in peer.status]
+    parts += [Part(Overlay, "kubespan", where=peer.file) for peer in peers[:1]]
+    return merge([nodes, Stated(tuple(parts))])
+
+
+def _inventory(read: Ingested, nodes: Stated) -> Stated:
+    """Add the Talos resources that a snapshot has no records for. `nodes` takes precedence."""
+    resources = {}
+    for source in read.sources:
+        for one in _objects(source):
             metadata = mapping(one.get("metadata"))
             kind = text(metadata.get("type")).partition(".")[0]
             node = text(one.get("node")) or source.about.get("machine", "")
             # Every node repeats the cluster-wide resources.
             key = kind, node if kind == "PlatformMetadatas" else text(metadata.get("id"))
             resources[key] = mapping(one.get("spec")), source.name
-    stated = merge([*nodes, *(_resource(*key, *value) for key, value in resources.items())])
+    stated = merge([nodes, *(_resource(*key, *value) for key, value in resources.items())])
     machines = {key: part for part in stated.of(Machine) for key in (part.name, part.get("address"))}
     placements = [
         _placement(machine.name, *value)
@@ -140,21 +162,21 @@ def _inventory(read: Ingested) -> Stated:
 
 
 def _objects(source: Source) -> list[dict[str, Any]]:
-    """Return the objects of a file that starts with Node objects or relevant Talos resources."""
+    """Return the objects of a file that starts with relevant Talos resources."""
     with source.path.open("rb") as file:
         head = file.read(_HEAD)
-        if b"metadata" not in head[:1024] or not (_RESOURCE.search(head, 0, 1024) or b"nodeInfo" in head):
+        if b"metadata" not in head[:1024] or not _RESOURCE.search(head, 0, 1024):
             return []
         content = (head + file.read(_MAX_BYTES)).decode("utf-8-sig", "replace").lstrip()
     documents = []
     with suppress(InputError, ValueError, RecursionError):
         if not content.startswith("{"):
             documents = parse_yaml_documents(content, source.name)
-        while content.startswith("{"):  # `kubectl cluster-info dump` continues with logs
+        while content.startswith("{"):
             document, end = json.JSONDecoder().raw_decode(content)
             documents.append(document)
-            content = "" if "items" in document else content[end:].lstrip()
-    return [one for document in mappings(documents) for one in mappings(document.get("items", [document]))]
+            content = content[end:].lstrip()
+    return mappings(documents)
 
 
 def _resource(kind: str, identity: str, spec: Mapping[str, Any], file: str) -> Stated:
@@ -168,8 +190,6 @@ def _resource(kind: str, identity: str, spec: Mapping[str, Any], file: str) -> S
         version = version_of(text(spec.get("operatingSystem")).removeprefix("Talos (").removesuffix(")"))
         machine = _machine(name_of(identity), role, next(iter(addresses), ""), file, *doubts)
         return Stated((machine,), {"talos": version} if version else {}, places={"talos": file})
-    if kind == "KubeSpanPeerStatuses":
-        return Stated((Part(Overlay, "kubespan", where=file),))
     if kind == "SiderolinkStatuses" and spec.get("host"):
         return Stated(
             (Part(Orchestrator, "omni", {}, file, ("hosted: SideroLink is in use; assuming Omni",)),)

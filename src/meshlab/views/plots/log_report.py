@@ -17,7 +17,12 @@ from meshlab.views.plots.lanes import lanes_drawn
 
 
 def render_log_report(
-    folder: Path, known: Summary, at: Path, played: Simulated | NotSimulated | None = None
+    folder: Path,
+    known: Summary,
+    at: Path,
+    played: Simulated | NotSimulated | None = None,
+    *,
+    links: bool = True,
 ) -> tuple[str, str]:
     """Return the report as self-contained HTML, and as Markdown with links relative to the folder `at`."""
     incident, records = Incident.load(folder), lines(folder)
@@ -32,4 +37,4 @@ def render_log_report(
 
         states = worst_states(episode_of(incident, known))
         figures["topology"] = png(plot_topology(incident.topology, timeline_state=states))
-    return html(page, figures, script() if records else ""), markdown(page, at=at)
+    return html(page, figures, script() if records else ""), markdown(page, at=at, links=links)

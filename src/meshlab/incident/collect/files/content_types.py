@@ -11,8 +11,8 @@ from meshlab.model.reading.streams import Stream
 
 HEAD = 4096
 """Bytes that are looked at."""
-OURS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-)')
-"""How a file begins that meshlab wrote about an incident; an observer's samples are evidence."""
+OURS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-|snapshot-)')
+"""How a file begins that meshlab wrote about an incident; an observer's samples and a snapshot are evidence."""
 
 _ENCRYPTED = (
     "is encrypted with age, as talosctl and omnictl support do by default: decrypt it (age --decrypt -i KEY), "

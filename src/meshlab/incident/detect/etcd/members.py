@@ -173,7 +173,9 @@ def came_back_empty(evidence: Evidence) -> Iterator[Finding]:
 
 def in_maintenance(evidence: Evidence) -> Iterator[Finding]:
     """A voter whose machine is in maintenance mode: it was reset, or lost its disk, without leaving etcd."""
-    statuses = as_said(row for row in evidence.rows if row.keys.get("capture") == "machine")
+    statuses = as_said(
+        row for row in evidence.rows if row.keys.get("capture") == "machine" and "stage" in row.keys
+    )
     for machine, row in {row.component: row for row in statuses}.items():
         known = configurations(evidence) if row.keys.get("stage") == "maintenance" else ()
         if known and machine in map(evidence.name, known[-1].voters):

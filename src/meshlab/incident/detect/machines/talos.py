@@ -67,7 +67,13 @@ def restarted(evidence: Evidence) -> Iterator[Finding]:
         text += f" and exited {times(len(ends))}"
         proof = places([(unasked or ends)[-1], *starts])
         yield finding(
-            "crash", machine, text, rows, proof=proof, count=len(starts), details={"service": service}
+            "crash",
+            machine,
+            text,
+            rows,
+            proof=proof,
+            count=len(starts),
+            details={"service": service, "program": service},
         )
 
 
@@ -86,7 +92,14 @@ def unwell(evidence: Evidence) -> Iterator[Finding]:
             text = f"{service} on {machine} is running but fails its health check{f': {why}' if why else ''}"
             fault, component = ("etcd-mute", "etcd") if service == "etcd" else ("unhealthy", machine)
             yield finding(
-                fault, component, text, rows, kind="unhealthy", end=rows.open_end, proof=places(rows[-1:])
+                fault,
+                component,
+                text,
+                rows,
+                kind="unhealthy",
+                end=rows.open_end,
+                proof=places(rows[-1:]),
+                details={"program": service},
             )
 
 

@@ -14,13 +14,14 @@ from meshlab.incident.parse.parsers.interface import (
     Family,
     Item,
     LogRecord,
-    captured,
     json_object,
     objects,
 )
 from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.parsers.words import FAILURES, NO_MEANING, Meaning, Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, full, slashed, span, unit
+from meshlab.model.snapshot import Health, system_record
 
 _WORDS = Words("etcd.server")
 _ENDED = Meaning("crash", "critical")
@@ -378,5 +379,8 @@ def _status(cells: Mapping[str, str]) -> LogRecord:
     of = cells.get("node") or cells.get("endpoint", "")
     leaderless = "leader" in cells and hexadecimal(cells["leader"]) == "0"
     problem = alarm["alarm"] if alarm else errors or ("no leader" if leaderless else "")
-    fields |= captured("etcd", of, not problem, problem or ("learner" if learner else "voter"))
-    return LogRecord(f"etcd member {member}: {', '.join(parts)}", None, level, "etcd", of, kind, fields)
+    health = Health("down", problem) if problem else Health("up", "learner" if learner else "voter")
+    message = LogRecord(f"etcd member {member}: {', '.join(parts)}", None, level, "etcd", of, kind, fields)
+    return with_state(
+        message, system_record("EtcdMember", of, health, "", node=of, id=member, learner=learner)
+    )

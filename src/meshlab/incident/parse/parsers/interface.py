@@ -10,6 +10,7 @@ import orjson
 
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.timestamps import Stamp
+from meshlab.model.snapshot import Record
 
 Item = Mapping[str, Any]
 NOTHING: Mapping[str, Any] = {}
@@ -46,6 +47,8 @@ class LogRecord(NamedTuple):
         Which lines below belong to this one, where only its reader knows them (a ping's replies, a panic's words):
         those that this matches at their beginning. All of them together are read again, joined by newlines.
         It is not asked where a wrapper stands around the line, as it would stand around those below too.
+    state
+        The snapshot record of the object that it describes.
     """
 
     text: str
@@ -59,6 +62,7 @@ class LogRecord(NamedTuple):
     inner: str = ""
     cut: bool = False
     more: re.Pattern[str] | None = None
+    state: Record | None = None
 
 
 NAMES = frozenset(
@@ -68,15 +72,6 @@ NAMES = frozenset(
     )
 )
 """Fields that name somebody: by them it is learnt who is who."""
-
-
-def captured(what: str, name: str, healthy: bool | None, status: str, **more: Any) -> dict[str, Any]:
-    """Return the fields of a record that gives the state of something when the evidence was captured.
-
-    `what` is node, service, pod, etcd, seal, tunnel or machine. `healthy` is None if it is unknown.
-    """
-    known = {key: value for key, value in more.items() if value not in (None, "")}
-    return {"capture": what, "name": name, "healthy": healthy, "status": status, **known}
 
 
 def json_object(text: str) -> dict[str, Any] | None:

@@ -15,6 +15,7 @@ from meshlab.incident.parse.parsers.kubernetes import Kubernetes
 from meshlab.incident.parse.parsers.omni import Omni
 from meshlab.incident.parse.parsers.own import Own
 from meshlab.incident.parse.parsers.prometheus import Prometheus
+from meshlab.incident.parse.parsers.snapshot import SavedSnapshot
 from meshlab.incident.parse.parsers.talos import Talos
 from meshlab.incident.parse.parsers.vault import Vault
 
@@ -33,6 +34,7 @@ READERS: tuple[Reader, ...] = (
     Host(),
     Containers(),
     Kubernetes(),
+    SavedSnapshot(),
 )
 """Ethereum comes before etcd: the JSON of Lighthouse has the keys of etcd's, and is known by its levels. Talos comes
 before the host: its lines stand in the kernel's log."""

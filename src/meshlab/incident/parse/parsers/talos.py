@@ -14,11 +14,12 @@ from typing import Any
 import orjson
 
 from meshlab.incident.parse.parsers.host.reader import said_by
-from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Family, Item, LogRecord, captured
+from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Family, Item, LogRecord
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.parsers.sidero.machine import CHANGING, SERVICE_LOG, in_words, sequence, service
-from meshlab.incident.parse.parsers.sidero.resources import PEER_DOWN_S, resource
+from meshlab.incident.parse.parsers.sidero.resources import resource
 from meshlab.incident.parse.parsers.sidero.talosctl import form, row
+from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.parsers.words import FAILURES, Words, level_of
 from meshlab.incident.parse.timestamps import (
     Stamp,
@@ -29,6 +30,8 @@ from meshlab.incident.parse.timestamps import (
     spelled_span,
     unix,
 )
+from meshlab.model.snapshot import Health, system_record
+from meshlab.model.snapshot.files.talos import PEER_DOWN_S
 from meshlab.model.units import GO_UNITS
 
 _WORDS = Words("talos.machined")
@@ -336,13 +339,14 @@ def _tunnel(text: str, match: re.Match[str]) -> LogRecord:
     received, sent = (_bytes(part) for part in (told.get("transfer", "") + ",").split(",")[:2])
     fields = {"key": match[2], "state": state, "endpoint": told.get("endpoint", ""), "handshake_ago": ago}
     fields |= {"received": received, "sent": sent, "allowed": told.get("allowed ips", "")}
-    fields |= captured("tunnel", match[2], state == "up", state, age=ago)
     shaken = "no handshake yet" if ago is None else f"last handshake {ago:.0f} s ago"
     whole = f"tunnel to {match[2]}: {state}, {shaken}, {received} B received, {sent} B sent"
     level = "info" if state == "up" else "warning"
-    return LogRecord(
+    message = LogRecord(
         f"{whole}, endpoint {fields['endpoint'] or 'unknown'}", None, level, "wireguard", "", "mesh", fields
     )
+    peer = system_record("KubeSpanPeer", match[2], Health(state, state), "", wireguard=True)
+    return with_state(message, peer, age=ago)
 
 
 _OF_TABLE = re.compile(r"\s|\}")

@@ -16,11 +16,11 @@ from meshlab.incident.parse.parsers.interface import (
     Family,
     Item,
     LogRecord,
-    captured,
     folded_keys,
     objects,
 )
 from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.parsers.words import (
     FAILURES,
     NO_MEANING,
@@ -30,6 +30,7 @@ from meshlab.incident.parse.parsers.words import (
     level_of,
 )
 from meshlab.incident.parse.timestamps import Stamp, full, rfc3339, slashed, span
+from meshlab.model.snapshot import Health, Record, system_record
 
 _WORDS = Words("vault.server")
 _LINE = re.compile(
@@ -353,8 +354,15 @@ def _status(item: Item) -> LogRecord:
     text += f", version {item['version']}" if item.get("version") else ""
     kind = "sealed" if sealed or not item["initialized"] else "state"
     status = "not initialized" if not item["initialized"] else "sealed" if sealed else "unsealed"
-    fields |= captured("seal", str(item.get("pod", "")), kind == "state", status)
-    return LogRecord(text, stamp, "error" if kind == "sealed" else "info", "vault", "", kind, fields)
+    message = LogRecord(text, stamp, "error" if kind == "sealed" else "info", "vault", "", kind, fields)
+    return with_state(message, _server_record(str(item.get("pod", "")), status))
+
+
+def _server_record(name: str, status: str) -> Record:
+    unsealed = status == "unsealed"
+    return system_record(
+        "VaultServer", name, Health("up" if unsealed else "down", status), "", sealed=not unsealed
+    )
 
 
 def _sheet(item: Item) -> LogRecord:
@@ -365,7 +373,6 @@ def _sheet(item: Item) -> LogRecord:
     fields = {_key(str(key).lower()): value for key, value in item.items() if key not in ("Key", "---")}
     fields.pop("unseal_nonce", None)
     sealed = fields["sealed"] == "true"
-    fields |= captured("seal", "", not sealed, "sealed" if sealed else "unsealed")
     text = (
         f"Vault is sealed, {fields.get('unseal_progress', '?')} keys given" if sealed else "Vault is unsealed"
     )
@@ -373,9 +380,10 @@ def _sheet(item: Item) -> LogRecord:
         leader = fields.get("active_node_address", "")
         text += f", {fields['ha_mode']}" + (f" (active is {leader})" if leader else "")
     text += f", version {fields['version']}" if "version" in fields else ""
-    return LogRecord(
+    message = LogRecord(
         text, None, "error" if sealed else "info", "vault", "", "sealed" if sealed else "state", fields
     )
+    return with_state(message, _server_record("", "sealed" if sealed else "unsealed"))
 
 
 def _member(server: str, address: str, state: str, voter: bool) -> LogRecord:

@@ -20,7 +20,16 @@ from meshlab.model.units import duration
 
 MAX_QUOTE = 600
 _FURTHER_QUOTES = 4
-_CHECKED = {"etcd": "etcd members", "seal": "Vault servers", "machine": "Talos machines"}
+_CHECKED = {
+    "deployment": "Deployments",
+    "statefulset": "StatefulSets",
+    "daemonset": "DaemonSets",
+    "apiserver": "API servers",
+    "autopilot": "Vault Raft members",
+    "etcd": "etcd members",
+    "seal": "Vault servers",
+    "machine": "Talos machines",
+}
 _REASONS = {"node-specific": "not on its peers: ", "background": ""}
 
 
@@ -70,6 +79,18 @@ def state(summary: Summary) -> list[Entry]:
         since = f" since {times(check['since'])}" if check["since"] else ""
         text = f"{check['kind']} {check['name']}{node}{since}: {excerpt(check['status'], 200)}"
         entries.append(Entry(text, tuple(check["proof"][:1])))
+    return entries
+
+
+def coverage(summary: Summary) -> list[Entry]:
+    """Return what the state at capture covers, then each gap. Stores of earlier releases do not record this."""
+    scope = summary["capture"].get("coverage")
+    if not scope:
+        return []
+    entries = [Entry(f"unknown: {excerpt(gap, 300)}") for gap in scope["gaps"]]
+    if scope["covered"]:
+        rest = f". Not checked: {', '.join(scope['not_covered'])}" if scope["not_covered"] else ""
+        entries.insert(0, Entry("; ".join(scope["covered"]) + rest))
     return entries
 
 

@@ -64,6 +64,7 @@ def log_report(
         replace(entry, text=entry.text if number else f"{label}: {entry.text}")
         for label, entries in (
             ("State", content.state(summary)),
+            ("Coverage", content.coverage(summary)),
             ("Episode", content.current_episode(summary)),
         )
         for number, entry in enumerate(limited(entries, 3, "State at capture"))
@@ -76,6 +77,8 @@ def log_report(
         "Other episodes": content.other_episodes(summary),
     }
     background = content.messages(summary, background=True)
+    coverage = [replace(entry, text=f"Coverage: {entry.text}") for entry in content.coverage(summary)]
+    state = [*content.state(summary)[:MAX_ROWS], *coverage[:MAX_ROWS], *content.members(summary)]
     sections = (
         Section(
             "Summary",
@@ -95,7 +98,7 @@ def log_report(
         Section(
             "Changes and commands", (*_facts(findings, times, changes=True), *_commands(incident.rows, times))
         ),
-        Section("State at capture", _blocks([*content.state(summary)[:MAX_ROWS], *content.members(summary)])),
+        Section("State at capture", _blocks(state)),
         *_cluster(incident),
         Section("Background messages", _blocks(limited(background, MAX_ENTRIES)), folded=True),
         Section("Findings outside this episode", _other_findings(summary, times), folded=True),

@@ -9,12 +9,18 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, captured
+from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import events
 from meshlab.incident.parse.parsers.kubernetes.fields import about, number, part, parts, when
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES
+from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.parsers.words import NO_MEANING
 from meshlab.incident.parse.timestamps import Stamp
+from meshlab.model.reading import plain
+from meshlab.model.snapshot import Record, kubernetes_record
+from meshlab.model.snapshot.files.descriptions import described_records
+from meshlab.model.snapshot.files.objects import kind_by_shape
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 _GOOD = frozenset(
     ("Ready", "Available", "Healthy", "Initialized", "Established", "Progressing", "Synced", "Reconciled")
@@ -35,13 +41,51 @@ def stated(item: Item) -> Iterable[LogRecord] | None:
     if not meta.get("name") or isinstance(item.get("items"), list):
         return None
     kind = str(item.get("kind") or "")
-    if kind in ("Pod", "") and ("containerStatuses" in status or "containers" in spec):
-        return _pod(meta, spec, status)
-    if kind in ("Node", "") and ("nodeInfo" in status or "podCIDR" in spec or kind):
-        return _node(meta, spec, status)
-    if kind in ("Lease", "") and "holderIdentity" in spec:
-        return _lease(meta, spec)
+    if not kind and "containerStatuses" in status:
+        kind = "Pod"
+    elif not kind and "podCIDR" in spec:
+        kind = "Node"
+    elif not kind:
+        kind = "Lease" if "holderIdentity" in spec else kind_by_shape(dict(item))
+    if kind in KUBERNETES_KINDS:
+        return messages(kubernetes_record(kind, plain(item), ""))
     return _any(kind, meta, status) if kind and item.get("apiVersion") else None
+
+
+def described(text: str) -> Iterable[LogRecord]:
+    """Return the log records of one object in the output of ``kubectl describe``, without its events."""
+    if records := described_records(text, ""):
+        return messages(records[0])
+    name = text.partition("\n")[0].removeprefix("Name:").strip()
+    return _any("Object", {"name": name}, {})
+
+
+def messages(record: Record) -> Iterator[LogRecord]:
+    """Yield the state of an object, which carries its record, then the timed events that its status retains."""
+    meta = {**part(record.data, "metadata"), "name": record.name}
+    spec = part(record.data, "spec")
+    if record.kind == "Pod":
+        found = _pod(record)
+    elif record.kind == "Node":
+        found = _node(record)
+    elif record.kind == "Lease" and "holderIdentity" in spec:
+        found = _lease(meta, spec)
+    else:
+        found = _any(record.kind, meta, record.status)
+    yield with_state(next(found), record)
+    yield from found
+
+
+def pod_level(pod: Record) -> str:
+    """Return the log level of a pod's state."""
+    failed = pod.health.state == "down" or pod.status.get("phase") == "Failed"
+    return "warning" if failed else "info"
+
+
+def node_role(node: Record) -> str:
+    """Return ``control-plane`` or ``worker``."""
+    labels = (f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master"))
+    return "control-plane" if any(label in node.labels for label in labels) else "worker"
 
 
 def watched(change: str, item: Item) -> Iterable[LogRecord] | None:
@@ -57,17 +101,15 @@ def watched(change: str, item: Item) -> Iterable[LogRecord] | None:
     )
 
 
-def _pod(meta: Item, spec: Item, status: Item) -> Iterator[LogRecord]:
-    name, of = str(meta["name"]), about("Pod", str(meta["name"]))
+def _pod(pod: Record) -> Iterator[LogRecord]:
+    meta, spec, status = part(pod.data, "metadata"), part(pod.data, "spec"), pod.status
+    name, of = pod.name, about("Pod", pod.name)
     containers = parts(status, "containerStatuses")
     ready = sum(one.get("ready") is True for one in containers)
     restarts = sum(number(one.get("restartCount")) or 0 for one in containers)
     phase = str(status.get("phase") or "Unknown")
-    waits = [
-        str(part(part(one, "state"), "waiting").get("reason") or "")
-        for one in (*parts(status, "initContainerStatuses"), *containers)
-    ]
-    reason = str(status.get("reason") or next(filter(None, waits), ""))
+    explained = pod.health.state != "unknown" and pod.health.reason not in (phase, "NotReady")
+    reason = pod.health.reason if explained else ""
     place = f" on {spec['nodeName']}" if spec.get("nodeName") else ""
     fields = _known(
         meta,
@@ -78,27 +120,11 @@ def _pod(meta: Item, spec: Item, status: Item) -> Iterator[LogRecord]:
         restarts=restarts,
         node=spec.get("nodeName"),
     )
-    well = phase == "Succeeded" or (phase == "Running" and ready == len(containers))
     text = f"pod {name}{place}: {phase}{', ' + reason if reason else ''}, "
     text += f"{ready} of {len(containers)} ready, {restarts} restarts"
-    conditions = {str(one.get("type")): one for one in parts(status, "conditions")}
-    last = conditions.get("Ready") or conditions.get("PodScheduled", {})
-    since = when(last.get("lastTransitionTime") or meta.get("creationTimestamp"))
-    owner: Item = next(iter(parts(meta, "ownerReferences")), {})
-    if last.get("type") == "PodScheduled" and last.get("message"):
-        text += f": {last['message']}"
-    # The container statuses of a pod on an unreachable node are stale; its Ready condition is not.
-    healthy = well and (phase == "Succeeded" or last.get("status") != "False")
-    capture = captured(
-        "pod",
-        name,
-        healthy if status else None,
-        reason or ("NotReady" if phase == "Running" and not healthy else phase),
-        since=since and since.seconds,
-        owner=owner.get("kind"),
-        owner_name=owner.get("name"),
-    )
-    yield LogRecord(text, None, "info" if well else "warning", "kubectl", of, "state", fields | capture)
+    if not pod.condition("Ready") and pod.health.message:
+        text += f": {pod.health.message}"
+    yield LogRecord(text, None, pod_level(pod), "kubectl", of, "state", fields)
     for one in (*parts(status, "initContainerStatuses"), *containers):
         for state in ("lastState", "state"):
             yield from _ended(
@@ -155,9 +181,9 @@ def _ended(pod: str, of: str, container: str, end: Item, fields: Mapping[str, An
     )
 
 
-def _node(meta: Item, spec: Item, status: Item) -> Iterator[LogRecord]:
-    name = str(meta["name"])
-    state = next((one for one in parts(status, "conditions") if one.get("type") == "Ready"), {})
+def _node(node: Record) -> Iterator[LogRecord]:
+    meta, spec, status = part(node.data, "metadata"), part(node.data, "spec"), node.status
+    name, state = node.name, node.condition("Ready")
     ready, cordoned = str(state.get("status") or "Unknown"), spec.get("unschedulable") is True
     heard = when(state.get("lastHeartbeatTime"))
     info = part(status, "nodeInfo")
@@ -175,29 +201,15 @@ def _node(meta: Item, spec: Item, status: Item) -> Iterator[LogRecord]:
     text = (
         f"node {name}: {stands}{', cordoned' if cordoned else ''}{', ' + ', '.join(taints) if taints else ''}"
     )
-    since, labels = when(state.get("lastTransitionTime")), part(meta, "labels")
     addresses = (one.get("address") for one in parts(status, "addresses") if one.get("type") == "InternalIP")
-    control = any(
-        f"node-role.kubernetes.io/{role}" in labels for role in ("control-plane", "controlplane", "master")
-    )
-    capture = captured(
-        "node",
-        name,
-        ready == "True" if state else None,
-        {"True": "Ready", "False": "NotReady"}.get(ready, "Unknown"),
-        since=since and since.seconds,
+    inventory = _known(
+        meta,
         seen=heard and heard.seconds,
         address=next(addresses, None),
-        role="control-plane" if control else "worker" if labels else None,
-        zone=labels.get("topology.kubernetes.io/zone"),
-        region=labels.get("topology.kubernetes.io/region"),
-        instance_type=labels.get("node.kubernetes.io/instance-type"),
-        cpu=part(status, "capacity").get("cpu"),
-        memory=part(status, "capacity").get("memory"),
+        role=node_role(node) if node.labels else None,
     )
-    yield LogRecord(
-        text, None, "info" if ready == "True" else "error", "kubectl", name, "state", fields | capture
-    )
+    level = "info" if node.health.state == "up" else "error"
+    yield LogRecord(text, None, level, "kubectl", name, "state", fields | inventory)
     if made := when(meta.get("creationTimestamp")):
         yield LogRecord(
             f"node {name} was registered", made, "notice", "kube-apiserver", name, "change", fields

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping
 
 from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import audit, events, klog, objects, tables
-from meshlab.incident.parse.parsers.kubernetes.descriptions import described
 from meshlab.incident.parse.parsers.kubernetes.fields import part
 from meshlab.incident.parse.parsers.shapes import Shape
 
@@ -43,8 +42,8 @@ class Kubernetes(Family):
             return (audit.entry(item),) if "verb" in item else None
         if "involvedObject" in item or "regarding" in item:
             return tuple(events.event(item))
-        if tree := part(item, "description"):
-            return objects.stated(described(tree)) if "Name" in tree else None
+        if isinstance(text := item.get("description"), str) and len(item) == 1 and text.startswith("Name:"):
+            return objects.described(text)
         if "ts" in item and "msg" in item and "level" not in item and ("v" in item or "caller" in item):
             return (klog.json_line(item),)
         if "logger" in item and "message" in item and "level" in item and "time" in item:

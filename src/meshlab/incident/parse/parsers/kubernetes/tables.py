@@ -9,10 +9,14 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.interface import LogRecord, captured
+from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.kubernetes.fields import about, number
+from meshlab.incident.parse.parsers.kubernetes.objects import node_role, pod_level
+from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.parsers.words import FAILURES, NO_MEANING
 from meshlab.incident.parse.timestamps import span
+from meshlab.model.snapshot import Record
+from meshlab.model.snapshot.files.tables import row_record
 
 _RESTARTS = re.compile(r"(?P<restarts>\d{1,9})(?: \((?P<ago>\w+) ago\))?$")
 _WELL = frozenset(("Running", "Completed", "Succeeded", "Ready", "Active", "Bound"))
@@ -54,28 +58,23 @@ def row(cells: Mapping[str, str]) -> LogRecord | None:
     fields: dict[str, Any] = {key: value for key, value in cells.items() if value not in ("", "<none>")}
     if (age := span(cells["age"])) is not None:
         fields["age"] = age
-    if "ready" in cells and "restarts" in cells:
-        return _pod(name, cells, fields)
-    if "status" in cells and "roles" in cells:
-        ready = cells["status"].split(",")[0] == "Ready"
-        fields |= {"ready": ready, "cordoned": "SchedulingDisabled" in cells["status"]}
-        role = "control-plane" if re.search("control-?plane|master", cells["roles"]) else "worker"
-        fields |= captured("node", name, ready, cells["status"], role=role)
-        return LogRecord(
-            f"node {name}: {_told(cells)}",
-            None,
-            "info" if ready else "error",
-            "kubectl",
-            name,
-            "state",
-            fields,
-        )
+    record = row_record(cells, "")
+    if record and record.kind == "Pod":
+        return with_state(_pod(record, cells, fields), record)
+    if record and record.kind == "Node":
+        ready = record.health.state == "up"
+        fields |= {"ready": ready, "cordoned": record.get("spec", "unschedulable")}
+        text = f"node {record.name}: {_told(cells)}"
+        message = LogRecord(text, None, "info" if ready else "error", "kubectl", record.name, "state", fields)
+        return with_state(message, record, role=node_role(record))
     level = "info" if cells.get("status", "Ready") in _WELL else "warning"
     of = name if "/" in name else ""
-    return LogRecord(f"{name}: {_told(cells)}", None, level, "kubectl", of, "state", fields)
+    return with_state(
+        LogRecord(f"{name}: {_told(cells)}", None, level, "kubectl", of, "state", fields), record
+    )
 
 
-def _pod(name: str, cells: Mapping[str, str], fields: dict[str, Any]) -> LogRecord:
+def _pod(pod: Record, cells: Mapping[str, str], fields: dict[str, Any]) -> LogRecord:
     ready, _, containers = cells["ready"].partition("/")
     restarts = _RESTARTS.match(cells["restarts"])
     fields |= {"ready": number(ready) or 0, "containers": number(containers) or 0}
@@ -84,22 +83,20 @@ def _pod(name: str, cells: Mapping[str, str], fields: dict[str, Any]) -> LogReco
         if restarts["ago"]:
             fields["restarted"] = span(restarts["ago"])
     status = cells.get("status", "")
-    well = status in _WELL and (ready == containers or status == "Completed")
-    fields |= captured("pod", name.removeprefix("pod/"), well, status)
     kind = _FAILS.get(status.removeprefix("Init:"), "state")
     if kind != "state":
         fields |= {
             "reason": status.removeprefix("Init:"),
-            "name": name.removeprefix("pod/"),
+            "name": pod.name,
             "count": fields.get("restarts", 1),
         }
-    text = f"pod {name.removeprefix('pod/')}: {status}, {ready} of {containers} ready, {cells['restarts']} restarts"
+    text = f"pod {pod.name}: {status}, {ready} of {containers} ready, {cells['restarts']} restarts"
     return LogRecord(
         text,
         None,
-        "info" if well else "warning" if kind == "state" else "error",
+        pod_level(pod) if kind == "state" else "error",
         "kubectl",
-        about("Pod", name.removeprefix("pod/")),
+        about("Pod", pod.name),
         kind,
         fields,
     )

@@ -10,9 +10,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.etcd import hexadecimal
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, captured, folded_keys, within
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, folded_keys, within
 from meshlab.incident.parse.parsers.sidero.machine import in_words
+from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import Stamp, rfc3339, signed_span
+from meshlab.model.snapshot.files.talos import OMNI_STAGES, resource_record
 
 _UPGRADE = ("phase", "step", "status", "error", "lastupgradeversion", "currentupgradeversion")
 _UPGRADE_PHASES = ("unknown", "upgrading", "done", "failed", "reverting")
@@ -67,19 +69,7 @@ _KINDS = {
 }
 _NUMBERED = {
     ("ClusterStatus", "phase"): ("unknown", "scaling up", "scaling down", "running", "destroying"),
-    ("ClusterMachineStatus", "stage"): (
-        *(
-            "unknown",
-            "booting",
-            "installing",
-            "configuring",
-            "running",
-            "destroying",
-            "upgrading",
-            "rebooting",
-        ),
-        *("shutting down", "before destroy", "powering on", "powered off"),
-    ),
+    ("ClusterMachineStatus", "stage"): OMNI_STAGES,
     ("TalosUpgradeStatus", "phase"): (*_UPGRADE_PHASES, "updating schematics"),
     ("KubernetesUpgradeStatus", "phase"): _UPGRADE_PHASES,
     ("EtcdBackupStatus", "status"): ("unknown", "ok", "error", "running"),
@@ -104,8 +94,6 @@ _COLUMNS = {
     "healthunknown": "unknown",
 }
 """Headings of tables that are not called as the field is."""
-PEER_DOWN_S = 275.0
-"""Seconds without a handshake after which KubeSpan considers a peer down (adapters/kubespan/peer_status.go)."""
 _HOSTNAME, _CLUSTER = "omni.sidero.dev/hostname", "omni.sidero.dev/cluster"
 
 
@@ -157,8 +145,11 @@ def _told(
     more: Mapping[str, Any],
 ) -> LogRecord:
     fields = {"resource": name, "id": identity, **more}
+    updated = changed.seconds if changed else None
+    record = resource_record(name, identity, spec, "", node=of, updated=updated)
     if name == "KubeSpanPeerStatus":
-        return _peer(of, identity, spec, changed, fields)
+        age = record and record.status.get("handshake_age")
+        return with_state(_peer(of, identity, spec, changed, fields), record, age=age, seen=updated)
     if name == "AdjtimeStatus":
         return _adjusted(of, spec, changed, fields)
     shown = {
@@ -183,31 +174,10 @@ def _told(
         + (f" {more['event']}" if "event" in more else "")
         + (f": {told}" if told else "")
     )
-    if "event" not in more:  # a watch reports changes, not the final state
-        shown |= _capture(name, identity, of, shown, changed)
     severe = bad or kind in ("unhealthy", "killed") or name == "EtcdAuditResult"
-    return LogRecord(text, changed, "warning" if severe else "info", program, of, kind, fields | shown)
-
-
-def _capture(
-    name: str, identity: str, of: str, spec: Mapping[str, Any], changed: Stamp | None
-) -> dict[str, Any]:
-    """Return the capture fields of a resource that describes a service, a node or a machine."""
-    since = changed and changed.seconds
-    if name == "Service" and "running" in spec:
-        if not spec["running"]:  # finished, or between two restarts
-            return captured(
-                "service", identity, None if spec.get("unknown") else False, "Stopped", since=since
-            )
-        healthy = bool(spec.get("healthy") or spec.get("unknown"))
-        return captured("service", identity, healthy, "Running" if healthy else "Unhealthy", since=since)
-    if name in ("MachineStatus", "ClusterMachineStatus") and "ready" in spec:
-        stage, ready = str(spec.get("stage", "unknown")), spec["ready"] is True
-        status = stage if ready else f"{stage}, not ready"
-        return captured("machine", of, ready and stage.lower() == "running", status, since=since)
-    if name == "MachineStatus" and spec.get("connected") is False:
-        return captured("machine", of or identity, False, "disconnected from Omni", since=since)
-    return {}
+    message = LogRecord(text, changed, "warning" if severe else "info", program, of, kind, fields | shown)
+    # A watch reports changes, not the final state. The EtcdMember resource has only an id.
+    return message if "event" in more or name == "EtcdMember" else with_state(message, record)
 
 
 def _peer(
@@ -232,11 +202,6 @@ def _peer(
         fields["handshake"] = shaken.seconds if shaken else None
         fields["endpoint_since"] = moved.seconds if moved else None
         text += f", last handshake {spec['lasthandshaketime']}" if shaken else ", no handshake yet"
-    age = max(0.0, changed.seconds - shaken.seconds) if changed and shaken else None
-    # Talos reports "unknown" for as long as it rotates through the endpoints of an unreachable peer.
-    stale = age is not None and age > PEER_DOWN_S
-    healthy = True if state == "up" else False if state == "down" or stale else None
-    fields |= captured("tunnel", peer, healthy, state, age=age, seen=changed and changed.seconds)
     return LogRecord(text, changed, "info" if state == "up" else "warning", "talos", of, "mesh", fields)
 
 

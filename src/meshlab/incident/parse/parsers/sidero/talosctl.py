@@ -7,10 +7,12 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.etcd import hexadecimal
-from meshlab.incident.parse.parsers.interface import Item, LogRecord, captured
+from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.parsers.sidero.machine import LEARNS, event, in_words, service
 from meshlab.incident.parse.parsers.sidero.resources import listed
+from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import full, span
+from meshlab.model.snapshot.files.talos import service_record
 
 _AGO = re.compile(r"(?:\((\S+) ago\)|(\S+) ago)$")
 _HAPPENED = re.compile(r"\[(\w+)\]: (.*)")
@@ -73,13 +75,12 @@ def _standing(node: str, name: str, state: str, health: str, last: str, ago: flo
     """Gives how a service stands. `ago` counts from the moment of the call, which nobody wrote down."""
     kind = {"OK": "healthy", "Fail": "unhealthy"}.get(health, "state")
     fields = {"service": name, "state": state, "health": health, "last": last, "ago": ago}
-    healthy = state in ("Finished", "Skipped") or (state == "Running" and health != "Fail")
-    fields |= captured("service", name, healthy, "Unhealthy" if state == "Running" and not healthy else state)
     if last.endswith(LEARNS):
         fields["learner"] = True
     text = f"{name} is {state}, health {health}" + (f": {last}" if last else "")
     level = "error" if health == "Fail" or state == "Failed" else "info"
-    return LogRecord(text, None, level, "talos", node, kind, fields)
+    record = service_record(name, state, health, "", node=node, message=last)
+    return with_state(LogRecord(text, None, level, "talos", node, kind, fields), record)
 
 
 def _clocks(cells: Mapping[str, str]) -> LogRecord | None:

@@ -1,0 +1,181 @@
+"""What the state at capture covers, and which unread parts could change it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from meshlab.incident.collect.files import NotRead
+from meshlab.incident.detect.bursts import grouped
+from meshlab.incident.detect.words import first, joined
+from meshlab.incident.parse.parsers.state import CHECK_KINDS
+from meshlab.model.snapshot import Detail, Outcome, Record, Snapshot
+from meshlab.model.snapshot.files.export import BUNDLE_PODS
+from meshlab.model.snapshot.health import replica_counts
+
+CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
+_REQUIRED = ("Node", "Pod", *CONTROLLERS)
+_PLURALS = {
+    "Node": "nodes",
+    "Pod": "pods",
+    "ApiServer": "API servers",
+    "TalosMachine": "Talos machines",
+    "OmniMachine": "Omni machines",
+    "EC2Instance": "EC2 instances",
+    "TalosService": "Talos services",
+    "KubeSpanPeer": "tunnels",
+    "EtcdMember": "etcd members",
+    "VaultServer": "Vault servers",
+    "VaultMember": "Vault Raft members",
+    **{kind: f"{kind}s" for kind in CONTROLLERS},
+}
+_ARCHIVE = re.compile(r"\.(?:zip|tgz|tar(?:\.\w+)?)$")
+_STATUS_REQUEST = re.compile(
+    r"when asked for (?:all of (?!pods on)|nodes of|pods of|events of Kubernetes and)"
+)
+"""The requests of `meshlab incident collect` that would have returned the state of something."""
+
+
+@dataclass(frozen=True)
+class Scope:
+    """The extent of the state at capture, in phrases.
+
+    Attributes
+    ----------
+    covered
+        What was checked.
+    not_covered
+        What the evidence does not include, such as the application pods of a support bundle.
+    gaps
+        What it should include, but was denied, is damaged or is missing.
+    summary
+        One sentence for the headline; empty if the scope is complete.
+    """
+
+    covered: tuple[str, ...] = ()
+    not_covered: tuple[str, ...] = ()
+    gaps: tuple[str, ...] = ()
+    summary: str = ""
+
+    @property
+    def complete(self) -> bool:
+        """Whether all nodes, pods and controllers were checked, and no other read failed."""
+        return bool(self.covered) and not self.not_covered and not self.gaps
+
+    def to_dict(self) -> dict[str, Any]:
+        return {
+            "complete": self.complete,
+            "summary": self.summary,
+            "covered": list(self.covered),
+            "not_covered": list(self.not_covered),
+            "gaps": list(self.gaps),
+        }
+
+
+def scope_of(snapshot: Snapshot, not_read: Sequence[NotRead], undecided: Sequence[Record]) -> Scope:
+    """Return the scope of a snapshot. `undecided` are the objects that are neither healthy nor failing."""
+    gaps = [*_failed_reads(snapshot), *_missing_objects(snapshot), *_contradictions(snapshot)]
+    gaps += [f"{name} {why}" for name, why in not_read if _STATUS_REQUEST.search(why)]
+    not_covered = list(_not_covered(snapshot))
+
+    # A support bundle has just two Kubernetes lists. Any other archive may have lost whole namespaces.
+    intact_lists = [read.source for read in snapshot.reads if read.complete and snapshot.covers("Node")]
+    for name, why in not_read:
+        if not _ARCHIVE.search(name):
+            continue
+        if any(file.startswith(f"{name}/") and file.endswith(BUNDLE_PODS) for file in intact_lists):
+            not_covered.append(f"the unreadable part of {name}")
+        else:
+            gaps.append(f"{name} {why}")
+
+    for kind, records in grouped(undecided, lambda record: record.kind).items():
+        text = f"{_PLURALS[kind]} that are starting or in an unknown state ({first([one.name for one in records])})"
+        lost = any(one.health.state == "unknown" and one.detail != Detail.REQUESTS for one in records)
+        (gaps if lost and kind in ("Node", "Pod") else not_covered).append(text)
+
+    covered = tuple(_covered(snapshot, undecided))
+    if gaps:
+        summary = "The state is partly unknown." if covered else "The state is unknown."
+    else:
+        summary = _main_limit(snapshot) if covered and not_covered else ""
+    return Scope(covered, tuple(not_covered), tuple(gaps), summary)
+
+
+def _scopes(snapshot: Snapshot, kind: str) -> list[str]:
+    """Return the namespaces or machines in which all objects of a kind were read."""
+    scopes = {read.scope for read in snapshot.reads if read.kind == kind and read.scope}
+    return sorted(scope for scope in scopes if snapshot.covers(kind, scope))
+
+
+def _main_limit(snapshot: Snapshot) -> str:
+    if not snapshot.covers("Pod") and (namespaces := _scopes(snapshot, "Pod")):
+        return f"Pods were checked only in {first(namespaces)}."
+    return "The state covers part of the cluster." if snapshot.of("Pod") else "Pods were not checked."
+
+
+def _covered(snapshot: Snapshot, undecided: Sequence[Record]) -> Iterator[str]:
+    by_extent: dict[tuple[str, str], list[str]] = {}
+    for kind in CHECK_KINDS:
+        if set(snapshot.of(kind)) <= set(undecided) and not (kind in _REQUIRED and snapshot.covers(kind)):
+            continue
+        if snapshot.covers(kind):
+            extent = "all ", ""
+        elif scopes := _scopes(snapshot, kind):
+            extent = "", f" {'in' if kind in _REQUIRED else 'on'} {first(scopes)}"
+        else:
+            extent = "the listed ", ""
+        by_extent.setdefault(extent, []).append(_PLURALS[kind])
+    for (prefix, suffix), plurals in by_extent.items():
+        yield prefix + joined(plurals) + suffix
+
+
+def _not_covered(snapshot: Snapshot) -> Iterator[str]:
+    for kind in _REQUIRED:
+        if not snapshot.covers(kind):
+            yield f"other {_PLURALS[kind]}" if snapshot.of(kind) else _PLURALS[kind]
+    if snapshot.of("TalosMachine") or snapshot.of("TalosService"):
+        machines = {record.name for record in snapshot.of("Node") or snapshot.of("TalosMachine")}
+        if unread := sorted(machines - {service.node for service in snapshot.of("TalosService")}):
+            yield f"Talos services on {first(unread)}"
+
+
+def _failed_reads(snapshot: Snapshot) -> Iterator[str]:
+    failed = (
+        read
+        for read in snapshot.reads
+        if read.kind in CHECK_KINDS and read.outcome in (Outcome.DENIED, Outcome.FAILED)
+    )
+    for reason, reads in grouped(failed, lambda read: read.detail or read.outcome.value).items():
+        plurals = list(dict.fromkeys(_PLURALS[read.kind] for read in reads))
+        scopes = sorted({read.scope for read in reads})
+        where = f" of {first(scopes)}" if all(scopes) else ""
+        yield f"{joined(plurals)}{where}: {' '.join(reason.split())}"
+
+
+def _missing_objects(snapshot: Snapshot) -> Iterator[str]:
+    """Describe the nodes and pods that other objects prove to exist, but that their lists lack."""
+    pods = snapshot.of("Pod")
+    nodes = {node.name for node in snapshot.of("Node")}
+    if nodes and (unlisted := {pod.node for pod in pods if pod.node and pod.health.state == "up"} - nodes):
+        yield f"nodes that run pods but are not listed: {first(sorted(unlisted))}"
+    if all(pod.get("metadata", "namespace") for pod in pods):
+        running = {
+            controller.namespace
+            for kind in CONTROLLERS
+            for controller in snapshot.of(kind)
+            if controller.get("metadata", "namespace") and replica_counts(kind, controller.data)[0]
+        }
+        if empty := running - {pod.namespace for pod in pods}:
+            yield f"pods of {first(sorted(empty))}: their controllers are listed, but they are not"
+
+
+def _contradictions(snapshot: Snapshot) -> Iterator[str]:
+    """Describe failures that a more detailed record hides. Neither states when it was taken."""
+    for record in snapshot.superseded:
+        kept = snapshot.find(*record.key)
+        if kept is None or record.kind not in _REQUIRED or kept.detail == record.detail:
+            continue
+        if record.health.state == "down" and kept.health.state == "up":
+            yield f"{record.kind} {record.name}: fails in {record.source} but not in {kept.source}"

@@ -1,0 +1,58 @@
+"""Turn the lines of a saved snapshot into the log records that the original objects would give."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord
+from meshlab.incident.parse.parsers.kubernetes import events, objects
+from meshlab.incident.parse.parsers.state import with_state
+from meshlab.incident.parse.timestamps import Stamp
+from meshlab.model.reading.shapes import number, texts
+from meshlab.model.snapshot import Detail, Record
+from meshlab.model.snapshot.kinds import SYSTEM_KINDS
+
+_RECORD_KEYS = {"kind", "file", "line", "detail", "data"}
+
+
+class SavedSnapshot(Family):
+    """The files that `meshlab snapshot` writes. `store.snapshot` reads the coverage from the manifest."""
+
+    name = "snapshot"
+
+    def item(self, item: Item) -> Iterable[LogRecord] | None:
+        if str(item.get("format")).startswith("meshlab-snapshot-"):
+            return [LogRecord(f"snapshot with {item.get('count')} records", None, "info", "meshlab")]
+        if item.keys() != _RECORD_KEYS or not isinstance(item["data"], dict):
+            return None
+        record = Record(str(item["kind"]), item["data"], "", detail=Detail(item["detail"]))
+        if record.kind in SYSTEM_KINDS:
+            return _system_messages(record)
+        if record.kind == "Event":
+            first, *later = events.event(record.data)
+            return [with_state(first, record), *later]
+        return objects.messages(record)
+
+
+def _system_messages(record: Record) -> Iterator[LogRecord]:
+    health, status = record.health, record.status
+    parts = (f"{record.kind} {record.name} is {health.state}", health.reason, health.message)
+    text = ": ".join(filter(None, parts))
+    level = "warning" if health.state in ("down", "degraded") else "info"
+    program = "etcd" if record.kind == "EtcdMember" else SYSTEM_KINDS[record.kind]
+    kind = "sealed" if status.get("sealed") else "state"
+    changed = health.since or number(status.get("updated"))
+    stamp = Stamp(changed, 1.0) if changed else None
+    message = LogRecord(text, stamp, level, program, record.node or record.name, kind)
+    if record.kind == "KubeSpanPeer" and health.state != "unknown":
+        tunnel = {"pair": [record.node, record.name], "peer": record.name, "state": health.state}
+        message = message._replace(kind="mesh", fields=tunnel)
+    service = record.name if record.kind == "TalosService" else None
+    yield with_state(message, record, service=service, stage=status.get("stage"), sealed=status.get("sealed"))
+
+    if record.kind == "EtcdMember" and status.get("listed") and status.get("id"):
+        learner = bool(status.get("learner"))
+        peers = ",".join(texts(status.get("peer_urls")))
+        fields = {"member": status["id"], "name": record.name, "peers": peers, "learner": learner}
+        text = f"etcd lists {record.name} ({status['id']}) as a {'learner' if learner else 'voter'}"
+        yield LogRecord(text, None, "info", "etcd", record.name, "membership", fields | {"status": "started"})

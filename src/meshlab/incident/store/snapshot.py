@@ -1,0 +1,209 @@
+"""Assemble the `Snapshot` of an incident from the objects in its files.
+
+The log parsers find objects anywhere, also between log lines, and cite the same lines as the findings. Files of pure
+kubectl output also pass through `parse_export`, which adds their Events and tells how complete their lists are.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import PurePosixPath
+
+from meshlab.incident.collect.files import NotRead, Source
+from meshlab.incident.parse.names import Names
+from meshlab.incident.parse.records import LineCounts
+from meshlab.incident.store.rows import Row
+from meshlab.model import InputError
+from meshlab.model.reading import JSON
+from meshlab.model.reading.streams import Stream
+from meshlab.model.snapshot import Coverage, Detail, Outcome, Record, Snapshot, storage
+from meshlab.model.snapshot.files import snapshot_of
+from meshlab.model.snapshot.files.export import Export, kind_of_file
+from meshlab.model.snapshot.files.kubectl import has_objects, parse_export
+from meshlab.model.snapshot.files.reader import without_logs
+from meshlab.model.snapshot.kinds import SYSTEM_KINDS
+
+_HEAD = 64 << 10
+_JSON_LOG = re.compile(r'\s*\{\s*"(?!apiVersion"|kind"|items"|metadata"|selfLink")|.{0,300}"auditID"', re.S)
+_TALOS_FILES = {
+    "TalosService": re.compile(r"\.state$|resources/services\.(?:v1alpha1\.talos\.dev\.)?yaml$", re.I),
+    "TalosMachine": re.compile(r"resources/machinestatuses\.(?:runtime\.talos\.dev\.)?yaml$", re.I),
+}
+_PER_MACHINE = ("TalosService", "KubeSpanPeer")
+
+
+class FileObjects:
+    """The snapshot records that the parsers found in one file."""
+
+    def __init__(self, source: Source, tally: LineCounts) -> None:
+        self.source = source
+        self.tally = tally
+        self.saved = PurePosixPath(source.name).name == storage.RECORDS
+        self._records: dict[object, Record] = {}
+
+    def add(self, record: Record, line: int) -> None:
+        """Add a record. Of the versions of an object that a watch prints, only the last is kept."""
+        versioned = record.detail == Detail.FULL and record.kind not in SYSTEM_KINDS and not self.saved
+        key = record.key if versioned else (record.key, line)
+        self._records[key] = replace(record, file=self.source.name, line=line)
+
+    @property
+    def records(self) -> list[Record]:
+        return list(self._records.values())
+
+
+def assemble(
+    files: Sequence[FileObjects], not_read: Sequence[NotRead], names: Names, rows: Sequence[Row]
+) -> Snapshot:
+    """Return the snapshot of the evidence. `rows` are in chronological order, and decide which record is the latest.
+
+    Raises
+    ------
+    InputError
+        A saved snapshot is damaged or has a newer format.
+    """
+    manifests = _manifests(files)
+    exports = {one.source.name: _export(one) for one in files if not one.saved}
+    for name, why in not_read:
+        if not why.startswith("is identical to"):
+            _add_damage(exports.setdefault(name, Export(name)), why)
+
+    writers = {row.evidence: row.component for row in rows}
+    positions = {row.evidence: position for position, row in enumerate(rows)}
+    found = [record for export in exports.values() for record in export.records if _has_state(record)]
+    found.sort(key=lambda record: -positions.get(record.source, -1))
+    saved = _saved_exports(files, manifests)
+    records = [
+        *(
+            _on_machine(record, names, "")
+            for export in saved
+            for record in export.records
+            if _has_state(record)
+        ),
+        *(_on_machine(record, names, writers.get(record.source, "")) for record in found),
+    ]
+
+    machine_reads = list(_machine_reads(records, {export.file for export in saved}))
+    reads = snapshot_of([*saved, *exports.values(), Export("", reads=machine_reads)]).reads
+    name = next((manifest.name for manifest in manifests.values()), "")
+    return Snapshot(records, reads, name)
+
+
+def _has_state(record: Record) -> bool:
+    """Return False for a manifest, which would otherwise supersede the table row of the running object."""
+    return record.live or record.detail != Detail.FULL or record.kind == "Event"
+
+
+def _manifests(files: Sequence[FileObjects]) -> dict[PurePosixPath, storage.Manifest]:
+    """Return the manifest of each saved snapshot, by its folder."""
+    return {
+        path.parent: storage.parse_manifest(one.source.path.read_text("utf-8", "replace"), one.source.name)
+        for one in files
+        if (path := PurePosixPath(one.source.name)).name == storage.MANIFEST
+        and "snapshot" in one.tally.formats
+    }
+
+
+def _saved_exports(
+    files: Sequence[FileObjects], manifests: Mapping[PurePosixPath, storage.Manifest]
+) -> list[Export]:
+    """Return the saved snapshots, the latest first. One that lost records keeps the rest, but none of its coverage."""
+    records = {PurePosixPath(one.source.name).parent: one.records for one in files if one.saved}
+    exports = []
+    for folder in sorted({*records, *manifests}):
+        export = Export(str(folder / storage.RECORDS), records.get(folder, []))
+        manifest = manifests.get(folder)
+        if manifest is None:
+            export.add_error(InputError.single(str(folder / storage.MANIFEST), "is missing"), ("Node", "Pod"))
+        elif manifest.record_count != len(export.records):
+            detail = f"{export.file} has {len(export.records)} of {manifest.record_count} records"
+            export.reads = [
+                replace(read, outcome=Outcome.FAILED, detail=detail) if read.complete else read
+                for read in manifest.reads
+            ]
+        else:
+            export.reads = manifest.reads
+        exports.append(export)
+    return sorted(exports, key=lambda export: -max((read.at or 0.0 for read in export.reads), default=0.0))
+
+
+def _export(file: FileObjects) -> Export:
+    name, records = file.source.name, file.records
+    content = _kubectl_output(file.source)
+    parsed = parse_export(content, name) if content else None
+    # Log lines below a table are errors to `parse_export`, but no damage if the log parsers know them.
+    if parsed and not (parsed.errors and records and not file.tally.not_understood):
+        return replace(parsed, records=_merged(records, parsed.records))
+    export = Export(name)
+    export.add_unlisted(records)
+    if parsed:
+        export.reads = [read for read in parsed.reads if read.outcome == Outcome.DENIED]
+    elif not records and file.tally.not_understood:
+        _add_damage(export, "cannot be parsed")
+    return export
+
+
+def _kubectl_output(source: Source) -> str:
+    """Return the text of a file without its container logs; empty if it is no kubectl output, or is too large."""
+    if source.about.keys() & {"program", "container"} or source.about.get("command") == "kubectl logs":
+        return ""
+    limit = JSON.raised().size
+    with source.path.open("rb") as file:
+        stream = Stream(iter(partial(file.read, _HEAD), b""))
+        head = stream.peek(_HEAD).decode("utf-8-sig", "replace")
+        if _JSON_LOG.match(head) or not has_objects(head):
+            return ""
+        content = bytearray()
+        for part in without_logs(stream):
+            content += part
+            if len(content) > limit:
+                return ""
+    return content.decode("utf-8", "replace")
+
+
+def _merged(found: list[Record], exported: list[Record]) -> list[Record]:
+    """Add the objects that only the export has. Its table rows also have the namespace of a saved command line."""
+    rows = {(one.kind, one.line): one for one in exported if one.detail == Detail.TABLE}
+    known = {(one.kind, one.name) for one in found}
+    return [
+        *(rows.get((one.kind, one.line), one) for one in found),
+        *(one for one in exported if (one.kind, one.name) not in known),
+    ]
+
+
+def _add_damage(export: Export, why: str) -> None:
+    """Mark the kinds that a file contains, or is named after, as not read."""
+    kinds = {record.kind for record in export.records}
+    kinds.update(kind for kind, pattern in _TALOS_FILES.items() if pattern.search(export.file))
+    if kinds or kind_of_file(export.file):
+        export.add_error(InputError.single(export.file, why), kinds)
+
+
+def _on_machine(record: Record, names: Names, writer: str) -> Record:
+    """File a system record under its machine's name, so that an address and a hostname give one record."""
+    if record.kind not in SYSTEM_KINDS:
+        return record
+    node = (names.meant(record.node).component or record.node) if record.node else writer
+    # Several etcd endpoints can share an address, so a name with a port is kept.
+    named_after_machine = record.kind == "TalosMachine" or (
+        record.name in ("", record.node) and ":" not in record.name
+    )
+    metadata = {
+        "name": node if node and named_after_machine else record.name,
+        "namespace": node if record.kind in _PER_MACHINE else "",
+    }
+    return replace(record, data={**record.data, "metadata": metadata, "spec": {"nodeName": node}})
+
+
+def _machine_reads(records: Sequence[Record], saved: set[str]) -> Iterator[Coverage]:
+    """Yield a read for each machine that reported its services or peers. A saved snapshot states its own reads."""
+    files = {
+        (record.kind, record.node): record.file
+        for record in records
+        if record.kind in (*_PER_MACHINE, "TalosMachine") and record.node and record.file not in saved
+    }
+    for (kind, node), file in files.items():
+        yield Coverage(kind, scope=node, source=file)
