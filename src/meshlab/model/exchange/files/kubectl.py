@@ -18,7 +18,7 @@ from meshlab.model.exchange.files.kubernetes.workloads import workloads
 from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.exchange.stated import Stated
 from meshlab.model.reading.shapes import mapping, mappings, texts
-from meshlab.model.scope import WORKLOADS
+from meshlab.model.scope import ASSUMED, WORKLOADS
 from meshlab.model.snapshot import Outcome, Record, Snapshot
 from meshlab.model.snapshot.files import snapshot_of
 from meshlab.model.snapshot.files.export import Export
@@ -87,6 +87,8 @@ def stated_snapshot(snapshot: Snapshot, *, running: bool = False) -> Stated:
         gaps.append(
             f"{WORKLOADS}: {left_out_releases(releases)} (`meshlab init --from-cluster` reads their pods)"
         )
+    elif declared := [one for kind in _UNRENDERED for one in snapshot.of(kind) if not one.live]:
+        gaps.append(f"{ASSUMED}: {left_out_releases(declared)}, so only their running pods are counted")
     return replace(
         nodes,
         parts=(*nodes.parts, *parts),
