@@ -77,6 +77,7 @@ def test_the_skipped_are_counted_by_what_they_lack() -> None:
 def test_the_line_comes_before_pytests_own_last_one_in_one_process_and_in_several(pytester) -> None:
     pytester.maketxtfile(slow="# none")
     pytester.makeconftest((TESTS / "conftest.py").read_text(encoding="utf-8"))
+    pytester.makepyfile(isolation=(TESTS / "isolation.py").read_text(encoding="utf-8"))
     pytester.makepyfile(needs=(TESTS / "needs.py").read_text(encoding="utf-8"))
     pytester.makepyfile("import needs\ndef test_one(): needs.skip('SCRAM')\ndef test_two(): pass\n")
     for more in ((), ("-n", "2")):
