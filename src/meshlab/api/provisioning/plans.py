@@ -69,6 +69,7 @@ def plan(
         ``"omni"`` or ``"direct"``: what configures the machines. An existing cluster keeps its mode.
     upgrade
         ``"talos"`` or ``"kubernetes"``: a rolling upgrade to the version in the design.
+        ``installer_image=`` names the Talos installer: one image, or a dict by machine.
     reboot
         Machines to reboot, one at a time.
     destroy
@@ -78,7 +79,7 @@ def plan(
         ``retire=machines``, ``recover="etcd"|"vault"`` (with ``lost=machines``, ``snapshot=path``),
         ``snapshot="etcd"|"vault"`` (takes one), ``rotate_ca="talos"|"kubernetes"``, ``rekey="3/5"``,
         ``wipe_ephemeral=machine`` (erases its EPHEMERAL volume, including etcd data, and reboots it), or True for
-        ``migrate_seal``, ``rotate_jwt``, ``defragment``, ``repair_members`` or ``sync_clocks``.
+        ``adopt``, ``migrate_seal``, ``rotate_jwt``, ``defragment``, ``repair_members`` or ``sync_clocks``.
 
     Raises
     ------
@@ -90,7 +91,7 @@ def plan(
     Examples
     --------
     >>> from meshlab.model.spec import reference
-    >>> plan(reference(), None, reboot="master-1").to_frame().index[0]
+    >>> plan(reference(), None, reboot="master-1").to_frame().index[1]
     'talos/reboot-master-1'
     """
     request = request_from(

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.pki import CertificateAndKey
+    from meshlab.prometheus.client import Prometheus
 
 T = TypeVar("T")
 CALL_S, RETRIES_S = 8.0, 5.0
@@ -43,7 +44,7 @@ def reached(
     target: Target,
     since: float,
     *,
-    prometheus: str = "",
+    prometheus: str | Prometheus = "",
     given: tuple[Path, ...] = (),
 ) -> Iterator[Sources]:
     """Gives the sources of evidence of a cluster on a target, for a `with` block; nobody is asked yet."""
