@@ -23,7 +23,7 @@ OUT = "../out"
 TARGET = None  # None: the embedded cluster. For real infrastructure, the path of a target file.
 OPERATION = "reboot"  # or "upgrade", "snapshot", "defragment"
 MACHINE = None  # the machine to reboot; None: the last control plane node
-TALOS = None  # the version to upgrade to; None: the next minor release
+TALOS = None  # the version to upgrade to; None: the version in the spec
 
 # %%
 from pathlib import Path
@@ -35,16 +35,18 @@ import meshlab
 cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
 control_plane = [machine.name for machine in cluster.control_plane]
 major, minor = cluster.versions.talos.split(".")[:2]
-talos = TALOS or f"{major}.{int(minor) + 1}.0"
+talos = TALOS or cluster.versions.talos
+reviewed = TALOS or f"{major}.{int(minor) + 1}.0"
 
 # %% [markdown]
 # ## What would an upgrade break?
 #
-# The changes in the new release that affect this design, and what to do about them first:
+# The changes in `TALOS`, or else in the next minor release, that affect this design. The review also covers releases
+# that meshlab cannot upgrade to yet.
 
 # %%
 try:
-    review = cluster.review(upgrade=f"talos={talos}")
+    review = cluster.review(upgrade=f"talos={reviewed}")
 except meshlab.InputError as error:  # for example, the cluster already runs the newest known release
     review = str(error)
 review
@@ -85,8 +87,8 @@ status
 # If this operation has an unfinished run, for example after a kernel restart, you get its plan back. Once it has
 # finished, running this cell again makes a new plan that needs a new approval.
 #
-# For an upgrade, set `TALOS` to a version that your Omni or registry offers. The embedded cluster offers only the
-# stable releases that meshlab knows, so to rehearse an upgrade, bring it up with an older version in the spec.
+# For an upgrade, set `TALOS` to a 1.12 or 1.13 release. The plan is empty if every machine already runs it. To
+# rehearse an upgrade, bring the embedded cluster up with an older version in the spec.
 
 # %% tags=["varies"]
 operations = {
