@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -183,6 +184,14 @@ def test_a_talos_of_1_12_installs_another_one_as_it_reboots(
         assert site.site.machines["master-2"].talos_version == "v1.13.9"
 
     told(tmp_path, target, configure, story, talos="v1.12.11")
+
+
+@pytest.mark.parametrize(("members", "expected"), [(1, Found), (3, Absent)])
+def test_a_sole_etcd_member_keeps_its_leadership(upgrade: Plan, members: int, expected: type) -> None:
+    leader = SimpleNamespace(leader=1, member_id=1)
+    client = SimpleNamespace(etcd_status=lambda: leader, etcd_member_list=lambda **_: range(members))
+    context: Any = SimpleNamespace(connections=SimpleNamespace(talos=lambda *_, **__: nullcontext(client)))
+    assert isinstance(operation_for(upgrade["talos/forfeit-master-2"]).probe(context), expected)
 
 
 def test_a_dead_master_is_taken_out_of_etcd_by_the_others(tmp_path: Path, target: Target) -> None:

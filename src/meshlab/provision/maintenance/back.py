@@ -29,6 +29,7 @@ def record_workloads(draft: Draft, machines: Sequence[Machine], *needs: str, rep
         "The run later waits for the workloads that are Ready now, and not for those that are already failing.",
         READ,
         *needs,
+        intent="check",
         settings={"machines": {machine.name: machine.address for machine in machines}, "repair": repair},
     )
 
@@ -47,6 +48,7 @@ def machine_ready(
         "The Talos API responds before the node can run pods, and the Ready condition may predate the reboot.",
         NODE_READY,
         last,
+        intent="check",
         settings=settings,
     )
 
@@ -61,6 +63,7 @@ def workloads_recovered(draft: Draft, machines: Sequence[Machine], *needs: str, 
         "Each needs as many Ready pods as before, or taking another node down could stop its remaining replicas.",
         WORKLOADS_READY,
         *needs,
+        intent="check",
         settings={
             "machines": addresses,
             "baseline": _baseline_step(machines),
@@ -151,6 +154,7 @@ def pods_back(draft: Draft, machine: Machine, last: str) -> list[str]:
                 "The chain node restarts with its existing data, then catches up on missed blocks.",
                 SERVES[chain.role],
                 last,
+                intent="check",
                 settings=chain_settings(draft, called, name),
             )
             for called, machine in names(chain).items()

@@ -208,5 +208,6 @@ def _whole(draft: Draft, needs: Sequence[str]) -> None:
                 "The chain node restarts with its existing data, then catches up on missed blocks.",
                 SERVES[chain.role],
                 *needs,
+                intent="check",
                 settings=chain_settings(draft, called, machine),
             )

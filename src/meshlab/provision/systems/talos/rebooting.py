@@ -142,6 +142,8 @@ class Forfeit(Operation):
     def probe(self, context: Context) -> Probe:
         with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
             status = client.etcd_status()
+            if len(client.etcd_member_list(query_local=True)) == 1:
+                return Found({"said": "etcd has no other member"})
         return Absent("the node is the etcd leader") if status.leader == status.member_id else Found()
 
     def _talos(self, context: Context, **how: Any) -> Any:
