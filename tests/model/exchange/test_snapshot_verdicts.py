@@ -159,6 +159,7 @@ def test_removing_evidence_never_improves_a_verdict(tmp_path: Path) -> None:
     [
         (3, "status", {"volumesInUse": ["kubernetes.io/csi/a^1"]}, "workloads"),
         (3, "status", {"conditions": []}, "node-states"),
+        (-1, "metadata", {"name": "?", "ownerReferences": []}, "workloads"),
         (6, "status", {"replicas": 2}, "workloads"),
         (-1, "spec", {"nodeName": "elsewhere"}, "nodes"),
         (-1, "spec", {"volumes": [{"name": "a", "persistentVolumeClaim": {"claimName": "a"}}]}, "workloads"),
@@ -173,7 +174,7 @@ def test_contradictions_make_a_saved_spec_unknown(
     imported = topology_of(snapshot(objects))
 
     for text in (dump(imported), condensed_spec(imported, "test")):
-        assert [key for key, _ in scope_of(parse(text)).gaps] == [gap]
+        assert {key for key, _ in scope_of(parse(text)).gaps} == {gap}
         assert survives(parse(text)) is None
     assert survives(with_workloads(imported, snapshot(cluster()))) is True
 

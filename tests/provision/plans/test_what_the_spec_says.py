@@ -32,7 +32,8 @@ NO_PART_OF_A_PLAN = {
     "site": "provider",
     "zone": "site",
     # how fast, how large and how old the machines of a rack are is found there, not made
-    "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources",
+    "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources"
+    " not_ready observed",
     "link": "a b latency loss bandwidth mtu routed",
     "overlay": "technology discovery claimed_prefix",
     "discovery": "within",
@@ -40,7 +41,7 @@ NO_PART_OF_A_PLAN = {
     "orchestrator": "endpoint hosted disk_encryption backup_every extensions workers_at_once monthly_cost",
     "raft-group": "engine database_size",
     "service": "role members needs",
-    "workload": "group unscheduled needs min_ready startup",
+    "workload": "group unscheduled max_replicas needs min_ready startup",
     "group": "technology machines",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from functools import lru_cache
 from urllib.parse import urlsplit
 
 _LABEL = re.compile(r"[A-Za-z0-9][\w./-]{0,316}=[\w.-]{0,253}", re.ASCII)
 
 
+@lru_cache(8192)
 def name_of(text: str) -> str:
     """Gives a text as a spec can name a part: letters, digits, dots and dashes, 63 at most."""
     return re.sub(r"[^A-Za-z0-9._-]+", "-", text).strip("-._")[:63]

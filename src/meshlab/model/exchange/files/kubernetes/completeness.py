@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from meshlab.model.exchange.files.kubernetes.controllers import PodSet
 from meshlab.model.exchange.files.kubernetes.nodes import is_not_ready
-from meshlab.model.exchange.files.kubernetes.objects import Index
+from meshlab.model.exchange.files.kubernetes.objects import Index, has_name
 from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.plain_text import listed
 from meshlab.model.reading.shapes import dig, mappings, number, text, texts
@@ -55,6 +55,8 @@ def _node_gaps(snapshot: Snapshot, pods: list[Record]) -> Iterator[str]:
     nodes = snapshot.of("Node")
     if reason := snapshot.why_unread("Node"):
         yield f"{NODES if nodes else NODE_STATES}: {reason}"
+    if not all(map(has_name, nodes)):
+        yield f"{NODES}: a Node has no valid name"
     hosts = {pod.node for pod in pods}
     if nodes and (unlisted := sorted(hosts - {node.name for node in nodes})):
         yield f"{NODES}: pods run on nodes that were not read ({listed(map(name_of, unlisted), 3)})"
@@ -68,6 +70,8 @@ def _node_gaps(snapshot: Snapshot, pods: list[Record]) -> Iterator[str]:
 def _unread_workloads(snapshot: Snapshot) -> Iterator[str]:
     if reason := snapshot.why_unread("Pod"):
         yield reason
+    if not all(map(has_name, snapshot.of("Pod"))):
+        yield "a Pod has no valid name"
     if failed := [
         kind for kind in WORKLOAD_KINDS if kind not in ("Node", "Pod") and _read_failed(snapshot, kind)
     ]:

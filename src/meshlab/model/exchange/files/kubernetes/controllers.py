@@ -85,7 +85,9 @@ def pod_sets(index: Index) -> list[PodSet]:
         if replaced or pod.get("status", "phase") in ("Succeeded", "Failed"):
             finished[key] += 1
         elif not _skip_hook(pod, index):
-            sets.setdefault(key, PodSet(*key)).pods.append(pod)
+            if key not in sets:
+                sets[key] = PodSet(*key)
+            sets[key].pods.append(pod)
     if finished:
         index.notes.append(f"finished or terminating pods: {finished.total()}")
     running: dict[tuple[str, str], list[Key]] = {}

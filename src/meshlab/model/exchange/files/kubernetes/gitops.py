@@ -12,8 +12,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from meshlab.model.errors import InputError
 from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.reading import JSON, parse_yaml
+from meshlab.model.reading.problems import without_values
 from meshlab.model.reading.shapes import mapping, mappings, text, texts
 from meshlab.model.snapshot import Record, kubernetes_record
 from meshlab.model.snapshot.records import Key
@@ -44,7 +46,10 @@ class _Inclusion(NamedTuple):
 
 def kustomization_record(content: str, file: str, folder: str) -> Record:
     """Return a kustomization file, named after its path in `folder`. The literals of its generators are dropped."""
-    data = mapping(parse_yaml(content, file, JSON, unique=False))
+    try:
+        data = mapping(parse_yaml(content.replace("\u00a0", " "), file, JSON, unique=False))
+    except InputError as error:
+        raise without_values(error, 0) from None
     kept = {key: data[key] for key in ("namespace", "resources", "bases", *_ALTERING_KEYS) if key in data}
     name = os.path.relpath(Path(file).parent, folder)
     return kubernetes_record("Kustomization", {"metadata": {"name": name}, "spec": kept}, file, 1)
