@@ -48,7 +48,10 @@ def resource_use(command: list[str]) -> tuple[float, float]:
 def measure(node_count: int, runs: int) -> Document:
     name = f"connect, {node_count} nodes"
     if missing := [program for program in ("etcd", "kube-apiserver", "kubectl") if not find(program)]:
-        return {"benchmark": name, "rows": [Row(name, None, None, "s", note=f"missing: {missing[0]}")]}
+        return {
+            "benchmark": f"connect-{node_count}",
+            "rows": [Row(name, None, None, "s", note=f"missing: {missing[0]}")],
+        }
     with control_plane(scheduler=False) as plane:
         populate(plane, node_count)
         kubeconfig = plane.kubeconfigs["reader"]
@@ -62,7 +65,7 @@ def measure(node_count: int, runs: int) -> Document:
         Row(f"{name}, CPU", our_s, their_s, "s", note="kubectl; budget: twice its time at 600 nodes"),
         Row(f"{name}, peak memory", our_mib, their_mib, "MiB", note="kubectl; budget 1 GiB"),
     ]
-    return {"benchmark": name, "rows": rows}
+    return {"benchmark": f"connect-{node_count}", "rows": rows}
 
 
 if __name__ == "__main__":

@@ -150,6 +150,7 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
             "kube-apiserver",
             *(audit if audit_log else ()),
             "--authorization-mode=RBAC",
+            "--allow-privileged",
             f"--etcd-servers={etcd}",
             "--bind-address=127.0.0.1",
             "--advertise-address=127.0.0.1",

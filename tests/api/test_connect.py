@@ -76,7 +76,7 @@ def test_live_saved_and_dumped_give_the_same_records_and_answers(plane, tmp_path
             dict(cluster.status().to_frame().state),
             cluster.drift().differences,
             dict(cluster.fail("node-5").to_frame().state),
-            cluster.capacity(samples=50, on="2026-06-01").title.replace(cluster.name, ""),
+            cluster.capacity(samples=100, on="2026-06-01").title.replace(cluster.name, ""),
             cluster.applications,
         )
 
@@ -132,7 +132,7 @@ def test_denied_pods_are_unknown_and_denied_nodes_are_an_error(plane, tmp_path):
     plane.grant({"metadata": {"name": "nodes-only"}, "rules": rules}, "intern")
     limited = meshlab.connect(file)
     assert limited.snapshot().coverage().set_index("kind").outcome["Pod"] == "denied"
-    assert limited.capacity(samples=50).headroom.status == "unknown"
+    assert limited.capacity(samples=100).headroom.status == "unknown"
     assert meshlab.connect(plane.reader).bind(kubernetes=file).status()["web"].state == "unknown"
 
 

@@ -406,13 +406,13 @@ class Cluster(Analyses):
         with extras_named():
             return self.binding.for_analysis(self._valid) if self.binding else self._valid
 
-    def _observed(self) -> Observed | None:
+    def _observed(self, design: Topology) -> Observed | None:
         if self.captured is not None:
             from meshlab.api.live.observed import observe
 
-            return observe(self._valid, self.captured)
+            return observe(design, self.captured)
         with extras_named():
-            return self.binding.observe(self._valid) if self.binding else None
+            return self.binding.observe(design) if self.binding else None
 
     def _summary(self) -> list[str]:
         return [*super()._summary(), *([f"Bound to {self.binding.description}"] if self.binding else [])]

@@ -25,7 +25,7 @@ class Clients:
     ----------
     aws : boto3.Session or None
     talos : Talosconfig or None
-    kubernetes : kubernetes.client.ApiClient or None
+    kubernetes : kubernetes.client.ApiClient, KubeContext or None
     vault : hvac.Client or None
     omni : OmniClient, ServiceAccount or None
     """
@@ -56,7 +56,7 @@ class Clients:
 
 def not_bound(system: str) -> str:
     """Return the message for a system that has no client."""
-    return f"{SYSTEMS[system]} is not bound: pass {system}= to bind()"
+    return f"{SYSTEMS[system]} is not bound: pass {system}= to bind() or connect()"
 
 
 def client_raised(system: str, error: BaseException) -> str:

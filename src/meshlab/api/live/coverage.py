@@ -28,9 +28,8 @@ def coverage_notes(
         if absent and absent[0].source == name:  # a live system without credentials
             absences.append(absent[0].detail)
         elif absent:
-            absences.append(
-                f"{name}: the source has no {listed(dict.fromkeys(r.kind for r in absent))} objects."
-            )
+            names = listed(f"{read.kind} of {read.scope}" if read.scope else read.kind for read in absent)
+            absences.append(f"{name}: not in the source: {names}.")
     if snapshot.of("Pod") and (reason := snapshot.why_unread("Pod")):
         failures.insert(0, f"Other applications may exist: {reason}.")
     return [*failures, *absences, *snapshot.source_notes]

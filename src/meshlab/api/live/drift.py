@@ -56,6 +56,8 @@ class DriftReport(Table):
         count = len(self.differences)
         title = f"{cluster}: {count or 'no'} difference{'' if count == 1 else 's'} from the spec"
         if self.unchecked:
+            if not count:
+                title = f"{cluster}: no differences in what was read"
             title += f"; {len(self.unchecked)} not checked"
             if len(self.unchecked) == len(comparisons):
                 title = f"{cluster}: nothing could be compared with the spec"
@@ -179,7 +181,7 @@ def _application(inventory: Inventory, variants: list[Workload], group: PodSet) 
         )
         yield Comparison(first.name, "application", "present", "missing" if deleted else None, "kubernetes")
         return
-    autoscaled = any(gap.startswith("autoscaling") for one in variants for gap in one.gaps)
+    autoscaled = any(_is_autoscaled(one) for one in variants)
     desired = desired_pods(group)
     if group.controller != "daemonset" and not (autoscaled and desired):
         expected = sum(one.replicas for one in variants)
@@ -190,6 +192,11 @@ def _application(inventory: Inventory, variants: list[Workload], group: PodSet) 
         images = _images(group) if inventory.snapshot.covers("Pod", group.namespace) else []
         image = first.image if first.image.partition("@")[0] in images else next(iter(images), None)
         yield Comparison(first.name, "image", first.image, image, "kubernetes")
+
+
+def _is_autoscaled(application: Workload) -> bool:
+    # Specs of earlier releases record an autoscaler only as a gap.
+    return bool(application.max_replicas) or any(gap.startswith("autoscaling") for gap in application.gaps)
 
 
 def _images(group: PodSet) -> list[str]:

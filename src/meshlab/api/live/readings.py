@@ -88,11 +88,13 @@ def _talos(inventory: Inventory, machine: Machine) -> tuple[str, str]:
         path_works = any(answer and not answer.status.get("no_response") for answer in answers)
         return "unreachable" if path_works else UNKNOWN, f"no response from the Talos API: {error}"
     stage = text(found.status.get("stage")) or UNKNOWN
+    if stage == UNKNOWN:
+        return UNKNOWN, "the Talos stage was not reported"
     unmet = texts(found.status.get("unmet"))
     detail = f"Talos {stage}" + (f", waiting for {', '.join(unmet)}" if unmet else "")
     if stage == "running":
         return "up" if found.health.state == "up" else "degraded", detail
-    states = {"shutting down": "down", "resetting": "down", "maintenance": "down", UNKNOWN: UNKNOWN}
+    states = {"shutting down": "down", "resetting": "down", "maintenance": "down"}
     return states.get(stage, "booting"), detail
 
 

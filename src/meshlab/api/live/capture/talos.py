@@ -10,6 +10,7 @@ from meshlab.api.live.addresses import addresses
 from meshlab.api.live.capture.parallel import ParallelReads, error_message, failed_read
 from meshlab.model import LiveError, Machine
 from meshlab.model.snapshot import Health, Record, Snapshot, system_record
+from meshlab.model.snapshot.files.talos import service_record
 from meshlab.provision.cluster.connections import Connections
 
 SOURCE = "Talos"
@@ -65,8 +66,6 @@ class MachineReader:
         return [self._record("TalosMachine", name, Health(state, stage, ", ".join(unmet)), **status)]
 
     def _services(self, client: Any) -> Iterator[Record]:
-        from meshlab.model.snapshot.files.talos import service_record
-
         for name, service in client.service_list().items():
             if name == "etcd" and service.state == "Running":
                 self._start("EtcdMember", self._etcd_status)
