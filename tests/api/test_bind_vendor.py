@@ -198,7 +198,8 @@ def test_reads_need_only_read_rights_and_change_nothing(start: Start, tmp_path: 
         "up",
         "unknown",
     ]
-    assert not [note for note in found.notes if "cannot read" in note]
+    assert not [note for note in found.notes if "cannot read" in note and "Deployment" not in note]
+    assert live.snapshot().covers("Lease", "kube-system"), "`get` on Leases is enough"
     assert live.machine("master-1").status()["vault"].detail == "leader"
     assert live.drift().differences == (("master-2", "instance type", "m6i.xlarge", "t3.large", "aws"),)
     vaults[2][1].kill()

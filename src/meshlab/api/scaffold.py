@@ -197,6 +197,8 @@ def _write_all(files: Mapping[Path, str | bytes]) -> None:
                         )
                 with file.open("xb") as stream:
                     rollback.callback(file.unlink, missing_ok=True)
+                    if file.name == SNAPSHOT:
+                        file.chmod(0o600)
                     stream.write(content.encode() if isinstance(content, str) else content)
             except OSError as error:
                 reason = (error.strerror or str(error)).lower()
