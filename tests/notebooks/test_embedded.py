@@ -366,7 +366,7 @@ def secrets_in(notebook: Any) -> list[str]:
     text = json.dumps(notebook)
     assert box.names() and "hybrid" in text
     found = []
-    for name in box.names():
+    for name in sorted(set(box.names()) - {"ownership"}):  # resource ids are not secret
         pieces = re.findall(r"[A-Za-z0-9+/=_]{20,}", box.need(name).reveal_bytes().decode(errors="replace"))
         if any(piece in text for piece in pieces):
             found.append(name)

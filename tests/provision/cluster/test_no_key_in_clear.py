@@ -29,7 +29,7 @@ BEGUN = rb"-----BEGIN [A-Z0-9 ]+-----"
 def canaries(box: Strongbox) -> set[bytes]:
     """Every long word in the strongbox, and each line of the keys in it; but no certificates, which are public."""
     found = set()
-    for name in box.names():
+    for name in sorted(set(box.names()) - {"ownership"}):  # resource ids are not secret
         for word in WORD.findall(box.need(name).reveal_bytes()):
             try:
                 inside = base64.b64decode(word, validate=True)

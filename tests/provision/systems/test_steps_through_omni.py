@@ -22,6 +22,7 @@ from meshlab.provision.maintenance.rotation.authority import plan_rotation, rota
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.omni.ownership import template_resources
 from meshlab.provision.systems.omni.upgrading import Following
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
@@ -39,6 +40,12 @@ def through(here: Joined, target: Target, work: Callable[[Context], Any]) -> Any
     """Does something on the site's cluster, in a thread, as a run does."""
     with opened(here.led_to(target), "reference") as context:
         return work(context)
+
+
+def adopt(context: Context) -> None:
+    """The site's cluster is created from a template, not by this state."""
+    with context.connections.omni() as omni:
+        context.ownership.record(one.uid for one in template_resources(context, omni, {}))
 
 
 def asked_and_followed(here: Joined, cluster: Topology, target: Target, software: Any) -> tuple[Step, Step]:
@@ -162,12 +169,14 @@ def test_omni_upgrades_kubernetes_without_a_reboot_and_lets_a_worker_go_wiped(
             leaves = replace(
                 asked, operation="omni.member", intent="remove", settings={"address": address, "lost": False}
             )
+            await call(through, here, target, adopt)
             await call(through, here, target, operation_for(leaves).undo)
             assert await call(through, here, target, operation_for(leaves).probe) == Absent()
             await until(lambda: here.worker.stage == "maintenance", "it waits for another cluster")
             patches = here.omni.store.list("default", types.CONFIG_PATCH.name)
-            left = [one for one in patches if uuid in one.metadata.labels.values()]
-            assert left == [] and here.master.config is not None
+            left = [one.metadata.id for one in patches if uuid in one.metadata.labels.values()]
+            assert left == [f"400-cm-{uuid}-labels"], "meshlab did not generate this patch"
+            assert here.master.config is not None
 
     asyncio.run(story())
 
@@ -272,6 +281,7 @@ def test_omni_is_asked_once_for_each_new_authority_and_followed_until_no_machine
     async def story() -> None:
         async with joined(tmp_path, SUBNET) as here:
             await here.bring_up()
+            await call(through, here, target, adopt)
             known = [here.master.config.trusted(part)]
             for request in ("1", "2"):
                 spec, at = replace(cluster, name="reference"), replace(here.led_to(target), mode="omni")

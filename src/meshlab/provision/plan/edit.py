@@ -50,8 +50,9 @@ class Edit:
 
     def lines(self) -> list[str]:
         """Gives it as a unified diff has it: what goes, then what comes."""
+        width = max(LONGEST, len(self.place) + _SAID)  # a long path must not hide the value
         return [
-            _cut(f"{sign} {self.place}: {line}", LONGEST)
+            _cut(f"{sign} {self.place}: {line}", width)
             for sign, value in (("-", self.there), ("+", self.wanted))
             if value is not None
             for line in _text(value).splitlines()

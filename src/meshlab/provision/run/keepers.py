@@ -64,7 +64,7 @@ class InCluster:
         return found or {
             "apiVersion": version,
             "kind": kind,
-            "metadata": {"name": name, "namespace": namespace},
+            "metadata": {"name": name, "namespace": namespace, "annotations": {PLAN: ""}},
         }
 
     def write(self, lease: Lease) -> bool:

@@ -121,6 +121,22 @@ def test_an_untagged_resource_of_the_same_name_is_refused(
         destroy(design, instant.target, aws_only=True)
 
 
+def test_an_untagged_launch_template_of_the_same_name_is_left_alone(
+    instant: Account, cluster: Topology
+) -> None:
+    """EC2 resources are found by tag, so AWS itself rejects the duplicate name."""
+    instant.target = replace(instant.target, patience=replace(instant.target.patience, retries=0.0))
+    with instant.looking() as aws:
+        ec2 = aws.client("ec2")
+        plan = instant.plan(cluster, only="aws/launch-template")
+        name = f"hybrid-{plan['aws/launch-template'].settings['part']}"
+        ec2.create_launch_template(LaunchTemplateName=name, LaunchTemplateData={"InstanceType": "t3.micro"})
+        before = ec2.describe_launch_templates()["LaunchTemplates"]
+        assert instant.carry(plan) is Outcome.FAILED and "AlreadyExists" in instant.said
+        assert instant.carry(instant.plan(cluster, "destroy", serial=1)) is Outcome.DONE
+        assert ec2.describe_launch_templates()["LaunchTemplates"] == before
+
+
 def test_an_adoption_covers_only_the_resources_that_were_approved(
     instant: Account, cluster: Topology
 ) -> None:

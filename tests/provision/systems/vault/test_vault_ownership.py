@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -51,7 +52,7 @@ def test_every_named_setting_is_refused_unless_this_state_wrote_it(
             try:
                 assert len(assert_refused(step, context)) == 1
                 context.journal.add("released", step.id, Kind.RESULT)
-                check_plan(plan_of(step), context)
+                check_plan(plan_of(replace(step, id="vault/repeated")), context)
                 context.journal.end_life()
             finally:
                 root.answer("DELETE", path, {})

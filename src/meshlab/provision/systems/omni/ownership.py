@@ -80,7 +80,8 @@ def template_resources(context: Context, omni: OmniClient, settings: Mapping[str
         named.append((types.EXTENSIONS, f"schematic-{name}"))
     found = [omni.find(kind, id) for kind, id in named]
     for label in (types.LABEL_CLUSTER, labelled.CLUSTER):
-        found += filter(labelled.is_generated_patch, omni.resources(types.CONFIG_PATCH, {label: name}))
+        patches = omni.resources(types.CONFIG_PATCH, {label: name})
+        found += [patch for patch in patches if labelled.is_generated_patch(patch)]
     ownership = context.ownership
     return [classify(ownership, item) for item in found if item is not None]
 

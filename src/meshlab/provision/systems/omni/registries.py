@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 from meshlab.live.omni import labelled
 from meshlab.live.registry_auth import auth_documents
-from meshlab.live.secret import Secret
 from meshlab.provision.systems.context import Context
 
 if TYPE_CHECKING:
@@ -22,8 +21,3 @@ def patches(context: Context, machines: Iterable[str]) -> list[Wanted]:
     documents = auth_documents(context.target.registry_auth_file)
     made = (labelled.patch(context.cluster, uuid, documents.reveal()) for uuid in machines if documents)
     return [replace(patch, id=patch.id + _SUFFIX) for patch in made]
-
-
-def masked(id: str, text: str) -> str | Secret[str]:
-    """Return a resource's text for display in a plan: as a secret if the resource is one of `patches`."""
-    return Secret(text, name="registry credentials") if id.endswith(_SUFFIX) else text

@@ -49,8 +49,12 @@ class Configure(OnVault):
             }
             existing = [_uid(kind, name) for kind, name in self.names().items() if name in listings[kind]()]
         ownership = context.ownership
+        steps = (
+            self.step.id,
+            self.name.replace(".", "/"),
+        )  # a CA rotation repeats a bring-up step under another id
         written = any(
-            row.step == self.step.id and row.kind in (Kind.INTENT, *SETTLED) and "note" not in row.data
+            row.step in steps and row.kind in (Kind.INTENT, *SETTLED) and "note" not in row.data
             for row in ownership.current_rows
         )
         return [ownership.classify(uid, uid, legacy=written) for uid in existing]
