@@ -88,6 +88,13 @@ def test_status_drift_and_plans_follow_the_cluster(live: Any, tmp_path: Path) ->
         foreign = live.bind(elsewhere, **reader)
         wait_until_up(foreign)
         assert not foreign.drift(timeout=60)
+        saved = meshlab.load_snapshot(foreign.snapshot().save(tmp_path / "snapshot.zip"))
+        assert [len(saved.of(kind)) for kind in ("EtcdMember", "VaultMember", "EC2Instance")] == [3, 3, 3]
+        assert saved.find("TalosService", "worker-1", "kubelet").health.state == "up"
+        assert set(replace(live, captured=saved).status().to_frame().state) == {"up"}
+        assert saved.cluster().status()["etcd"].state == "up"
+        assert meshlab.connect(tmp_path / "kubeconfig").drift().differences == ()
+        assert live.import_workloads().plan().empty
         assert not elsewhere.directory.exists()
 
         paths.clear()

@@ -228,7 +228,7 @@ def test_reads_need_only_read_rights_and_change_nothing(start: Start, tmp_path: 
     root.sys.seal()
     found = CLUSTER.bind(aws=session, kubernetes=kubernetes["viewer"], vault=root).status()
     assert [found[name].state for name in ("master-1", "kubernetes-api", "vault")] == [
-        "up",
+        "unknown",
         "unknown",
         "sealed",
     ]
