@@ -60,7 +60,7 @@ def init(
     headers: Headers = None,
     timeout: Timeout = "2m",
 ) -> None:
-    """Create a project with a spec, scenarios and notebooks. Example: `meshlab init prod --from-cluster`
+    """Create a project with a spec, scenarios and notebooks. Example: `meshlab init prod --from talconfig.yaml`
 
     Without `--from` or `--from-cluster` the spec is a small starter cluster. Existing files are never overwritten.
     """

@@ -105,10 +105,12 @@ def scope_of(topology: Topology) -> Scope:
             key, _, reason = gap.partition(":")
             if key in GAP_KEYS:
                 gaps.append((key, reason.strip() or f"`gaps` lists {key}"))
+    # A designed Vault or blockchain workload gets its namespace only when it is deployed.
+    namespaces = {one.namespace for one in topology.all_workloads if one.labels or not one.role}
     return Scope(
         nodes=len(topology.machines),
         workloads=len(topology.all_workloads),
-        namespaces=tuple(sorted({workload.namespace for workload in topology.all_workloads})),
+        namespaces=tuple(sorted(namespaces)),
         not_ready=topology.not_ready,
         imported=any(m.observed or (m.gaps and topology.applications) for m in topology.machines),
         gaps=tuple(dict.fromkeys(gaps)),

@@ -51,6 +51,8 @@ ONLY_PARSED = {
     "demo": "the embedded cluster and minutes; `make demo`",
     "lab": "starts a server that does not end",
     "validate": "real processes for minutes; tests/validation",
+    "snapshot": "reads a running cluster; tests/api/test_connect.py",
+    "--from-cluster": "reads a running cluster; tests/api/test_connect.py",
     "--live": "asks a running cluster; tests/provision/test_adopt.py",
     "--scheduler": "needs a Dask cluster; tests/availability/test_sampling_scheduler.py",
 }
