@@ -22,8 +22,10 @@ import meshlab
 import user_clients
 from meshlab.api.live.arguments import BindError
 from meshlab.api.live.binding import bind
+from meshlab.api.live.discovery import bind_running, discover
 from meshlab.api.live.observed import observe
 from meshlab.api.live.status import status
+from meshlab.api.scaffold import init_from_cluster
 from meshlab.live.aws.errors import AwsError
 from meshlab.live.kubernetes import KubernetesError, Timeouts
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
@@ -187,11 +189,8 @@ def test_the_vault_client_supplies_hooks_namespace_and_its_current_token(
 def test_a_denied_read_is_unknown_and_the_rest_still_reports(server: Server) -> None:
     del server.replies["/api/v1/nodes"], server.replies[AUTOPILOT]
     found = read(**server.clients)
-    assert [found[name].state for name in ("master-1", "kubernetes-api", "vault")] == [
-        "unknown",
-        "unknown",
-        "up",
-    ]
+    assert {found[name].state for name in ("master-1", "kubernetes-api", "vault")} == {"unknown"}
+    assert "secrets-1" in found["vault"].detail, "the leader is still reported"
     assert "forbidden" in found["master-1"].detail
     assert "permission denied" in found["vault"].detail
     drift = CLUSTER.bind(**server.clients).drift()
@@ -420,3 +419,18 @@ def test_pods_that_cannot_be_listed_are_an_error_or_a_gap(server: Server) -> Non
     assert "workloads" in {
         gap.field for gap in meshlab.load(live.binding.for_analysis(CLUSTER.topology)).gaps
     }
+
+
+def test_current_use_reaches_a_connected_cluster_and_a_new_project(server: Server, tmp_path: Path) -> None:
+    name = server.nodes[-1]["metadata"]["name"]
+    sample = {"metadata": {"name": name}, "usage": {"cpu": "1500000000n", "memory": "3145728Ki"}}
+    server.replies["/apis/metrics.k8s.io/v1beta1/nodes"] = {"items": [sample]}
+    client = server.clients["kubernetes"]
+    init_from_cluster(tmp_path, lambda: discover(*bind_running(client, None), None, PATIENCE_S))
+    from_files = meshlab.load(tmp_path / "cluster.yaml").with_inputs(usage=tmp_path / "usage.json")
+    from_snapshot = meshlab.load_snapshot(tmp_path / "snapshot.zip").cluster()
+
+    for cluster in (meshlab.connect(client), from_files, from_snapshot):
+        levels = {(one.subject, one.resource): one.trend.level for one in cluster.inputs.measurements}
+        assert levels == {(name, "cores"): pytest.approx(1.5), (name, "memory"): 3 * 2**30}
+    assert "../usage.json" in next(tmp_path.glob("notebooks/01*")).read_text()

@@ -98,10 +98,12 @@ def unread_notes(state: ClusterState, binding: Binding) -> list[str]:
     return notes
 
 
-def read_state(topology: Topology, kubeconfig: Path | None, context: str | None) -> ClusterState:
+def read_state(topology: Topology, kubeconfig: Path | None, context: str | None, target: str) -> ClusterState:
     """Read what `status` and `drift` need through a kubeconfig context."""
     from meshlab.api.live.discovery import TIMEOUT_S, require_nodes
 
+    if target != "embedded":  # the default of --target
+        raise InputError.single("--target", "cannot be combined with --from-cluster or --kubeconfig")
     _, binding = bind_context(kubeconfig, context)
     with working("reading the cluster"):
         state = binding.state(topology, timeout=TIMEOUT_S)

@@ -1,4 +1,4 @@
-"""Where the spec says that its machines are."""
+"""The addresses and AWS regions of a spec's machines."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from meshlab.model.review.interface import stated
 
 
 def addresses(machine: Machine) -> set[str]:
-    """Return the addresses of a machine, without one that an import made up."""
+    """Return the addresses of a machine, except one that an import assumed."""
     return {machine.address if stated(machine, "address") else "", *machine.other_addresses} - {""}
 
 
 def aws_regions(topology: Topology) -> dict[str, str]:
-    """Return the region of each machine on AWS; empty where the spec names none."""
+    """Return the region of each machine on AWS; empty if the spec has none."""
     sites = {site.name: site.region for site in topology.sites if site.place == "aws-region"}
     return {machine.name: sites[machine.site] for machine in topology.machines if machine.site in sites}

@@ -175,7 +175,11 @@ def _combined(
     elif state in (UNKNOWN, "no-leader") and lost > group.tolerance:
         state = "no-quorum"
     healthy = sum(one.state == "up" for one in seen.values())
+    unconfirmed = state == "up" and healthy < len(voters or group.voters)
+    if unconfirmed:
+        state = UNKNOWN
     parts = [
+        "serving, but not every voter was observed" if unconfirmed else "",
         f"leader {leader}" if leader else "",
         *(f"{name} {word}" for name, word in failed.items()),
         f"{healthy} of {len(voters or group.voters)} voters confirmed healthy" if healthy else "",

@@ -49,7 +49,7 @@ def drift(
 
     topology = topology_of(spec)
     if from_cluster is not None or kubeconfig is not None:
-        report = live.drift(topology, read_state(topology, kubeconfig, from_cluster))
+        report = live.drift(topology, read_state(topology, kubeconfig, from_cluster, target))
         compared = (one for one in (*report.differences, *report.unchecked) if one.source == "kubernetes")
         found = _extended(bringup.Drift((), ()), compared)
         say("Comparing only Nodes and workloads")

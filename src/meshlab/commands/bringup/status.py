@@ -54,7 +54,9 @@ def status(
 
     topology = topology_of(spec)
     if from_cluster is not None or kubeconfig is not None:
-        return _show_components(Assessment(topology, read_state(topology, kubeconfig, from_cluster)), as_json)
+        return _show_components(
+            Assessment(topology, read_state(topology, kubeconfig, from_cluster, target)), as_json
+        )
     where = target_of(target, topology)
     if follow:
         for line in others.following(topology, where):
