@@ -7,7 +7,7 @@ import signal
 import ssl
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
@@ -185,7 +185,9 @@ class VaultSite:
             with self.client(int(pod[-1]), token) as client:
                 yield client
 
-        return SimpleNamespace(vault=vault, kubernetes=SimpleNamespace(list=lambda *_: []))
+        return SimpleNamespace(
+            vault=vault, one_look=nullcontext, kubernetes=SimpleNamespace(list=lambda *_: [])
+        )
 
 
 @contextmanager

@@ -291,7 +291,6 @@ def test_the_command_line_pauses_and_status_shows_the_next_step(
     command: str, planned: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Asked, "plan", lambda *_, **__: planned("a", "b", "c").plan)
-    monkeypatch.setattr(status, "_up", lambda *_: (None, {}))
     monkeypatch.setattr(status, "_chains", lambda *_: {})
     for module in (commands, status):
         monkeypatch.setattr(module, "target_of", lambda *_: target)

@@ -70,7 +70,7 @@ def test_a_heap_that_the_program_has_frozen_stays_frozen() -> None:
 
 def test_a_slider_and_a_toggle_are_answered_with_the_heap_set_aside(monkeypatch: pytest.MonkeyPatch) -> None:
     seen: dict[str, int] = {}
-    answer_html, standing = whatif_panel.answer_html, failure_panel.standing
+    answer_html, standing = whatif_panel.answer_html, failure_panel.standing_with_stopped
 
     def slider(*args: object, **named: object) -> str:
         seen["slider"] = walked()
@@ -83,7 +83,7 @@ def test_a_slider_and_a_toggle_are_answered_with_the_heap_set_aside(monkeypatch:
     panel, failures = WhatIfPanel(reference()), FailurePanel(reference())
     panel.widget()
     monkeypatch.setattr(whatif_panel, "answer_html", slider)
-    monkeypatch.setattr(failure_panel, "standing", toggle)
+    monkeypatch.setattr(failure_panel, "standing_with_stopped", toggle)
     whole = walked()
     panel._sliders[2].value = 100.0
     failures.set("master-1", True)

@@ -21,6 +21,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import Patience, Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.manifests import chains, storage
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
@@ -119,7 +120,7 @@ def test_a_chain_node_that_is_not_ready_gets_its_new_image_from_us_and_not_from_
 
     with connect(Secret(json.dumps(lab.kubeconfig()), name="kubeconfig")) as api:
         others: Any = SimpleNamespace(kubernetes=api)
-        context = Context(target, "lab", others, others)
+        context = Context(target, "lab", Strongbox(tmp_path / "store", tmp_path / "key"), others)
 
         def pod() -> dict[str, Any]:
             return api.find("v1", "Pod", "tron-0", "chains") or {}

@@ -58,6 +58,7 @@ TAKING = {
         "incident collect": [SPEC, "--target", "live"],
         "incident watch": [SPEC, "--target", "live"],
         "observe": [SPEC, "--target", "live"],
+        "snapshot": ["-o", "snapshot.zip"],
         "status": [SPEC, "--target", "live"],
     },
     "emulate": {

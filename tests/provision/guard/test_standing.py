@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 
 from fake_world import World, plan_of, small_plan, step
 from meshlab.cli import app
-from meshlab.commands.bringup import plans, shown, status
+from meshlab.commands.bringup import drift, plans, shown, status
 from meshlab.commands.bringup.holding import hold
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -93,7 +93,6 @@ def test_hold_and_status_say_the_same(
     begun: Plan, where: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("getpass.getuser", lambda: "ada")
-    monkeypatch.setattr(status, "_up", lambda topology, where: (None, {}))
     hold(data_file("reference.yaml"), where)
     capsys.readouterr()
     status.status(data_file("reference.yaml"), where)
@@ -115,7 +114,6 @@ def typed(
     spec, where = folder / "spec.yaml", folder / "target.json"
     spec.write_text(data_file("reference.yaml").read_text())
     target.save(where)
-    monkeypatch.setattr(status, "_up", lambda *_: (None, {}))
     monkeypatch.setattr(status, "_chains", lambda *_: {})
     carried: list[Plan] = []
 
@@ -298,7 +296,7 @@ def test_drift_counts_true_differences_and_names_the_rest_in_one_line(
     found = Drift((Difference("vault/unseal-vault-1", "Unseal vault-1", "create", "sealed"),), (), below)
     monkeypatch.setattr("meshlab.provision.bringup.drift", lambda *_: found)
     with pytest.raises(Exception) as left:
-        plans.drift(data_file("reference.yaml"), where)
+        drift.drift(data_file("reference.yaml"), where)
     assert getattr(left.value, "exit_code", None) == 1
     told_ = capsys.readouterr().out
     assert told_.startswith("1 difference\n") and told_.count("not checked") == 0

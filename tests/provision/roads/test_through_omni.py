@@ -38,6 +38,7 @@ from meshlab.provision.plan.plan import Action
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.systems.aws.instances import living
 from meshlab.provision.systems.omni.calls import is_at
+from meshlab.provision.systems.omni.joining import _token_name
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault.operations import health
 from own_time import until
@@ -107,8 +108,9 @@ def test_the_join_token_is_worth_nothing_and_no_key_of_the_cluster_is_ours(
     with opened(managed, moved.name) as context:
         token = context.strongbox.need(JOIN_TOKEN).reveal_text()
         assert TALOS_SECRETS not in context.strongbox
+        name = _token_name(moved.name, context.ownership.owner_id())
         with context.connections.omni() as omni:
-            made = [one for one in omni.resources(types.JOIN_TOKEN) if one.spec.name.startswith("meshlab-")]
+            made = [one for one in omni.resources(types.JOIN_TOKEN) if one.spec.name == name]
     assert token in [one.id for one in made]
     assert all(one.spec.revoked for one in made), "also the one whose runner was killed"
     for path in managed.cluster_directory(moved.name).rglob("*"):

@@ -62,7 +62,12 @@ def test_who_is_no_master_leaves_before_a_master_without_a_vote_joins(
 ) -> None:
     listed(monkeypatch, [*MASTERS[:2], ("", "10.20.9.9", True)])
     plan = plan_members(cluster, target)
-    assert [step.id for step in plan][:3] == ["etcd/save", f"etcd/stranger-{3:016x}", "etcd/rejoin-master-3"]
+    assert [step.id for step in plan][:4] == [
+        "etcd/save",
+        f"etcd/stranger-{3:016x}",
+        "kubernetes/workloads-before-master-3",
+        "etcd/rejoin-master-3",
+    ]
     assert "vault/voters-after-master-3" in plan.descendants("etcd/rejoin-master-3")
     assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --repair-members"
 

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from meshlab.api.live.readings import Reading
     from meshlab.live.target import Target
     from meshlab.model import Topology
+    from meshlab.model.snapshot import Snapshot
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.standing import Standing
     from meshlab.provision.systems.chains.following import Following
@@ -46,7 +47,6 @@ def status(
 ) -> None:
     """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`"""
     from meshlab.api.live.assessment import Assessment
-    from meshlab.api.live.binding import Binding
     from meshlab.commands.bringup.ends import access, authorities, vault_certificate
     from meshlab.provision.cluster.workspace import ClientsRequired
     from meshlab.provision.run import others
@@ -63,7 +63,7 @@ def status(
             say(line)
     now = standing(where, topology.name)
     with working(f"querying the machines of {topology.name}"):
-        assessment = Assessment(topology, Binding(where).state(topology))
+        assessment = Assessment(topology, _target_state(topology, where))
         up, alarms = _machine_states(assessment), _alarms(assessment)
         chains, other = _chains(topology, where), others.at_work(topology, where)
         troubles = _troubles(topology, where) if up else {}
@@ -191,6 +191,22 @@ def _chains(topology: Topology, where: Target) -> dict[str, Following]:
             return following(kubernetes, nodes) if nodes and kubernetes.ready() else {}
         except (StrongboxError, KubernetesError):
             return {}
+
+
+def _target_state(topology: Topology, where: Target) -> Snapshot:
+    """Read the cluster. No system is contacted until its credentials are stored."""
+    from meshlab.api.live.binding import Binding
+    from meshlab.model.snapshot import Snapshot
+    from meshlab.provision.cluster.connections import Connections
+    from meshlab.provision.cluster.strongbox import StrongboxError
+
+    try:
+        with Connections.read_only(where, topology.name) as connections:
+            has_credentials = "talos" in connections.systems
+    except StrongboxError as error:
+        say(f"could not read the stored credentials: {error}")
+        return Snapshot()
+    return Binding(where).state(topology) if has_credentials else Snapshot()
 
 
 def _machine_states(assessment: Assessment) -> dict[str, dict[str, str]] | None:

@@ -38,8 +38,9 @@ class Cluster:
     def read(self, manifest: dict[str, Any]) -> dict[str, Any] | None:
         return self.secret
 
-    def apply(self, manifest: dict[str, Any]) -> None:
-        self.secret = manifest
+    def apply(self, manifest: dict[str, Any]) -> dict[str, Any]:
+        self.secret = {**manifest, "metadata": {**manifest["metadata"], "uid": "1"}}
+        return self.secret
 
     def merge(self, item: dict[str, Any], change: dict[str, Any]) -> None:
         assert self.secret is not None

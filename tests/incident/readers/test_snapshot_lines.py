@@ -1,0 +1,20 @@
+"""The lines of a saved snapshot become log records. The evidence fuzzer also starts from these samples."""
+
+import pytest
+
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.model.snapshot import Health, system_record
+
+MEMBER = {"id": "a1", "listed": True, "peer_urls": ["https://10.20.1.11:2380"]}
+RECORDS = [
+    system_record("VaultServer", "vault-0", Health("down", "sealed"), "Vault", sealed=True),
+    system_record("KubeSpanPeer", "worker-1", Health("down", "down"), "Talos", node="master-1"),
+    system_record("EtcdMember", "master-1", Health("up", "voter"), "Talos", node="master-1", **MEMBER),
+]
+LINES = [{"kind": one.kind, "file": one.file, "line": 0, "detail": 3, "data": one.data} for one in RECORDS]
+
+
+@pytest.mark.parametrize(("line", "kinds"), [(0, ["sealed"]), (1, ["mesh"]), (2, ["state", "membership"])])
+def test_a_saved_record_has_the_kind_of_its_original_output(line, kinds):
+    [reader] = [one for one in READERS if one.name == "snapshot"]
+    assert [record.kind for record in reader.item(LINES[line])] == kinds
