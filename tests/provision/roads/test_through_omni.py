@@ -196,7 +196,9 @@ def test_a_master_whose_instance_is_gone_is_replaced(moved: Topology, managed: T
         there = [one for one in omni.machines() if is_at(one, address)]
         assert [one.spec.connected for one in there] == [True], "the one that is gone is forgotten"
         tokens = [
-            one.spec for one in omni.resources(types.JOIN_TOKEN) if one.spec.name.startswith("meshlab-")
+            one.spec
+            for one in omni.resources(types.JOIN_TOKEN)
+            if one.spec.name.startswith(_token_name(moved.name, ""))
         ]
     assert tokens and all(one.revoked for one in tokens)
 
