@@ -44,10 +44,9 @@ def plane(tmp_path_factory):
         made.grant(yaml.safe_load(run("snapshot", "--print-role")))
         for item in [{"kind": "Namespace", "metadata": {"name": "shop"}}, *shop()]:
             made.create(item)
-        until(
-            lambda: len(made.call("GET", "/apis/scheduling.k8s.io/v1/priorityclasses")["items"]) == 2,
-            "classes",
-        )
+        # The server accepts requests before its post-start hooks finish. One of them creates the PriorityClasses.
+        api = BoundKubernetesApi(load_context(made.reader), kubernetes.Timeouts(60, 60))
+        until(api.ready, "the API server to be ready")
         yield made
 
 

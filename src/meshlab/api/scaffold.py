@@ -24,7 +24,7 @@ from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.bundled import bundled_files, inapplicable_scenarios
 
 if TYPE_CHECKING:
-    from meshlab.api.live.discovery import Discovered
+    from meshlab.api.live.discovery import DiscoveredCluster
 
 SPEC = "cluster.yaml"
 SNAPSHOT = "snapshot.zip"
@@ -78,7 +78,7 @@ def init_project(directory: str | Path, *sources: str | Path) -> Project:
     return _create(folder, topology, {SPEC: text}, {"LOGS": captures[0]} if captures else {})
 
 
-def init_from_cluster(directory: str | Path, discover: Callable[[], Discovered]) -> Project:
+def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCluster]) -> Project:
     """Like `init_project`, for a running cluster. Its snapshot and usage are saved for the notebooks.
 
     Raises

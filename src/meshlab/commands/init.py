@@ -26,7 +26,7 @@ from meshlab.model.errors import InputError
 from meshlab.model.extras import install_command
 
 if TYPE_CHECKING:
-    from meshlab.api.live.discovery import Discovered
+    from meshlab.api.live.discovery import DiscoveredCluster
     from meshlab.api.scaffold import Project
 
 
@@ -98,7 +98,9 @@ def init(
         hand_over("\n  ".join(["\nNext:", *commands]))
 
 
-def _discover(kubeconfig: Path | None, context: str, prometheus: object, timeout_s: float) -> Discovered:
+def _discover(
+    kubeconfig: Path | None, context: str, prometheus: object, timeout_s: float
+) -> DiscoveredCluster:
     """Read the cluster, and say what could not be read."""
     from meshlab.api.live.discovery import discover
 

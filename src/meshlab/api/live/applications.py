@@ -15,7 +15,7 @@ from meshlab.model.snapshot.health import replica_counts
 CONTROLLER_KINDS = {"deployment": "Deployment", "statefulset": "StatefulSet", "daemonset": "DaemonSet"}
 """The kind that states the desired number of pods, by controller type."""
 _IMPORT_SUFFIX = re.compile(r"-(?:\d+|application)$")
-"""What the importer appends to a name that is already taken."""
+"""The suffix that the importer adds to a duplicate name."""
 
 
 class Applications:

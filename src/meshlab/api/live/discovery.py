@@ -24,7 +24,7 @@ ROLE_HINT = "`meshlab snapshot --print-role` prints the read-only ClusterRole th
 
 
 @dataclass(frozen=True)
-class Discovered:
+class DiscoveredCluster:
     """A running cluster as a topology, with the snapshot and the usage that were read for it."""
 
     topology: Topology
@@ -47,7 +47,7 @@ def bind_running(kubeconfig: object, context: str | None, **clients: Any) -> tup
 
 def discover(
     empty: Topology, binding: Binding, prometheus: Any, timeout_s: float, progress: Progress | None = None
-) -> Discovered:
+) -> DiscoveredCluster:
     """Read the machines, workloads and usage of the cluster from `bind_running`.
 
     Raises
@@ -62,7 +62,7 @@ def discover(
         require_nodes(snapshot, binding)
         topology = topology_of(snapshot)
         usage = read_usage(snapshot, connections.kubernetes, prometheus, progress=progress)
-    return Discovered(topology, snapshot, usage)
+    return DiscoveredCluster(topology, snapshot, usage)
 
 
 def snapshot_running(

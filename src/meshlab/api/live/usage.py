@@ -163,17 +163,17 @@ def _for_this_cluster(
     timeout_s = min(_PROBE_S, remaining) if discovered else remaining
     result = client.query_range(_NODES_QUERY, at, at, 60, timeout_s=timeout_s)
     targets = [one["metric"] for one in result.series]
-    own = _node_identifiers(snapshot)
+    cluster_nodes = _node_identifiers(snapshot)
     mixed = mixed_clusters([Sampled(labels.get("__name__", ""), labels, [at]) for labels in targets])
     if mixed is None:
-        if discovered and not any(_node_of(labels) in own for labels in targets):
+        if discovered and not any(_node_of(labels) in cluster_nodes for labels in targets):
             raise LiveError(f"{client!r} has no recent metrics of this cluster's nodes")
         return client
     nodes: dict[str, set[str]] = {}
     for labels in targets:
         nodes.setdefault(labels.get(mixed.label, ""), set()).add(_node_of(labels))
-    matching = [value for value, names in nodes.items() if names & own]
-    if len(matching) != 1 or 2 * len(nodes[matching[0]] & own) <= len(nodes[matching[0]]):
+    matching = [value for value, names in nodes.items() if names & cluster_nodes]
+    if len(matching) != 1 or 2 * len(nodes[matching[0]] & cluster_nodes) <= len(nodes[matching[0]]):
         raise mixed.error(client.address)
     return client.with_selector({mixed.label: matching[0]})
 

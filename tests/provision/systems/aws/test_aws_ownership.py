@@ -148,3 +148,39 @@ def test_an_adoption_covers_only_the_resources_that_were_approved(
         later = create_vpc(aws, "10.20.0.0/16", resource_tags("hybrid", "vpc"))
     assert instant.carry(plan) is Outcome.DONE
     assert unowned(instant, cluster) == [f"AWS vpc {later.id}"]
+
+
+def test_untagged_security_and_scaling_groups_of_the_same_name_are_left_alone(
+    instant: Account, design: Topology
+) -> None:
+    plan = instant.plan(design)
+    [name, *_] = [
+        f"hybrid-{step.settings['part']}" for step in plan if step.operation == "aws.security-group"
+    ]
+    [step, *_] = [step for step in plan if step.operation == "aws.scaling-group"]
+    instant.target = replace(instant.target, patience=replace(instant.target.patience, retries=0.0))
+    with instant.looking() as aws:
+        ec2, scaling = aws.client("ec2"), aws.client("autoscaling")
+        vpc = create_vpc(aws, "10.50.0.0/16", {"team": "payments"}).id
+        subnet = ec2.create_subnet(VpcId=vpc, CidrBlock="10.50.1.0/24")["Subnet"]["SubnetId"]
+        group = ec2.create_security_group(GroupName=name, Description="theirs", VpcId=vpc)["GroupId"]
+        image = ec2.describe_images()["Images"][0]["ImageId"]
+        data = {"InstanceType": "t3.micro", "ImageId": image}
+        ec2.create_launch_template(LaunchTemplateName="theirs", LaunchTemplateData=data)
+        scaling.create_auto_scaling_group(
+            AutoScalingGroupName=step.settings["name"],
+            LaunchTemplate={"LaunchTemplateName": "theirs"},
+            MinSize=0,
+            MaxSize=0,
+            VPCZoneIdentifier=subnet,
+        )
+
+        def groups():
+            security = ec2.describe_security_groups(GroupIds=[group])["SecurityGroups"]
+            return security, scaling.describe_auto_scaling_groups()["AutoScalingGroups"]
+
+        before = groups()
+        assert instant.carry(plan) is Outcome.FAILED and "AlreadyExists" in instant.said
+        assert [one["GroupName"] for one in ec2.describe_security_groups()["SecurityGroups"]].count(name) == 2
+        assert instant.carry(instant.plan(design, "destroy", serial=1)) is Outcome.DONE, instant.said
+        assert groups() == before

@@ -39,9 +39,9 @@ def take_snapshot(
     systems: Collection[str] = SYSTEMS,
     progress: Progress | None = None,
 ) -> Snapshot:
-    """Read those of `systems` that there are credentials for. A failed read is recorded in the coverage, not raised.
+    """Read each of `systems` that has credentials. A failed read is recorded in the coverage, not raised.
 
-    `topology` tells which machines to ask, and `kinds` which Kubernetes objects to list.
+    `topology` selects the machines, and `kinds` selects the Kubernetes objects.
     """
     available, notes = _available_systems(topology, connections, systems)
     coverage = []

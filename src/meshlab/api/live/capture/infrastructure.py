@@ -55,8 +55,8 @@ def read_omni_machines(topology: Topology, connections: Connections) -> Iterator
         machines = client.machines()
     for machine in machines:
         spec = machine.spec
-        own = [address.partition("/")[0] for address in spec.network.addresses]
-        if spec.cluster == topology.name or wanted.intersection(own):
+        machine_addresses = [address.partition("/")[0] for address in spec.network.addresses]
+        if spec.cluster == topology.name or wanted.intersection(machine_addresses):
             health = Health("up", "connected") if spec.connected else Health("down", "disconnected from Omni")
-            status = {"cluster": spec.cluster, "connected": spec.connected, "addresses": own}
+            status = {"cluster": spec.cluster, "connected": spec.connected, "addresses": machine_addresses}
             yield system_record("OmniMachine", machine.id, health, "Omni", **status)

@@ -106,9 +106,13 @@ class MachineReader:
 
 def _is_stalled(client: Any) -> bool:
     """A member with a stalled disk still reports its status, but listing alarms goes through Raft."""
+    from meshlab.live.talos.errors import TalosError
+
     try:
         client.etcd_alarms()
-    except LiveError:
+    except TalosError as error:
+        if error.code in ("PERMISSION_DENIED", "UNAUTHENTICATED"):
+            raise  # recorded as a denied read, not as a failed member
         return True
     return False
 
