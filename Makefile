@@ -44,7 +44,7 @@ PYTEST = $(BIN)/python -m pytest -q -n 4 --dist loadfile --no-loadscope-reorder 
 # What each worker of the first run would compile for itself, a minute of each: the tests' imports, and the largest kernel.
 compiled: $(READY)
 	@$(BIN)/python -m pytest -q --collect-only >/dev/null || true  # what is wrong there, the tests tell
-	@$(BIN)/python -c 'from meshlab.simulate.groups.failovers import prepare; prepare()'
+	@$(BIN)/python -c 'from meshlab.simulate.raft_groups.failovers import prepare; prepare()'
 
 # With the long ones, as every change must pass them: make test WHICH="not nightly and not vendor".
 WHICH ?= not long and not vendor
@@ -58,8 +58,8 @@ test-busy: $(READY)
 # A runner killed around every effect, and a thousand schedules: hours. `make test-long` draws a few of these kills.
 crash-matrix: $(READY)
 	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q -n 2 tests/provision/systems/aws/test_crash_matrix.py tests/provision/systems/aws/test_crash_schedules.py \
-	  tests/provision/roads/test_crash_whole_road.py tests/provision/guard/test_day_after_day.py
-	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q tests/provision/roads/test_breakages.py tests/provision/systems/vault/test_vault_resealed.py
+	  tests/provision/e2e/test_crash_whole_road.py tests/provision/guard/test_day_after_day.py
+	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q tests/provision/e2e/test_breakages.py tests/provision/systems/vault/test_vault_resealed.py
 
 # Whole roads: clusters brought up and destroyed, notebooks in a browser, packages installed, every script and benchmark.
 test-long: $(READY)

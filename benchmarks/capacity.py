@@ -19,7 +19,7 @@ from meshlab.model.spec import reference
 from meshlab.planning.capacity import forecast
 from meshlab.planning.capacity.fits import data_disk
 from meshlab.planning.clients import Kind, kind_of
-from meshlab.planning.day import today
+from meshlab.planning.reference_date import today
 from meshlab.planning.tables import SCALE, Key, growth
 from meshlab.planning.tables import Row as Figure
 

@@ -29,7 +29,7 @@ from meshlab.emulate.processes import binaries
 from meshlab.model.errors import LiveError
 from meshlab.validation.etcd.calls import EtcdCaller
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 from meshlab.validation.vault.group import VaultProcesses
 
 Document = dict[str, Any]

@@ -39,20 +39,20 @@ _GUARD = (
     "guard/test_brute_force.py",
 )
 _RUN = (
-    "test_attempt.py",
-    "test_resolve.py",
-    "test_executor.py",
+    "run/test_attempt.py",
+    "run/test_resolve.py",
+    "run/test_executor.py",
     "guard/test_guard_every_plan.py",
-    "test_crash.py",
+    "run/test_crash.py",
 )
 _JOURNAL = (
-    "cluster/test_journal.py",
-    "cluster/test_damaged_state.py",
-    "test_executor.py",
-    "cluster/test_journal_chain.py",
+    "state/test_journal.py",
+    "state/test_damaged_state.py",
+    "run/test_executor.py",
+    "state/test_journal_chain.py",
 )
 SCORED = {
-    "cluster/journal.py": _JOURNAL,
+    "state/journal.py": _JOURNAL,
     **{f"guard/{name}.py": _GUARD for name in ("case", "course", "gate", "guard", "membership", "rule")},
     **{f"run/{name}.py": _RUN for name in ("attempt", "executor", "resolve")},
 }

@@ -2,7 +2,7 @@
 
 python scripts/real_faults.py incidents            # every fault once, pairs, and quiet watches: about an hour
 python scripts/real_faults.py incidents --list     # says which, and does nothing
-MESHLAB_REAL=incidents pytest -s -m long tests/incident/exams/test_real.py    # judges them
+MESHLAB_REAL=incidents pytest -s -m long tests/incident/accuracy/test_real.py    # judges them
 
 Order, who is hit and whether it is healed while it is watched are drawn from the seed. After each fault the cluster is
 brought back to its spec, so that its logs tell of the faults before, too.
@@ -30,8 +30,8 @@ from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.spec import data_file, load
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.run.drive import drive
+from meshlab.provision.state.records import Outcome
 
 CALM_S, WATCHED_S, EVERY_S = 6.0, 48.0, 1.0
 WHOLE_WITHIN_S = 90.0

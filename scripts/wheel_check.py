@@ -42,7 +42,7 @@ TRIED: dict[str, list[list[str]]] = {
     ],
     "lab": [
         [PYTHON, "-m", "jupyterlab", "--version"],
-        [PYTHON, "-c", "import meshlab.views.panels.whatif, meshlab.views.panels.parts.pulse"],
+        [PYTHON, "-c", "import meshlab.views.panels.whatif, meshlab.views.panels.components.pulse"],
     ],
     "dask": [[PYTHON, "-c", "import distributed, meshlab.simulate.run.cluster"]],
     "counting": [

@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import Phase, settings
 
-from isolation import Isolation
-from meshlab.garbage import look_seldom
-from needs import counted
+from meshlab.gc_tuning import look_seldom
+from support.isolation import Isolation
+from support.needs import counted
 
 if TYPE_CHECKING:
-    from awslab import Loop
+    from fakes.awslab import Loop
     from meshlab.emulate.aws.moto.backend import MotoBackend
 
 # What is imported is compiled once and kept, not by each of the thousand processes that tests start.
@@ -55,20 +55,20 @@ ROOT = Path(__file__).parent
 SLOW = {ROOT / line for line in (ROOT / "slow.txt").read_text().splitlines() if not line.startswith("#")}
 LONGEST_FIRST = (
     "notebooks/test_embedded.py",
-    "provision/roads/test_bring_up_and_destroy.py",
+    "provision/e2e/test_bring_up_and_destroy.py",
     "provision/systems/aws/test_steps_aws.py",
-    "provision/test_crash.py",
-    "live/test_aws_client.py",
-    "cli/test_cli.py",
+    "provision/run/test_crash.py",
+    "live/aws/test_aws_client.py",
+    "commands/test_cli.py",
     "project/documents/test_documents.py",
     "planning/test_explore.py",
     "emulate/kubernetes/test_faults.py",
-    "emulate/test_vault.py",
+    "emulate/pods/test_vault.py",
     "emulate/test_etcd.py",
-    "incident/causes/test_joined.py",
+    "incident/rank/test_joined.py",
     "project/test_scripts.py",
     # Not beside the first cluster: a cluster uses CPU while it waits, so two that slow each other down cost more.
-    "provision/roads/test_through_omni.py",
+    "provision/e2e/test_through_omni.py",
 )
 
 
@@ -103,7 +103,7 @@ def ctrl_c_interrupts() -> None:
 
 @pytest.fixture(scope="session")
 def loop() -> Iterator[Loop]:
-    from awslab import Loop
+    from fakes.awslab import Loop
 
     loop = Loop()
     yield loop

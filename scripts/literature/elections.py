@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from meshlab.simulate.raft.settings import Settings
+from meshlab.simulate.raft.timed.environment import World
 from meshlab.simulate.raft.timed.host import Host
 from meshlab.simulate.raft.timed.timed import TimedGroup
-from meshlab.simulate.raft.timed.world import World
 from meshlab.simulate.tracks import Track
 
 if TYPE_CHECKING:

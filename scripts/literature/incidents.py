@@ -8,8 +8,8 @@ from math import inf
 from typing import Any, Literal
 
 from meshlab.model import State, Timeline, Topology
-from meshlab.model.reading import read_text
-from meshlab.model.reading.yaml_text import parse_yaml
+from meshlab.model.parsing import read_text
+from meshlab.model.parsing.yaml_text import parse_yaml
 from meshlab.model.spec import data_file
 from meshlab.model.units import parse
 from meshlab.simulate import load_scenario, simulate

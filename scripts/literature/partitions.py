@@ -11,8 +11,8 @@ from itertools import combinations
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.simulate.raft.settings import Settings
+from meshlab.simulate.raft.timed.environment import World
 from meshlab.simulate.raft.timed.timed import TimedGroup
-from meshlab.simulate.raft.timed.world import World
 from meshlab.simulate.tracks import Track
 
 if TYPE_CHECKING:

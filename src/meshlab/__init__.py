@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from meshlab.api.snapshots import Snapshot, load_snapshot
     from meshlab.live.target import Target
     from meshlab.model import InputError, LiveError, MeshlabError, State, Timeline, Topology, UnknownComponent
-    from meshlab.model.review import review
     from meshlab.parameters import Parameters
     from meshlab.prometheus.client import Prometheus
+    from meshlab.review import review
     from meshlab.simulate import Fault, Prediction, Scenario, load_scenario
 
 _EXPORTS = {
@@ -42,7 +42,7 @@ _EXPORTS = {
     "api.snapshots": ("Snapshot", "load_snapshot"),
     "live.target": ("Target",),
     "model": ("InputError", "LiveError", "MeshlabError", "State", "Timeline", "Topology", "UnknownComponent"),
-    "model.review": ("review",),
+    "review": ("review",),
     "parameters": ("Parameters",),
     "prometheus.client": ("Prometheus",),
     "simulate": ("Fault", "Prediction", "Scenario", "load_scenario"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from meshlab.garbage import look_seldom
+from meshlab.gc_tuning import look_seldom
 
 
 def main() -> None:

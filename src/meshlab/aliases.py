@@ -1,7 +1,7 @@
 """Old import paths of released modules and names. Each still works and emits a ``DeprecationWarning``.
 
-To move something, add a row to `MOVED`; no file stays at the old location. ``import meshlab`` loads this module, so
-it uses only the standard library.
+To move something, add a row to ``aliases.txt``; no file stays at the old location. ``import meshlab`` loads this
+module, so it uses only the standard library.
 """
 
 from __future__ import annotations
@@ -11,81 +11,18 @@ import warnings
 from collections.abc import Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
 
-MOVED = {
-    "meshlab.incident.causes": "meshlab.incident.rank",
-    "meshlab.incident.causes.faults": "meshlab.incident.catalogue",
-    "meshlab.incident.clocks.doubts": "meshlab.incident.clocks.uncertainty",
-    "meshlab.incident.clocks.telling": "meshlab.incident.clocks.summary",
-    "meshlab.incident.clocks.witnesses.settings": "meshlab.incident.clocks.witnesses.clock_steps",
-    "meshlab.incident.collect.collectors.alone": "meshlab.incident.collect.collectors.background",
-    "meshlab.incident.collect.collectors.given": "meshlab.incident.collect.collectors.local_files",
-    "meshlab.incident.collect.collectors.written": "meshlab.incident.collect.collectors.formats",
-    "meshlab.incident.collect.files.archives.packings": "meshlab.incident.collect.files.archives.compression",
-    "meshlab.incident.collect.files.archives": "meshlab.model.reading.archives",
-    "meshlab.incident.collect.files.streams": "meshlab.model.reading.streams",
-    "meshlab.incident.collect.files.known": "meshlab.incident.collect.files.content_types",
-    "meshlab.incident.collect.files.masking.forms": "meshlab.model.masking.forms",
-    "meshlab.incident.collect.files.masking.kubernetes": "meshlab.model.masking.kubernetes",
-    "meshlab.incident.collect.files.named": "meshlab.incident.collect.files.walk",
-    "meshlab.incident.collect.observe.api_door": "meshlab.incident.collect.observe.api_client",
-    "meshlab.incident.parse.parsers.alone": "meshlab.incident.parse.parsers.bare_errors",
-    "meshlab.incident.condition": "meshlab.incident.advise.condition",
-    "meshlab.incident.evidence.beside": "meshlab.incident.parse.parallel",
-    "meshlab.incident.evidence.blocks": "meshlab.incident.parse.blocks",
-    "meshlab.incident.evidence.careful": "meshlab.incident.parse.tolerant",
-    "meshlab.incident.evidence.clocks": "meshlab.incident.clocks",
-    "meshlab.incident.evidence.collect": "meshlab.incident.collect.collection",
-    "meshlab.incident.evidence.collectors": "meshlab.incident.collect.collectors",
-    "meshlab.incident.evidence.findings": "meshlab.incident.detect",
-    "meshlab.incident.evidence.ingest": "meshlab.incident.store.ingest",
-    "meshlab.incident.evidence.kept": "meshlab.incident.store",
-    "meshlab.incident.evidence.kinds": "meshlab.incident.parse.kinds",
-    "meshlab.incident.evidence.layouts": "meshlab.incident.parse.layouts",
-    "meshlab.incident.evidence.names": "meshlab.incident.parse.names",
-    "meshlab.incident.evidence.pieces": "meshlab.incident.parse.records",
-    "meshlab.incident.evidence.reached": "meshlab.incident.collect.systems",
-    "meshlab.incident.evidence.readers": "meshlab.incident.parse.parsers",
-    "meshlab.incident.evidence.rows": "meshlab.incident.store.rows",
-    "meshlab.incident.evidence.seen": "meshlab.incident.store.topology",
-    "meshlab.incident.evidence.sources": "meshlab.incident.collect.files",
-    "meshlab.incident.evidence.stamps": "meshlab.incident.parse.timestamps",
-    "meshlab.incident.evidence.standing": "meshlab.incident.detect.state",
-    "meshlab.incident.evidence.timeline": "meshlab.incident.detect.timeline",
-    "meshlab.incident.explain": "meshlab.incident.rank.simulation",
-    "meshlab.incident.facts": "meshlab.incident.detect.observations",
-    "meshlab.incident.gathered": "meshlab.incident.pipeline",
-    "meshlab.incident.observe": "meshlab.incident.collect.observe",
-    "meshlab.incident.parse.parsers.interface:Said": "meshlab.incident.parse.parsers.interface:LogRecord",
-    "meshlab.incident.observed": "meshlab.incident.observe.observed",
-    "meshlab.incident.observer": "meshlab.incident.observe.observer",
-    "meshlab.incident.rank.watched:document": "meshlab.incident.advise.watched:document",
-    "meshlab.incident.replay": "meshlab.incident.explain.replay",
-    "meshlab.incident.report.files.known": "meshlab.incident.report.files.summary",
-    "meshlab.incident.samples": "meshlab.incident.observe.samples",
-    "meshlab.parameters:Parameters.with_file": "meshlab.parameters.measured:with_file",
-    "meshlab.planning.cost:PRICED_REGION": "meshlab.planning.tables:PRICED_REGION",
-    "meshlab.provision.attach": "meshlab.provision.run.attach",
-    "meshlab.provision.preview": "meshlab.provision.plan.preview",
-    "meshlab.provision.step": "meshlab.provision.plan.step",
-    "meshlab.views.break_panel": "meshlab.views.panels.breaking",
-    "meshlab.views.bringup_panel": "meshlab.views.panels.bringup",
-    "meshlab.views.failure_panel": "meshlab.views.panels.failures",
-    "meshlab.views.front_plot": "meshlab.views.plots.front",
-    "meshlab.views.incident_panel": "meshlab.views.panels.incident",
-    "meshlab.views.plan_figures": "meshlab.views.plots.plan_figures",
-    "meshlab.views.plan_files": "meshlab.views.plots.plan_files",
-    "meshlab.views.plots.facts_page": "meshlab.views.plots.log_report",
-    "meshlab.views.plots.log_report:facts_written": "meshlab.views.plots.log_report:render_log_report",
-    "meshlab.views.report_figures": "meshlab.views.plots.report_figures",
-    "meshlab.views.scenario_panel": "meshlab.views.panels.scenarios",
-    "meshlab.views.timeline_plot": "meshlab.views.plots.timeline",
-    "meshlab.views.topology_plot": "meshlab.views.topology.plot",
-    "meshlab.views.validation_panel": "meshlab.views.panels.validation",
-    "meshlab.views.whatif_panel": "meshlab.views.panels.whatif",
-}
+
+def _read_table() -> dict[str, str]:
+    lines = Path(__file__).with_suffix(".txt").read_text(encoding="utf-8").splitlines()
+    rows = (line.split() for line in lines if not line.startswith("#"))
+    return dict(rows)
+
+
+MOVED = _read_table()
 """Old location to new location, as ``module`` or ``module:name``.
 
 A package's row covers its submodules, and the longest match wins. Rows may form a chain, so a second move does not

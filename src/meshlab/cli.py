@@ -29,10 +29,10 @@ from meshlab.commands.incidents import advising, injecting, watching
 from meshlab.commands.incidents import evidence as saved
 from meshlab.commands.incidents import group as incidents
 from meshlab.commands.output import complain, say
-from meshlab.commands.trust import calibration, validation
+from meshlab.commands.validation import calibration, validation
 from meshlab.model.errors import MeshlabError
 from meshlab.model.extras import missing
-from meshlab.model.reading import VARIABLE, Limits
+from meshlab.model.parsing import VARIABLE, Limits
 
 app = typer.Typer(
     name="meshlab",

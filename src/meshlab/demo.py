@@ -105,7 +105,7 @@ def run(output: Path, say: Say, status: Say | None = None) -> Result:
 
 
 def _review(topology: Topology, output: Path) -> dict[str, int]:
-    from meshlab.model.review import review
+    from meshlab.review import review
     from meshlab.views.topology.plot import plot_topology
 
     counts: dict[str, int] = {}
@@ -168,7 +168,7 @@ def _result(
     predicted: Replay,
     result: PostMortem,
 ) -> Result:
-    from meshlab.incident.report.words import answer_line
+    from meshlab.incident.report.formatting import answer_line
     from meshlab.views.incident_page import write_page
     from meshlab.views.panels.incident import IncidentPanel
     from meshlab.views.plots.report_figures import write_report

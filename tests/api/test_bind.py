@@ -17,36 +17,35 @@ import hvac
 import pytest
 from kubernetes.client import CoreV1Api
 
-import awslab
 import meshlab
-import user_clients
+from fakes import awslab, user_clients
+from fakes.user_clients import api_client, aws_session, node, vault_pod
 from meshlab.api.live.arguments import BindError
 from meshlab.api.live.binding import bind
 from meshlab.api.live.discovery import bind_running, discover
 from meshlab.api.live.observed import observe
 from meshlab.api.live.status import status
 from meshlab.api.scaffold import init_from_cluster
+from meshlab.live.access.ways import Ways
 from meshlab.live.aws.errors import AwsError
+from meshlab.live.errors import NoWay
 from meshlab.live.kubernetes import KubernetesError, Timeouts
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
 from meshlab.live.kubernetes_streams import secured
-from meshlab.live.no_way import NoWay
 from meshlab.live.omni.reach import account_of
 from meshlab.live.omni.signature import ServiceAccount
-from meshlab.live.reach.ways import Ways
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import InputError, LiveError
 from meshlab.model.snapshot import Health, Snapshot, system_record
-from meshlab.provision.cluster.bound import missing_clients, require_clients
-from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.preview import summary
+from meshlab.provision.state.bound import missing_clients, require_clients
+from meshlab.provision.state.connections import Connections
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Fault, Scenario
-from own_time import PATIENCE_S
-from user_clients import api_client, aws_session, node, vault_pod
+from support.clock import PATIENCE_S
 
 lab, make_lab, state = awslab.lab, awslab.make_lab, user_clients.state
 pytestmark = pytest.mark.usefixtures("state")

@@ -12,7 +12,7 @@ import pytest
 from kubernetes import config
 
 import meshlab
-import user_clients
+from fakes import user_clients
 from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
@@ -20,10 +20,10 @@ from meshlab.live.aws.credentials import Credentials
 from meshlab.live.omni.reach import account_for
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
-from meshlab.provision.cluster.connections import Connections
+from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.vault import keys
-from own_time import until
-from whole_road import moved_reference
+from support.clock import until
+from support.e2e_cluster import moved_reference
 
 state = user_clients.state
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]

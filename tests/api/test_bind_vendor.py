@@ -17,16 +17,15 @@ import requests
 from kubernetes import config
 
 import meshlab
-import needs
-import pki
-import user_clients
-from awslab import ANYBODY
+from fakes import pki, user_clients
+from fakes.awslab import ANYBODY
+from fakes.user_clients import aws_session, node, vault_pod
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes.binaries import MissingBinary, find
 from meshlab.live.kubernetes import Timeouts
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
-from own_time import until
-from user_clients import aws_session, node, vault_pod
+from support import needs
+from support.clock import until
 
 state = user_clients.state
 pytestmark = pytest.mark.vendor

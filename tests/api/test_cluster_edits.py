@@ -7,7 +7,7 @@ import pytest
 
 import meshlab
 from meshlab.model import spec
-from meshlab.model.review.interface import stated
+from meshlab.review.interface import stated
 
 CLUSTER = meshlab.reference()
 
@@ -143,7 +143,7 @@ def test_a_failed_save_keeps_the_file(tmp_path):
 
 
 def test_an_import_is_a_cluster_and_keeps_its_released_attributes(tmp_path):
-    from meshlab.model.exchange import import_design
+    from meshlab.importers import import_design
 
     file = tmp_path / "talconfig.yaml"
     file.write_text("clusterName: lab\nnodes:\n- {hostname: a, ipAddress: 10.0.0.5, controlPlane: true}")

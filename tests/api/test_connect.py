@@ -11,15 +11,15 @@ import yaml
 from kubernetes import config
 
 import meshlab
-import needs
-import user_clients
+from fakes import user_clients
+from fakes.running_objects import running, servers, shop
 from meshlab.live import kubernetes
 from meshlab.live.kube_context import load_context
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
 from meshlab.live.kubernetes_snapshot import list_kind
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
-from own_time import until
-from running_objects import running, servers, shop
+from support import needs
+from support.clock import until
 
 state = user_clients.state
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("state")]

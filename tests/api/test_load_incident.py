@@ -12,13 +12,13 @@ import pytest
 from matplotlib.figure import Figure
 
 import meshlab
-from fake_world import quick_target
+from fakes.fake_world import quick_target
+from fakes.watching import raw_folder
 from meshlab.api.incidents.drill import Drill, drill
 from meshlab.incident.record import begin
 from meshlab.live.target import Target
 from meshlab.model import InputError, MeshlabError
 from meshlab.model.spec import data_file
-from watching import raw_folder
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 

@@ -17,9 +17,9 @@ import pytest
 from matplotlib.figure import Figure
 from typer.testing import CliRunner
 
-import fake_world
 import meshlab
-from fake_world import World, plan_of, quick_target, step
+from fakes import fake_world
+from fakes.fake_world import World, plan_of, quick_target, step
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.cli import app
 from meshlab.commands.bringup import plans as commands
@@ -28,19 +28,19 @@ from meshlab.live.clients import Clients
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import CheckFailed, InputError, LiveError, State
 from meshlab.model.spec import data_file, reference
-from meshlab.provision.cluster.approval import NotApproved, approve, phrase
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.records import Kind, Outcome
-from meshlab.provision.cluster.stuck import end_who_blocks
-from meshlab.provision.cluster.workspace import ClientsRequired, Workspace
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.request import Asked
 from meshlab.provision.run import executor, runner, stops
 from meshlab.provision.run.attach import Attached, Progress, RunStillOpen, attach, open_runs, start_or_attach
-from meshlab.provision.run.telling import Telling, titled
-from own_time import until
+from meshlab.provision.run.progress import Telling, titled
+from meshlab.provision.state.approval import NotApproved, approve, phrase
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.stuck import end_who_blocks
+from meshlab.provision.state.workspace import ClientsRequired, Workspace
+from support.clock import until
 
 CLUSTER = reference()
 Planner = Callable[..., ClusterPlan]
@@ -124,7 +124,7 @@ def test_a_killed_runner_is_replaced_and_obeys_the_stop_point(
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:a")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(world.path / "killed"))
-    command = (sys.executable, str(Path(fake_world.__file__).with_name("fake_runner.py")))
+    command = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
     plan, detached = planned("a", "b").plan, replace(target, clients=None)
     with Journal(Workspace.of(target, "hybrid").journal) as journal:
         approval = approve(plan, phrase(plan), journal)
@@ -246,7 +246,7 @@ def test_a_run_with_clients_gets_no_signal_and_continues_only_with_bound_clients
 def test_a_kernel_that_blocks_the_journal_is_not_killed(tmp_path: Path) -> None:
     code = """
 import pathlib, sqlite3, sys
-from meshlab.provision.cluster.stuck import protect_this_process
+from meshlab.provision.state.stuck import protect_this_process
 protect_this_process(pathlib.Path(sys.argv[1]))
 db = sqlite3.connect(sys.argv[1], isolation_level=None)
 db.executescript("PRAGMA journal_mode=WAL; BEGIN IMMEDIATE")

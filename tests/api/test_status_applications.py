@@ -6,9 +6,9 @@ from random import Random
 import pytest
 
 import meshlab
+from fakes.running_objects import running, shop
 from meshlab.model.snapshot import Coverage, Outcome, kubernetes_record
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
-from running_objects import running, shop
 
 NAMESPACES = ("kube-system", "shop")
 

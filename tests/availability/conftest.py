@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-import needs
+from support import needs
 
 ARALIA = Path(__file__).parents[3] / "shared" / "data" / "aralia"
 

@@ -7,8 +7,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import needs
-from own_time import PATIENCE_S
+from support import needs
+from support.clock import PATIENCE_S
 
 
 def scram(*files: Path) -> dict[str, float]:

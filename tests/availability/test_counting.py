@@ -13,7 +13,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from small_circuits import by_listing, circuits
 
-import needs
 from meshlab.availability.diagrams.bdd import Stopped, TooManyNodes
 from meshlab.availability.diagrams.compiled import Limits, Split, compiled
 from meshlab.availability.exact import counting, solve
@@ -23,7 +22,8 @@ from meshlab.availability.trees.circuit import Circuit, CircuitBuilder
 from meshlab.availability.trees.fault_tree import FaultTree
 from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.model.errors import MeshlabError
-from own_time import PATIENCE_S
+from support import needs
+from support.clock import PATIENCE_S
 
 ANY = st.one_of(circuits(), circuits(coherent=False))
 

@@ -21,7 +21,7 @@ from meshlab.model.components import Link, LoadBalancer, Machine, Overlay, RaftG
 from meshlab.model.constraints import PodAffinity
 from meshlab.model.spec import reference
 from meshlab.simulate import Fault, Scenario, simulate, standing
-from workload_clusters import REPAIR, VOTERS, YEAR, YEARLY, app, rack
+from support.workload_clusters import REPAIR, VOTERS, YEAR, YEARLY, app, rack
 
 WAN = "us-east-1--dc-1"
 HORIZON = 900.0

@@ -17,7 +17,7 @@ from meshlab.availability.trees.formula import Formula, Works, at_least, events,
 from meshlab.availability.trees.rates import Rates, rates, sampled, steady
 from meshlab.model import SERVICES, Distribution, Reliability, State, Topology, UnknownComponent
 from meshlab.model.spec import reference
-from meshlab.simulate.run.standing import standing
+from meshlab.simulate.run.steady_state import standing
 
 
 def unavailability(formula: Formula, down: dict[str, float]) -> float:

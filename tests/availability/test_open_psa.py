@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 from scram_beside import scram
 
-import needs
 from meshlab.availability import structure
 from meshlab.availability.diagrams.compiled import compiled
 from meshlab.availability.diagrams.minimal import minimal_cut_sets
@@ -19,7 +18,8 @@ from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.availability.trees.open_psa.write import open_psa
 from meshlab.availability.trees.rates import rates, steady
 from meshlab.model.spec import reference
-from own_time import PATIENCE_S
+from support import needs
+from support.clock import PATIENCE_S
 
 # Published with the models (../shared/data/README.md), but for das9204: three engines agree on 2.16942e-11.
 PUBLISHED = {

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from meshlab.model.spec import data_file
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 # The command, and a progress that says on stdout that worlds have been drawn.
 CODE = """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 from dataclasses import replace
 from itertools import takewhile
 from pathlib import Path
@@ -135,3 +136,13 @@ def test_answers_ticks_steps_times_per_design() -> None:
 def test_faults_accept_a_machine_by_keyword() -> None:
     assert Fault.pause(machine="master-1", at=1.0, lasts=2.0) == Fault.pause("master-1", 1.0, 2.0)
     assert Fault.restart(machine="master-1", at=1.0) == Fault.restart("master-1", 1.0)
+
+
+def test_review_is_both_a_function_and_a_package() -> None:
+    import meshlab.review
+
+    cluster = reference()
+    findings = meshlab.review.review(cluster)
+    assert findings
+    assert meshlab.review(cluster) == findings
+    assert pickle.loads(pickle.dumps(meshlab.review))(cluster) == findings

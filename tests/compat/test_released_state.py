@@ -28,16 +28,16 @@ from meshlab.model.spec import load, reference
 from meshlab.parameters import Parameters
 from meshlab.parameters.measured import with_file
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.copies import Copies
-from meshlab.provision.cluster.journal import Journal, JournalDamaged
-from meshlab.provision.cluster.mend import mend
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.cluster.seal import verify
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.plan import BadPlan, Plan
 from meshlab.provision.run.attach import attach, begun, open_runs
 from meshlab.provision.run.stops import Stops
+from meshlab.provision.state.copies import Copies
+from meshlab.provision.state.journal import Journal, JournalDamaged
+from meshlab.provision.state.mend import mend
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.seal import verify
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
 from meshlab.simulate import load_scenario
 
 DATA = Path(__file__).parent / "data"

@@ -12,7 +12,7 @@ from typing import TypeVar
 import aiohttp
 import pytest
 
-from certificates import Authority
+from fakes.certificates import Authority
 from meshlab.emulate.etcd.client import (
     Compacted,
     Compare,
@@ -29,8 +29,8 @@ from meshlab.emulate.etcd.wire import Alarm
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable, leftovers
-from own_addresses import network
-from own_time import PATIENCE_S, until
+from support.addresses import network
+from support.clock import PATIENCE_S, until
 
 MACHINES = {f"m{i}": f"{network(0)}.20.{i}" for i in (1, 2, 3)}
 CUT = LinkPolicy(cut=True)

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from fakes.talos_site import QUICK, Cluster, call, cluster, following, shared_bundle, until
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity, node_address, ula_prefix
 from meshlab.emulate.kubespan.peer import Peer, calculated, next_endpoint, with_endpoint
 from meshlab.emulate.timings import KubeSpanTimings
 from meshlab.live.talos import resources as types
 from meshlab.live.talos.secrets_bundle import SecretsBundle
-from own_time import PATIENCE_S
-from talos_site import QUICK, Cluster, call, cluster, following, shared_bundle, until
+from support.clock import PATIENCE_S
 
 REAL = KubeSpanTimings()
 

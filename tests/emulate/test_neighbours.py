@@ -16,7 +16,6 @@ from typing import Any
 import psutil
 import pytest
 
-from another_user import NOBODY, answer_to_nobody, as_nobody, needs_root
 from meshlab.emulate import lifecycle
 from meshlab.emulate.network import sources
 from meshlab.emulate.network.hidden import Front
@@ -26,7 +25,8 @@ from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError
-from own_addresses import dialled, network
+from support.addresses import dialled, network
+from support.another_user import NOBODY, answer_to_nobody, as_nobody, needs_root
 
 RACKS = network(9)
 SPEC = f"""

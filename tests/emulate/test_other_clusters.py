@@ -10,23 +10,23 @@ import pytest
 
 from meshlab.api import embedded
 from meshlab.emulate import own_loopback, requirements, reservations
+from meshlab.emulate.cluster import World
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.pods.vault import localise
 from meshlab.emulate.running import EmulatorConflict
 from meshlab.emulate.talos.etcd import cluster_url
-from meshlab.emulate.world import World
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import Firewall, Topology
 from meshlab.model.spec import dump, parse, reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.firewall import security_rules
 from meshlab.provision.systems.effects import effects_on
 from meshlab.provision.systems.outcome import Absent, StepFailed
 from meshlab.provision.systems.session import opened
-from own_addresses import network
-from whole_road import start
+from support.addresses import network
+from support.e2e_cluster import start
 
 HOME = """
 meshlab: v1

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
+from fakes.talos_site import until
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.faults.in_force import Faults
 from meshlab.emulate.network.fabric import LinkPolicy
@@ -18,7 +19,6 @@ from meshlab.emulate.talos.hardware import DiskSpec, Hardware
 from meshlab.live.talos.resources import DISK, TALOS_TYPES
 from meshlab.model import MeshlabError
 from meshlab.model.spec import reference
-from talos_site import until
 
 
 def world(folder: Path) -> SimpleNamespace:

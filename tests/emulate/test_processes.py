@@ -15,8 +15,8 @@ import pytest
 
 from meshlab.emulate.processes import tasks
 from meshlab.emulate.processes.processes import ProcessTable, clean, leftovers
-from needs import lacking
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
+from support.needs import lacking
 
 SLEEPER = [sys.executable, "-c", "import time; print('up', flush=True); time.sleep(600)"]
 STUBBORN = [

@@ -20,16 +20,16 @@ from meshlab.api import embedded
 from meshlab.commands.emulate import app
 from meshlab.emulate import lifecycle, running
 from meshlab.emulate.aws.instances import Instance
+from meshlab.emulate.cluster import World
 from meshlab.emulate.control import Control, NotUp
 from meshlab.emulate.processes import binaries
-from meshlab.emulate.world import World
 from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.target import NoTarget, NotRunning, Target
 from meshlab.model import LiveError, MeshlabError, Site, Topology
 from meshlab.model.spec import load, parse
-from own_addresses import dialled, network
-from own_time import PATIENCE_S
+from support.addresses import dialled, network
+from support.clock import PATIENCE_S
 
 RACKS = network(5)
 SPEC = f"""

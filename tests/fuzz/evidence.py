@@ -39,8 +39,8 @@ LONGER = 1_000
 
 def _texts() -> Iterator[str]:
     """Gives every text that the tests of readers and of findings spell out, and the objects at their heads."""
-    sys.path += [str(TESTS / folder) for folder in ("", "standins", "incident")]
-    for folder in ("readers", "findings"):
+    sys.path += [str(TESTS / folder) for folder in ("", "incident")]
+    for folder in ("parse/parsers",):
         for path in sorted((TESTS / "incident" / folder).rglob("test_*.py")):
             nodes = ast.walk(ast.parse(path.read_text(encoding="utf-8")))
             yield from (n.value for n in nodes if isinstance(n, ast.Constant) and isinstance(n.value, str))

@@ -25,16 +25,17 @@ def take(kind: str, path: Path) -> None:
 
 
 def _spec(path: Path) -> None:
+    from meshlab import importers
     from meshlab.availability import availability
-    from meshlab.model import Topology, exchange
-    from meshlab.model.review import review
+    from meshlab.model import Topology
     from meshlab.model.spec import dump, load, parse
+    from meshlab.review import review
     from meshlab.simulate import standing
 
     topology: Topology = load(path)
     for finding in review(topology):
         finding.as_json()
-    exchange.to_mermaid(topology), exchange.to_graphml(topology), exchange.to_node_link(topology)
+    importers.to_mermaid(topology), importers.to_graphml(topology), importers.to_node_link(topology)
     assert parse(dump(topology)).components == topology.components
     standing(topology, frozenset())
     for service in topology.services[:1]:
@@ -59,9 +60,9 @@ def _open_psa(path: Path) -> None:
 
 
 def _drawing(path: Path) -> None:
-    from meshlab.model.exchange import import_design
-    from meshlab.model.review import review
+    from meshlab.importers import import_design
     from meshlab.model.spec import dump, parse
+    from meshlab.review import review
 
     imported = import_design(path)
     parse(dump(imported.topology))
@@ -75,7 +76,7 @@ def _bundle(path: Path) -> None:
 
 
 def _incident(folder: Path) -> None:
-    from meshlab.commands.trust.evidence import gather
+    from meshlab.commands.validation.evidence import gather
     from meshlab.incident.record import Incident
     from meshlab.parameters.calibration.histories import check_histories, learn_histories
     from meshlab.parameters.table import Parameters

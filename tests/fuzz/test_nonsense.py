@@ -17,8 +17,8 @@ from spoiling import places
 from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.model.review import review
 from meshlab.model.spec import parse, reference
+from meshlab.review import review
 from meshlab.simulate import load_scenario
 
 QUANTITY = re.compile(r"\d[\d.]*\s*(?:ms|s|m|h|GiB|Gbps|%|/y)")

@@ -19,7 +19,7 @@ from sound_documents import documents, incident
 from spoiling import archived, spoiled, with_other_bytes
 from taking import FORMS, INCIDENT_FORMS, NAMES, take
 
-from meshlab.garbage import look_seldom
+from meshlab.gc_tuning import look_seldom
 
 HANG_S = 10.0
 """Seconds of processor time after which a file hangs its reader."""

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from random import Random
 
+from fakes.watching import REFUSES, SILENT, Answer, asked, written
 from meshlab.incident.collect.observe.live_probes import BLOCK_S
 from meshlab.incident.collect.observe.observed import observed
 from meshlab.incident.rank.simulation.candidates import Candidate
@@ -18,7 +19,6 @@ from meshlab.model import State, Timeline, Topology, Workload
 from meshlab.parameters import Parameters
 from meshlab.simulate import Scenario
 from meshlab.simulate.run.run import histories
-from watching import REFUSES, SILENT, Answer, asked, written
 
 MISSED = 0.01
 """Share of single questions that go unanswered for no reason of the cluster's."""

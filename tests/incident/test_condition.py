@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from fakes.watching import END_S, REFUSES, SILENT, UP, Answer, asked, situation, written
 from meshlab.incident.advise.condition import Condition, advised, watched
 from meshlab.incident.collect.observe.samples import Samples
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.record import Incident, from_samples
 from meshlab.incident.report.actions import actions
 from meshlab.model import Topology
-from watching import END_S, REFUSES, SILENT, UP, Answer, asked, situation, written
 
 END = 20.0
 

@@ -15,7 +15,7 @@ from meshlab.incident.episodes.selection import select
 from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import GATHERED, gather, gathered_in
 from meshlab.incident.record import Incident
-from meshlab.incident.report.files.simulated import simulated
+from meshlab.incident.report.from_logs.simulated import simulated
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 

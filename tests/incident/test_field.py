@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from field import CASES, judge
 
-from needs import skip
+from support.needs import skip
 
 
 def cases() -> list[Path]:

@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 
+from fakes.watching import raw_folder
 from meshlab.commands.incidents.screen import screen
 from meshlab.incident.pipeline import GATHERED, gather, gathered_in, read_incident
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import SAMPLES, Incident, begin
-from meshlab.incident.report.files.page import log_report
+from meshlab.incident.report.from_logs.page import log_report
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.store.events import events
 from meshlab.model import InputError
 from meshlab.model.spec import reference
-from watching import raw_folder
 
 TABLE = """\
 +----------------+------------------+---------+---------+-----------+-------------------------------+

@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 
+from fakes.watching import master_1_dies, raw_folder
 from meshlab.commands.incidents.ongoing import cause, changes, screen
 from meshlab.incident.collect.observe.samples import Sample, Samples
-from meshlab.incident.ongoing.analysis import LiveAnalysis
-from meshlab.incident.ongoing.outlook import SETTLED_S, Course, joined, state
-from meshlab.incident.ongoing.silence import heard, silences
+from meshlab.incident.live_analysis.analysis import LiveAnalysis
+from meshlab.incident.live_analysis.outlook import SETTLED_S, Course, joined, state
+from meshlab.incident.live_analysis.silence import heard, silences
 from meshlab.incident.rank.simulation.explain import Explanation, explain
 from meshlab.incident.record import begin
 from meshlab.model import Topology
-from own_time import until
-from watching import master_1_dies, raw_folder
+from support.clock import until
 
 RANKING = {
     "quiet": False,

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from fakes.watching import UP, master_1_dies, raw_folder
 from meshlab.incident.collect.observe.connections import Connections
 from meshlab.incident.collect.observe.probes import Silent
 from meshlab.incident.collect.observe.samples import read_samples
@@ -14,7 +15,6 @@ from meshlab.incident.pipeline import of_watch, read_incident
 from meshlab.incident.record import Incident, begin, from_samples
 from meshlab.incident.watch import NOT_CALM, watch_through
 from meshlab.model import InputError
-from watching import UP, master_1_dies, raw_folder
 
 
 def test_an_incident_comes_back_as_it_was_saved(tmp_path, cluster):

@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 
-import pki
+from fakes import pki
 from meshlab.live.key_pair import load_pair
 from meshlab.live.talos.pki import issue, new_authority
 

@@ -14,17 +14,16 @@ from pathlib import Path
 
 import pytest
 
-import manifests
-import pki
-from api_servers import PATIENT, QUICK, Servers
+from fakes import manifests, pki
 from meshlab.emulate.kubernetes.storage.store import MemoryStorage
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.weather import Trouble
+from meshlab.emulate.network.api_faults import Trouble
+from meshlab.live.errors import NoWay
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect, event_time
-from meshlab.live.no_way import NoWay
 from meshlab.live.secret import Secret
-from own_addresses import dialled, network
-from own_time import PATIENCE_S
+from support.addresses import dialled, network
+from support.api_servers import PATIENT, QUICK, Servers
+from support.clock import PATIENCE_S
 
 ELSEWHERE = f"{dialled(network(3))}.0.9"
 POD = f"{network(3)}.7.7"

@@ -13,9 +13,9 @@ from meshlab.live import private_file
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model.errors import InputError
-from meshlab.provision.cluster.connections import KUBECONFIG
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.state.connections import KUBECONFIG
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
 
 
 def mode(path: Path) -> int:

@@ -16,10 +16,10 @@ from typing import Any
 import psutil
 import pytest
 
-from meshlab.live.no_way import NoWay
-from meshlab.live.reach.jump import AGAIN_S, PORTS, Jump
-from meshlab.live.reach.public import ABSENT_S, FRESH_S, Public
-from meshlab.live.reach.ways import Ways
+from meshlab.live.access.jump import AGAIN_S, PORTS, Jump
+from meshlab.live.access.public import ABSENT_S, FRESH_S, Public
+from meshlab.live.access.ways import Ways
+from meshlab.live.errors import NoWay
 from meshlab.live.target import NoTarget, ReachRule, Target
 from meshlab.model import InputError
 from meshlab.model.spec import reference
@@ -27,10 +27,10 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.systems.aws.reaching import insist_on_a_way
-from own_addresses import dialled, network
-from own_processes import running
-from own_time import PATIENCE_S, HandClock, until
-from ssh_host import listens, ssh_host
+from support.addresses import dialled, network
+from support.clock import PATIENCE_S, HandClock, until
+from support.processes import running
+from support.ssh_host import listens, ssh_host
 
 EMBEDDED = {
     "name": "embedded",
@@ -204,7 +204,7 @@ def test_a_killed_process_leaves_no_way_behind(bastion: str, tmp_path: Path) -> 
     """A runner that was killed left an `ssh` for each machine, for ever."""
     code = f"""
 from pathlib import Path
-from meshlab.live.reach.jump import Jump
+from meshlab.live.access.jump import Jump
 from meshlab.live.target import ReachRule, Target
 target = Target.for_loopback(Path({str(tmp_path)!r}))
 way = Jump(ReachRule("10.0.0.0/8", "jump", {bastion!r}), target, "hybrid")

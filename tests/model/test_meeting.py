@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from fake_world import quick_target
+from fakes.fake_world import quick_target
 from meshlab.availability import availability
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.meeting import never_meet
+from meshlab.model.reachability import never_meet
 from meshlab.model.spec import reference
 from meshlab.planning.explore import explore
 from meshlab.planning.latency import latency

@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from meshlab.model import InputError
-from meshlab.model.reading import (
+from meshlab.model.parsing import (
     VARIABLE,
     Limits,
     file_parts,

@@ -11,7 +11,7 @@ from types import ModuleType
 import pytest
 from notebook_lab import Lab, chromium
 
-import needs
+from support import needs
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -19,7 +19,7 @@ from importlib import resources
 from pathlib import Path
 from typing import Any
 
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 START_S = PATIENCE_S
 POLL_MS = 200

@@ -7,7 +7,7 @@ from typing import Any
 
 from notebook_lab import until
 
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 SMALLEST_TEXT_PT = 6.5
 

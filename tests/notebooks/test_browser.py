@@ -15,8 +15,8 @@ import pytest
 from every_way import OUTPUT, choose_theme, hindrances, out_of_reach, too_wide
 from notebook_lab import Lab, axe, errors, inaccessible, look, opened, page, run_all, unnamed, until
 
-import needs
-from own_time import PATIENCE_S
+from support import needs
+from support.clock import PATIENCE_S
 
 pytestmark = [
     pytest.mark.long,

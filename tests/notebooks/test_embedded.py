@@ -34,12 +34,12 @@ from notebook_lab import (
 from plan_panel import PlanPanel
 
 import meshlab
-import needs
 from meshlab.emulate import lifecycle
 from meshlab.live.target import Target
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.workspace import Workspace
-from own_time import PATIENCE_S
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
+from support import needs
+from support.clock import PATIENCE_S
 
 pytestmark = [
     pytest.mark.long,

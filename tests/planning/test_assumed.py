@@ -1,6 +1,6 @@
 from pathlib import Path
 
-from meshlab.model.exchange import import_design
+from meshlab.importers import import_design
 from meshlab.planning import fits
 from meshlab.planning.assumed import assumed
 from meshlab.planning.capacity import room

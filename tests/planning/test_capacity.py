@@ -16,8 +16,8 @@ from meshlab.parameters import Parameters
 from meshlab.planning.capacity import Resource, fits, forecast, recoveries
 from meshlab.planning.capacity.claims import DAY
 from meshlab.planning.clients import Kind
+from meshlab.planning.sampling import Worlds, triangle
 from meshlab.planning.tables import Key, Row, growth, rests_on
-from meshlab.planning.worlds import Worlds, triangle
 
 DAY_ASKED, FIGURE = date(2026, 12, 1), date(2024, 11, 1)
 """The day that is asked about, and that of the size of Tron's database in data/growth.csv."""

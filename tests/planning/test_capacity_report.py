@@ -27,10 +27,10 @@ from meshlab.planning.report import (
 )
 from meshlab.planning.report.captions import find_table
 from meshlab.planning.report.document import Basis, Number, plain
-from meshlab.planning.report.words import money, quantity, service, share, span
+from meshlab.planning.report.formatting import money, quantity, service, share, span
 from meshlab.planning.whatif import Change, changed, grown
 from meshlab.views.tables import plan_table
-from message_values import values
+from support.message_values import values
 
 WORLDS = 500
 YEARS = 2 * 31_557_600.0

@@ -8,7 +8,7 @@ import pytest
 
 from meshlab.model.spec import reference
 from meshlab.planning.cost import CostItem, monthly_cost
-from meshlab.planning.cost.draws import Draws
+from meshlab.planning.cost.price_sampling import Draws
 from meshlab.planning.cost.traffic import flows
 from meshlab.planning.explore import DIMENSIONS
 

@@ -17,7 +17,6 @@ from meshlab.model import Distribution, InputError, MachineGroup, Reliability, T
 from meshlab.model.spec import reference
 from meshlab.planning.capacity import forecast
 from meshlab.planning.cost import monthly_cost
-from meshlab.planning.day import today
 from meshlab.planning.explore import DIMENSIONS, Exploration, Limits, explore, limits
 from meshlab.planning.explore.data_centre import chain_replicas, erlang_loss, spare_workers
 from meshlab.planning.explore.designs import designs
@@ -25,6 +24,7 @@ from meshlab.planning.explore.dimensions import dimensions
 from meshlab.planning.explore.front import dominators, objectives
 from meshlab.planning.explore.measures import Measurer
 from meshlab.planning.latency import latency
+from meshlab.planning.reference_date import today
 
 YEAR = 31_557_600.0
 SMALL = ["masters=3,5", "zones=3,regions", "chain-replicas=1,2", "spare-workers=0,1", "tor=shared,own"]

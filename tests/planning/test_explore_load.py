@@ -13,7 +13,7 @@ from meshlab.planning.explore import DIMENSIONS, Exploration, Limits, explore, l
 from meshlab.planning.explore.bounds import bounds
 from meshlab.planning.explore.words import columns, rejections, row
 from meshlab.planning.latency import latency
-from meshlab.planning.worlds import WORLDS
+from meshlab.planning.sampling import WORLDS
 
 BEYOND = 1_550.0
 """More than Vault carries on three masters of two usable cores each, less than it carries on the workers."""

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from meshlab.availability import availability
-from meshlab.model.review import review
 from meshlab.model.spec import reference
 from meshlab.planning import fits, forecast, monthly_cost
 from meshlab.planning.latency import REQUESTS, latency
 from meshlab.planning.tables import growth as growth_table
 from meshlab.planning.whatif import Change, Quick, changed, crossing, farthest, grown
+from meshlab.review import review
 
 YEAR = 31_557_600.0
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from own_processes import offspring
-from own_time import PATIENCE_S, until
+from support.clock import PATIENCE_S, until
+from support.processes import offspring
 
 SCRIPT = Path(__file__).parents[2] / "scripts" / "busy.py"
 NUMBER = 4 * (os.cpu_count() or 1)

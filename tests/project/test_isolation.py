@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-import isolation
 from meshlab.live.target import Target
 from meshlab.model.user_cache import user_cache
-from meshlab.provision.cluster.workspace import keys_root
+from meshlab.provision.state.workspace import keys_root
+from support import isolation
 
 CONFTEST = """
 from pathlib import Path
-from isolation import Isolation
+from support.isolation import Isolation
 
 def pytest_configure(config):
     config.pluginmanager.register(Isolation(Path(__file__).parent))
@@ -47,7 +47,7 @@ def run_test(home: Path, body: str, *options: str) -> subprocess.CompletedProces
         "KUBECONFIG": str(home / "production"),
         "PATH": os.environ["PATH"],
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-        "PYTHONPATH": str(Path(isolation.__file__).parent),
+        "PYTHONPATH": str(Path(isolation.__file__).parents[1]),
         "TMPDIR": str(home.parent),
     }
     command = [sys.executable, "-m", "pytest", "-qs", *options]

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import ast
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 
-from needs import NEEDS, counted, lacking
+from support.needs import NEEDS, counted, lacking
 
 TESTS = Path(__file__).parents[1]
 PAGE = (TESTS.parent / "docs" / "contributing.md").read_text(encoding="utf-8")
@@ -77,9 +78,10 @@ def test_the_skipped_are_counted_by_what_they_lack() -> None:
 def test_the_line_comes_before_pytests_own_last_one_in_one_process_and_in_several(pytester) -> None:
     pytester.maketxtfile(slow="# none")
     pytester.makeconftest((TESTS / "conftest.py").read_text(encoding="utf-8"))
-    pytester.makepyfile(isolation=(TESTS / "isolation.py").read_text(encoding="utf-8"))
-    pytester.makepyfile(needs=(TESTS / "needs.py").read_text(encoding="utf-8"))
-    pytester.makepyfile("import needs\ndef test_one(): needs.skip('SCRAM')\ndef test_two(): pass\n")
+    shutil.copytree(TESTS / "support", pytester.path / "support")
+    pytester.makepyfile(
+        "from support import needs\ndef test_one(): needs.skip('SCRAM')\ndef test_two(): pass\n"
+    )
     for more in ((), ("-n", "2")):
         lines = pytester.runpytest_subprocess("-q", "-p", "no:cacheprovider", *more).outlines
         assert lines[-1].startswith("1 passed, 1 skipped"), lines

@@ -14,10 +14,10 @@ from types import ModuleType
 
 import pytest
 
-import needs
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.validation.etcd.group import EtcdProcesses
-from own_time import PATIENCE_S
+from support import needs
+from support.clock import PATIENCE_S
 
 pytestmark = pytest.mark.long
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-import own_time
+from fakes.talos_site import Cluster, call, cluster, shared_bundle, until, with_kubernetes
 from meshlab.api.live.binding import bind
 from meshlab.cli import app
 from meshlab.live.secret import Secret
@@ -22,11 +22,11 @@ from meshlab.model import InputError, Topology
 from meshlab.model.spec import load
 from meshlab.provision.adopt import keep, running
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.cluster.connections import TALOSCONFIG
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.state.connections import TALOSCONFIG
 from meshlab.provision.systems.session import opened
-from talos_site import Cluster, call, cluster, shared_bundle, until, with_kubernetes
+from support import clock
 
 SUBNET = 73
 
@@ -61,7 +61,7 @@ def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
             await made(site)
             config = replace(site.talosconfig, endpoints=(site.address(11),))
             settled = {"master-1", "worker-1", "coredns"}
-            await call(own_time.until, lambda: sized(config, target) == settled, "both nodes, and their DNS")
+            await call(clock.until, lambda: sized(config, target) == settled, "both nodes, and their DNS")
             await call(imported, config, site)
 
     def imported(config: Talosconfig, site: Cluster) -> None:
@@ -107,7 +107,7 @@ def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
             with context.connections.talos(site.address(21)) as client:
                 assert "kubelet" in client.service_list()
         assert len(plan_reboot(topology, target, ["worker-1"]))
-        own_time.until(lambda: plan_bringup(topology, target).empty, "an empty plan")
+        clock.until(lambda: plan_bringup(topology, target).empty, "an empty plan")
         elsewhere = replace(target, directory=tmp_path / "no-state")
         checks = plan_bringup(topology, bind(topology, elsewhere, talos=tmp_path / "talosconfig").target)
         assert checks.actions == {"talos/etcd-voters": "unchanged"}

@@ -10,10 +10,9 @@ from datetime import timedelta
 from itertools import combinations
 
 import pytest
-from test_executor import context, journal_of
 
-from fake_world import kubeconfig
-from healthy_cluster import Broken, HealthyCluster, authority, on_aws
+from fakes.fake_world import kubeconfig
+from fakes.healthy_cluster import Broken, HealthyCluster, authority, on_aws
 from meshlab.live import kubernetes_streams
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.secret import Secret
@@ -21,12 +20,12 @@ from meshlab.live.talos import pki
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG, VAULT_AUTHORITY
-from meshlab.provision.cluster.records import Kind
 from meshlab.provision.compare import compare
 from meshlab.provision.guard.course import founded
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG, VAULT_AUTHORITY
+from meshlab.provision.state.records import Kind
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, _SecretObject
@@ -34,7 +33,8 @@ from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.talos import configuration
 from meshlab.provision.systems.vault.keys import INIT_REPLY
-from message_values import values
+from support.message_values import values
+from support.provision.operation_context import context, journal_of
 
 Look = Callable[[Broken], Plan]
 ONCE = ("talos/bootstrap", "vault/init")

@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from fake_world import World, plan_of, small_plan, step
+from fakes.fake_world import World, plan_of, small_plan, step
 from meshlab.commands.bringup.holding import hold
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file
-from meshlab.provision.cluster.approval import approve, phrase
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.records import Kind, Outcome
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import Attached, RunStillOpen, start_or_attach
-from own_time import until
+from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.workspace import Workspace
+from support.clock import until
 
 
 @pytest.fixture

@@ -10,11 +10,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from fakes.ownership_checks import settle
+from fakes.talos_site import shared_bundle
+from meshlab.importers.table import stated_in
 from meshlab.live.clients import Clients
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.exchange.table import stated_in
 from meshlab.provision.adopt import _member
 from meshlab.provision.bringup import plan_adoption
 from meshlab.provision.ownership import WITHOUT_STATE, find_unowned
@@ -23,8 +25,6 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.operations import OPERATIONS, operation_for
 from meshlab.provision.systems.session import opened
-from ownership_checks import settle
-from talos_site import shared_bundle
 
 RELEASES = sorted((Path(__file__).parents[1] / "compat" / "data").glob("*/state.tar.xz"))
 WITHOUT_NAMED_RESOURCES = {

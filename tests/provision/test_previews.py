@@ -8,24 +8,24 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from test_doctor import Lab, lab  # noqa: F401
 from typer.testing import CliRunner
 
-from fake_world import World, small_plan
+from fakes.fake_world import World, small_plan
+from fakes.user_clients import state  # noqa: F401
 from meshlab import Cluster
 from meshlab.cli import app
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision.cluster.approval import NotApproved
-from meshlab.provision.cluster.journal import Journal, JournalError
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.stuck import protect_this_process
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.run.attach import Attached
+from meshlab.provision.state.approval import NotApproved
+from meshlab.provision.state.journal import Journal, JournalError
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.stuck import protect_this_process
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import opened
-from own_addresses import network
-from user_clients import state  # noqa: F401
+from support.addresses import network
+from support.provision.doctor_lab import Lab, lab  # noqa: F401
 
 # ruff: noqa: F811
 

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from test_executor import context
 
-from fake_world import Named, World, operation, plan_of, step
+from fakes.fake_world import Named, World, operation, plan_of, step
 from meshlab.live.secret import Secret
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.target import Target
@@ -15,6 +14,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.outcome import Absent, Probe, StepFailed, Unclear, Unreachable
 from meshlab.provision.systems.talos.config_drift import config_drift
+from support.provision.operation_context import context
 
 
 @operation("fake.silent")

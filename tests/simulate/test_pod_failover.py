@@ -14,11 +14,11 @@ from meshlab.model.components import LoadBalancer, RaftGroup, Workload
 from meshlab.model.failover import failover_assumptions
 from meshlab.planning.advise.workloads import advise_workloads
 from meshlab.simulate import Fault, Scenario, simulate, standing
-from meshlab.simulate.run.standing import workload_states
+from meshlab.simulate.run.steady_state import workload_states
 from meshlab.simulate.scenario.selectors import select
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.plots.timeline import default_lanes
-from workload_clusters import VOTERS, app, rack
+from support.workload_clusters import VOTERS, app, rack
 
 LOST = Fault.fail("w0", 100, 2000)
 SCENARIO = Scenario("lost", 3600, (LOST,))

@@ -14,8 +14,8 @@ import pytest
 
 from meshlab.model.spec import data_file
 from meshlab.simulate.run.run import _interrupts_held as interrupts_held
-from own_processes import offspring
-from own_time import PATIENCE_S, until
+from support.clock import PATIENCE_S, until
+from support.processes import offspring
 
 COMMAND = (
     sys.executable, "-m", "meshlab.cli", "simulate", str(data_file("reference.yaml")),

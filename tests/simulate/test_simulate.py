@@ -20,7 +20,7 @@ from meshlab.model import SERVICES, InputError, Link, State, Topology
 from meshlab.model.spec import data_file, reference
 from meshlab.simulate import Fault, Scenario, load_scenario, simulate, standing
 from meshlab.simulate.streams import Streams
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 
 @cache

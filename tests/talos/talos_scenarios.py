@@ -10,7 +10,7 @@ from talos_lab import Lab
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.layout import size_of
-from meshlab.provision.systems.talos.upkeep.recovering import copies
+from meshlab.provision.systems.talos.maintenance.recovering import copies
 
 BEFORE, AFTER = "/meshlab-test/before-snapshot", "/meshlab-test/after-snapshot"
 EXPECTED_CAUSES = {

@@ -14,7 +14,7 @@ from rehearse import HERE, consent_phrase, main, prepare
 
 import meshlab
 from meshlab.live.talos.disks import Partition
-from own_addresses import network
+from support.addresses import network
 
 
 @pytest.fixture(autouse=True)

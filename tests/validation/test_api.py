@@ -13,8 +13,8 @@ from typer.testing import CliRunner
 from meshlab.cli import app
 from meshlab.validation.api.model import ApiModel
 from meshlab.validation.etcd.machine import Machine
-from meshlab.validation.setting import Setting
-from own_processes import offspring
+from meshlab.validation.experiment import Setting
+from support.processes import offspring
 
 CALM = Machine(fsync=[1e-3] * 200, ask=[2e-4] * 200, put=[1e-3] * 200)
 

@@ -18,9 +18,9 @@ from meshlab.cli import app
 from meshlab.emulate.etcd.client import EtcdClient, EtcdUnavailable
 from meshlab.validation.etcd import disk_stall
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.setting import Setting
-from needs import lacking
-from own_time import PATIENCE_S
+from meshlab.validation.experiment import Setting
+from support.clock import PATIENCE_S
+from support.needs import lacking
 
 pytestmark = pytest.mark.skipif(
     not disk_stall.possible(), reason=lacking("Linux", "5.5 on x86_64 or aarch64")

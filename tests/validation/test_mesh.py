@@ -12,11 +12,11 @@ import pytest
 from result_schema import conforms
 from typer.testing import CliRunner
 
-import needs
 from meshlab.cli import app
+from meshlab.validation.experiment import CannotValidate, Setting
 from meshlab.validation.mesh.model import MeshModel
 from meshlab.validation.mesh.trials import Happening, happenings, planned, seen
-from meshlab.validation.setting import CannotValidate, Setting
+from support import needs
 
 
 def setting(fault: str = "partition", cut: float = 200.0) -> Setting:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from meshlab.simulate.groups.commit_latency import CommitPath, Costs, SharedMachine, put_latencies
+from meshlab.simulate.raft_groups.commit_latency import CommitPath, Costs, SharedMachine, put_latencies
 from meshlab.validation.etcd.commit import simulated
 from meshlab.validation.etcd.machine import Machine
 from meshlab.validation.etcd.model import EtcdModel
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 from meshlab.validation.vault.model import VaultModel
 
 CALM = Machine(fsync=[1e-3] * 200, ask=[2e-4] * 200, put=[1e-3] * 200)

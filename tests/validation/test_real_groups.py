@@ -19,8 +19,8 @@ from result_schema import conforms
 from typer.testing import CliRunner
 
 from meshlab.cli import app
-from own_processes import offspring
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
+from support.processes import offspring
 
 FAST = ["--heartbeat", "50ms", "--election", "500ms"]
 

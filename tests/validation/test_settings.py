@@ -13,9 +13,9 @@ from meshlab.cli import app
 from meshlab.emulate.processes import binaries
 from meshlab.validation.etcd import disk_stall
 from meshlab.validation.etcd.trials import refuse_what_cannot_be
+from meshlab.validation.experiment import CannotValidate, Setting
 from meshlab.validation.mesh.wireguard_binary import wireguard_pairs
 from meshlab.validation.requests import setting_of
-from meshlab.validation.setting import CannotValidate, Setting
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ import pytest
 from result_schema import conforms
 
 from meshlab.validation import stored
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = sorted((ROOT / "data" / "validation").glob("*.json"))

@@ -11,8 +11,8 @@ from ipywidgets import Widget
 from meshlab.model.spec import reference
 from meshlab.views.panels import failures as failure_panel
 from meshlab.views.panels import whatif as whatif_panel
+from meshlab.views.panels.components.heap import set_aside
 from meshlab.views.panels.failures import FailurePanel
-from meshlab.views.panels.parts.heap import set_aside
 from meshlab.views.panels.whatif import WhatIfPanel
 
 

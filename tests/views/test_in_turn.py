@@ -14,9 +14,9 @@ from meshlab.planning.whatif import Change
 from meshlab.simulate import simulate
 from meshlab.validation.stored import compared
 from meshlab.views.panels import scenarios as scenario_panel
+from meshlab.views.panels.components.background import Later
+from meshlab.views.panels.components.panel import STALE
 from meshlab.views.panels.failures import FailurePanel
-from meshlab.views.panels.parts.later import Later
-from meshlab.views.panels.parts.panel import STALE
 from meshlab.views.panels.scenarios import Question, ScenarioPanel
 from meshlab.views.panels.validation import ValidationPanel
 from meshlab.views.panels.whatif import WhatIfPanel

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from ipywidgets import Widget
 
-import fake_world
-from fake_world import CANARY, World, plan_of, quick_target, small_plan, step
+from fakes import fake_world
+from fakes.fake_world import CANARY, World, plan_of, quick_target, small_plan, step
 from meshlab.incident.record import ABOUT, Incident
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession, Identity
@@ -24,24 +24,24 @@ from meshlab.model import Interval, Lane, MeshlabError, State, Timeline, Topolog
 from meshlab.model.spec import data_file, reference
 from meshlab.model.timeline import Event
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.approval import NotApproved, phrase
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.run import others
+from meshlab.provision.state.approval import NotApproved, phrase
+from meshlab.provision.state.records import Outcome
 from meshlab.views.panels.breaking import BreakPanel
 from meshlab.views.panels.bringup import BringUpPanel
+from meshlab.views.panels.components.gate import NotYet
+from meshlab.views.panels.components.lit import in_words, lit
+from meshlab.views.panels.components.panel import STALE
+from meshlab.views.panels.components.step_preview import Consequences, preview_html
+from meshlab.views.panels.components.steps import STEP_MARKS
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.incident import IncidentPanel
-from meshlab.views.panels.parts.gate import NotYet
-from meshlab.views.panels.parts.lit import in_words, lit
-from meshlab.views.panels.parts.panel import STALE
-from meshlab.views.panels.parts.step_preview import Consequences, preview_html
-from meshlab.views.panels.parts.steps import STEP_MARKS
 from meshlab.views.panels.scenarios import ScenarioPanel
-from own_time import PATIENCE_S, until
+from support.clock import PATIENCE_S, until
 
-RUNNER = (sys.executable, str(Path(fake_world.__file__).with_name("fake_runner.py")))
+RUNNER = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
 
 
 @pytest.fixture(scope="module")

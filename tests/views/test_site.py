@@ -10,15 +10,15 @@ from typing import Any
 
 import pytest
 
-import needs
 from meshlab.model import Topology
 from meshlab.model.spec import reference
 from meshlab.planning.whatif import Change, Quick
 from meshlab.simulate import standing
-from meshlab.views.site import grid as points
-from meshlab.views.site import site_page
+from meshlab.views.design_page import grid as points
+from meshlab.views.design_page import site_page
 from meshlab.views.whatif_tables import sections
-from own_time import PATIENCE_S
+from support import needs
+from support.clock import PATIENCE_S
 
 WORLDS = 500
 
@@ -33,7 +33,7 @@ def page(cluster: Topology) -> str:
     few = {"growth": (1, 2), "months": (24,), "load": (0,), "distance": (1,), "workers": (0, 1)}
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(points, "AXES", few)
-        patch.setattr("meshlab.views.site.page.AXES", few)
+        patch.setattr("meshlab.views.design_page.page.AXES", few)
         return site_page(cluster, "a <design>.yaml", worlds=WORLDS)
 
 

@@ -8,13 +8,13 @@ from pathlib import Path
 import networkx as nx
 import pytest
 
-from fake_world import plan_of, step
+from fakes.fake_world import plan_of, step
 from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import Action
-from meshlab.views.marks import png
 from meshlab.views.plots.steps import critical_path, plot_steps
+from meshlab.views.state_badges import png
 
 
 def test_the_chain_that_decides_the_end_is_the_longest_path_that_networkx_finds() -> None:

@@ -6,7 +6,7 @@ import io
 
 import pytest
 
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 from meshlab.views.terminal import told, width
 from meshlab.views.text_table import text_table
 

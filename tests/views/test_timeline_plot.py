@@ -11,7 +11,7 @@ from matplotlib.colors import to_rgba
 from meshlab.model import Estimate, Event, Interval, Lane, State, Timeline
 from meshlab.model.spec import reference
 from meshlab.model.timeline import NOT_THERE_YET
-from meshlab.views.panels.parts.lanes import Lanes
+from meshlab.views.panels.components.lanes import Lanes
 from meshlab.views.plots.outages import plot_outages
 from meshlab.views.plots.time_axis import busy_span
 from meshlab.views.plots.timeline import LETTERS, default_lanes, plot_timeline

@@ -17,16 +17,16 @@ from meshlab.planning.latency import latency
 from meshlab.planning.progress import Progress
 from meshlab.planning.report import Answers, answers
 from meshlab.planning.report.document import plain
-from meshlab.planning.report.words import money, years
+from meshlab.planning.report.formatting import money, years
 from meshlab.views.interval_bar import interval_bar
+from meshlab.views.panels.components.background import Later
+from meshlab.views.panels.components.panel import STALE
 from meshlab.views.panels.failures import FailurePanel
-from meshlab.views.panels.parts.later import Later
-from meshlab.views.panels.parts.panel import STALE
 from meshlab.views.panels.whatif import WhatIfPanel
 from meshlab.views.plots.plan_figures import KINDS, plan_figures
 from meshlab.views.plots.plan_files import write_plan
 from meshlab.views.whatif_tables import answer_html, mark, words
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 
 @pytest.fixture(scope="module")

@@ -62,7 +62,7 @@ def path(argument: str, value: Any) -> Path:
 
 def day(value: date | str | None) -> date:
     """Convert the `on` argument to a date; the default is today."""
-    from meshlab.planning.day import day_of, today
+    from meshlab.planning.reference_date import day_of, today
 
     if isinstance(value, date):
         return date(value.year, value.month, value.day)

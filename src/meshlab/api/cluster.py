@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from meshlab.api.provisioning.doctor import DoctorReport
     from meshlab.api.provisioning.plans import ClusterPlan
     from meshlab.api.snapshots import Snapshot
+    from meshlab.importers.partial_spec import Question
     from meshlab.live.target import Target
-    from meshlab.model.exchange.stated import Question
     from meshlab.model.snapshot import Snapshot as CapturedState
     from meshlab.provision.media import BootMedia
     from meshlab.provision.plan.draft import Mode
@@ -263,7 +263,7 @@ class Cluster(Analyses):
         'shop'
         """
         if files:
-            from meshlab.model.exchange import import_design
+            from meshlab.importers import import_design
 
             paths = (arguments.path("file", file) for file in files)
             return self._with(import_design(*paths, base=self._valid).topology)

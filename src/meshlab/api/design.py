@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from meshlab.model.exchange.interface import Gap
+    from meshlab.importers.interface import Gap
 
 
 def topology_fields(topology: Topology) -> dict[str, Any]:
@@ -44,7 +44,7 @@ class Design(Topology):
     @property
     def gaps(self) -> tuple[Gap, ...]:
         """The values that were assumed rather than specified, each with its component and field."""
-        from meshlab.model.exchange.interface import Imported
+        from meshlab.importers.interface import Imported
 
         return Imported.of(self).gaps
 

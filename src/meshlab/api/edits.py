@@ -18,8 +18,8 @@ from meshlab.model import Component, InputError, Machine, Topology, UnknownCompo
 from meshlab.model.instances import of_instance
 from meshlab.model.spec import build
 from meshlab.model.spec.checks import check
-from meshlab.model.spec.places import Places
 from meshlab.model.spec.repair import Repair
+from meshlab.model.spec.source_map import Places
 from meshlab.model.spec.write import document
 
 Entry = dict[str, Any]

@@ -7,7 +7,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from meshlab.model import InputError, Topology
-from meshlab.model.meeting import never_meet
+from meshlab.model.reachability import never_meet
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
 from meshlab.planning.latency.network import WIREGUARD_DELAY
 

@@ -16,7 +16,7 @@ from meshlab.model.snapshot import Snapshot
 from meshlab.views.bar import Bar
 
 if TYPE_CHECKING:
-    from meshlab.model.exchange.stated import Stated
+    from meshlab.importers.partial_spec import Stated
 
 
 def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
@@ -48,7 +48,7 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
     try:
         return load(spec.load(path))
     except InputError:
-        from meshlab.model.exchange import notation_of
+        from meshlab.importers import notation_of
 
         if Path(path).is_file() and (notation := notation_of(Path(path))):
             hint = f"use meshlab.import_design({str(file)!r})"
@@ -58,7 +58,7 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
 
 def _captured_cluster(snapshot: Snapshot) -> Cluster:
     from meshlab.api.live.usage import read_usage
-    from meshlab.model.exchange.from_snapshot import topology_of
+    from meshlab.importers.from_snapshot import topology_of
 
     cluster = Cluster(**topology_fields(topology_of(snapshot)), captured=snapshot)
     return cluster.with_inputs(usage=read_usage(snapshot, None, prometheus=False))
@@ -162,12 +162,12 @@ def import_design(
     ...     meshlab.import_design(file).name
     'lab'
     """
-    from meshlab.model import exchange
+    from meshlab import importers
 
     files = files if path is None else (path, *files)
     if not files and not beside:
         raise InputError.single("import_design", "pass at least one file")
-    imported = exchange.import_design(*map(_expanded, files), said_as=said_as, beside=beside)
+    imported = importers.import_design(*map(_expanded, files), said_as=said_as, beside=beside)
     return Cluster(**topology_fields(imported.topology), questions=imported.questions)
 
 
@@ -196,8 +196,8 @@ def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields
     >>> meshlab.new_cluster("lab", workers=2, cores=8, memory="32GiB").raft_group("etcd").quorum
     2
     """
-    from meshlab.model.exchange.complete import complete
-    from meshlab.model.exchange.stated import Part, Stated
+    from meshlab.importers.defaults import complete
+    from meshlab.importers.partial_spec import Part, Stated
 
     counts = {
         "control-plane": arguments.integer("control_plane", control_plane, 1, 9),

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model.near import near_names
+from meshlab.model.suggestions import near_names
 
 if TYPE_CHECKING:
     import pandas as pd

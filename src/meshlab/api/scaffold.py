@@ -12,11 +12,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
+from meshlab.importers import import_design, notation_of
+from meshlab.importers.condensed import assumed_fields, condensed_spec
+from meshlab.importers.format_hints import is_spec
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.exchange import import_design, notation_of
-from meshlab.model.exchange.condensed import assumed_fields, condensed_spec
-from meshlab.model.exchange.looks import is_spec
-from meshlab.model.reading import JSON, read_text
+from meshlab.model.parsing import JSON, read_text
 from meshlab.model.snapshot.files import is_snapshot_source
 from meshlab.model.spec import data_file, parse, spec_file
 from meshlab.model.spec.bundled import bundled_path

@@ -13,7 +13,7 @@ from meshlab.api import arguments
 from meshlab.api.live.coverage import coverage_notes
 from meshlab.api.result import Result, frame_of
 from meshlab.model import InputError, snapshot
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 if TYPE_CHECKING:

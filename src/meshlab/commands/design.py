@@ -30,11 +30,11 @@ from meshlab.commands.output import (
 from meshlab.model.errors import CheckFailed, InputError
 
 if TYPE_CHECKING:
+    from meshlab.importers.partial_spec import Question
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.model.exchange.stated import Question
-    from meshlab.model.review import Finding
     from meshlab.provision.adopt import Running
+    from meshlab.review import Finding
     from meshlab.simulate.layers.objectives import ServiceOutlook
 
 
@@ -63,9 +63,9 @@ def review(
 
     With `--to`, list the steps of an upgrade in order and what each would break.
     """
-    from meshlab.model.review import review as review_design
-    from meshlab.model.review.upgrade import rehearse
     from meshlab.model.scope import scope_of
+    from meshlab.review import review as review_design
+    from meshlab.review.upgrade import rehearse
 
     topology = topology_of(spec)
     scope = scope_of(topology)
@@ -134,7 +134,7 @@ def show(
 
 
 def _exported(topology: Topology, form: str, as_json: bool, sources: bool) -> str:
-    from meshlab.model.exchange import EXPORTERS
+    from meshlab.importers import EXPORTERS
     from meshlab.planning.provenance import describe
 
     if as_json:
@@ -202,8 +202,8 @@ def import_(
     Assumed and unknown values are listed under `gaps` in the spec. To add workloads to a spec, pass it too:
     `meshlab import cluster.yaml apps.yaml -o full.yaml`.
     """
-    from meshlab.model.exchange import import_design
-    from meshlab.model.exchange.told import told
+    from meshlab.importers import import_design
+    from meshlab.importers.told import told
     from meshlab.model.spec import dump
 
     ready(output)
@@ -247,7 +247,7 @@ def _running(talosconfig: Path, target: str) -> tuple[Running, Target]:
     from meshlab.live.secret import Secret
     from meshlab.live.talos.talosconfig import Talosconfig, TalosconfigError
     from meshlab.live.target import Target
-    from meshlab.model.reading import read_text
+    from meshlab.model.parsing import read_text
     from meshlab.provision.adopt import running, through_its_endpoints
 
     try:
@@ -269,7 +269,7 @@ def _running(talosconfig: Path, target: str) -> tuple[Running, Target]:
 
 def _said_as(text: str) -> tuple[str, str]:
     """What a user says that a box is: ``lb=load-balancer``."""
-    from meshlab.model.exchange.drawn.kinds import AS
+    from meshlab.importers.diagrams.kinds import AS
 
     box, _, kind = text.rpartition("=")
     if not box or kind not in AS:
@@ -279,7 +279,7 @@ def _said_as(text: str) -> tuple[str, str]:
 
 def _asked(question: Question) -> str:
     """Asks what a box is; an empty answer leaves it out."""
-    from meshlab.model.exchange.drawn.kinds import AS
+    from meshlab.importers.diagrams.kinds import AS
 
     label = question.label.split("\n")[0]
     while True:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 from meshlab.views.terminal import told, width
 from meshlab.views.text_table import text_table
 
@@ -188,7 +188,7 @@ def topology_of(spec: Path) -> Topology:
     try:
         return load(spec)
     except InputError:
-        from meshlab.model.exchange import notation_of
+        from meshlab.importers import notation_of
 
         notation = notation_of(spec) if spec.is_file() else ""
         if not notation:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from meshlab.emulate.image_catalog import EXTENSIONS, INSTALLER, WORD, discontinued, missing, releases
 from meshlab.emulate.network.addresses import RANGES, loopback, range_of
-from meshlab.emulate.published import EXTENSIONS, INSTALLER, WORD, discontinued, missing, releases
-from meshlab.live.talos.accepted.minors import MINORS
+from meshlab.live.talos.config_schema.minors import MINORS
 from meshlab.model import LiveError, Topology
-from meshlab.model.near import near_names
-from meshlab.model.review.versions.known import numbers
+from meshlab.model.suggestions import near_names
+from meshlab.review.versions.compatibility import numbers
 
 _PRIVATE = f"{', '.join(RANGES[:-1])} or {RANGES[-1]}"
 _LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.model import MeshlabError, Topology
-from meshlab.model.near import near_names
 from meshlab.model.spec import load
+from meshlab.model.suggestions import near_names
 
 SUPERVISOR = "supervisor.json"
 SUPERVISOR_MODULE = "meshlab.emulate.supervisor"

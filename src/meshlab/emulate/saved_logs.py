@@ -12,7 +12,7 @@ from meshlab.incident.record import Incident
 from meshlab.incident.store.events import rfc3339, rows, speakers
 from meshlab.incident.store.rows import Row
 from meshlab.incident.store.store import FILE
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 
 NO_TIME = "0001-01-01T00:00:00.000000Z"
 """Go's time that is none. Where stamps are asked for every line has one: k9s and stern take the first word for it."""

@@ -12,7 +12,7 @@ from meshlab.emulate.saved_logs import who_spoke
 from meshlab.incident.detect.chains.nodes import chain
 from meshlab.incident.record import Incident
 from meshlab.model import State
-from meshlab.model.review.interface import stated
+from meshlab.review.interface import stated
 
 Object = dict[str, Any]
 Programs = dict[tuple[str, str], tuple[str, str]]

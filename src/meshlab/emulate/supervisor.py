@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.emulate.cluster import World
 from meshlab.emulate.control import Control
 from meshlab.emulate.faults.in_force import Faults
 from meshlab.emulate.network.fabric import PortTaken
@@ -23,8 +24,7 @@ from meshlab.emulate.network.sockets import listening
 from meshlab.emulate.pods.pod_spec import is_openbao
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.binaries import MissingBinary
-from meshlab.emulate.world import World
-from meshlab.garbage import look_seldom
+from meshlab.gc_tuning import look_seldom
 from meshlab.live.target import hold
 from meshlab.model import MeshlabError
 from meshlab.model.spec import load

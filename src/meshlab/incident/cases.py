@@ -23,8 +23,8 @@ from meshlab.incident.rank.watched import word_of
 from meshlab.incident.record import Incident
 from meshlab.model import InputError, Topology
 from meshlab.model.formats import check_document
-from meshlab.model.near import near_names
-from meshlab.model.reading import read_json
+from meshlab.model.parsing import read_json
+from meshlab.model.suggestions import near_names
 from meshlab.parameters import Parameters
 from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.simulate.scenario.written import dump_scenario

@@ -40,7 +40,7 @@ from meshlab.incident.store.topology import derived, seen
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.errors import Problem
 from meshlab.model.formats import check_document
-from meshlab.model.reading import read_json
+from meshlab.model.parsing import read_json
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.spec import load
 

@@ -16,7 +16,7 @@ from meshlab.incident.detect.table import in_order
 from meshlab.incident.store.rows import Row, read_rows, write_rows
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.formats import check_document
-from meshlab.model.reading import read_json, read_text
+from meshlab.model.parsing import read_json, read_text
 from meshlab.model.spec import dump, load
 
 FORMAT = "meshlab-incident-1"

@@ -20,8 +20,8 @@ from meshlab.incident.pipeline import of_watch
 from meshlab.incident.record import SAMPLES, Incident, begin
 from meshlab.live.target import Target
 from meshlab.model import State, Timeline, Topology
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
 
 BEFORE_S = 3600.0
 """So long before a watch its evidence begins: why it breaks is often what was changed before."""

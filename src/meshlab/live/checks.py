@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from meshlab.model.review.versions.known import numbers, span, written
+from meshlab.review.versions.compatibility import numbers, span, written
 
 Status = Literal["pass", "fail", "unknown"]
 

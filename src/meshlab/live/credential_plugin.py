@@ -13,7 +13,7 @@ from typing import Any
 
 from meshlab.live.kubernetes_transport import KubernetesError
 from meshlab.live.secret import Secret
-from meshlab.model.reading.shapes import dig, mapping, mappings, text
+from meshlab.model.parsing.coercion import dig, mapping, mappings, text
 from meshlab.model.snapshot.health import unix_time
 
 LOGIN_TIMEOUT_S = 300.0

@@ -22,8 +22,8 @@ from meshlab.live.credential_plugin import CredentialPlugin
 from meshlab.live.key_pair import load_pair
 from meshlab.live.kubernetes_transport import CONNECTIONS, KubernetesError
 from meshlab.model.errors import InputError
-from meshlab.model.reading import parse_yaml, read_bytes, read_text
-from meshlab.model.reading.shapes import mapping, mappings, text, texts
+from meshlab.model.parsing import parse_yaml, read_bytes, read_text
+from meshlab.model.parsing.coercion import mapping, mappings, text, texts
 
 _HINT = "pass the file that kubectl uses; `talosctl kubeconfig` or `omnictl kubeconfig` creates one"
 

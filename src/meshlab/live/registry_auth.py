@@ -11,7 +11,7 @@ from typing import Any
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.model.errors import InputError
-from meshlab.model.reading import read_json
+from meshlab.model.parsing import read_json
 
 DOCKER_HUB = "registry-1.docker.io"
 HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(?::\d{1,5})?"

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from meshlab.live.clients import Clients
 from meshlab.model.errors import InputError, LiveError, MeshlabError
 from meshlab.model.formats import check_document, marker
-from meshlab.model.reading import read_json
+from meshlab.model.parsing import read_json
 
 
 class NoTarget(MeshlabError):
@@ -89,7 +89,7 @@ class DialRule:
 
 @dataclass(frozen=True)
 class ReachRule:
-    """How the machines of one network are reached from here, by one of the ways in `meshlab.live.reach.table`.
+    """How the machines of one network are reached from here, by one of the ways in `meshlab.live.access.table`.
 
     ``private``: at their cluster addresses (a VPN, a peering, the same rack); ``public``: at the public address that
     AWS gives for them now; ``jump``: through the SSH host in ``through`` (``user@host`` or ``user@host:port``);

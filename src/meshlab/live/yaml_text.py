@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import parse_yaml_documents, plain
+from meshlab.model.parsing import parse_yaml_documents, plain
 from meshlab.model.spec.plain_yaml import WIDTH, written
 
 

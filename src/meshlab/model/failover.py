@@ -13,8 +13,8 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Workload
-from meshlab.model.meeting import stranded
-from meshlab.model.plain_text import listed
+from meshlab.model.reachability import stranded
+from meshlab.model.sanitize import listed
 from meshlab.model.scope import scope_of
 from meshlab.model.serving import kubernetes_api
 from meshlab.model.topology import Topology

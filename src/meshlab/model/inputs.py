@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from meshlab.model.reading.table import CsvTable
+    from meshlab.model.parsing.table import CsvTable
 
 
 @dataclass(frozen=True)

@@ -30,7 +30,7 @@ class InstanceType:
 
 @cache
 def _catalogue() -> dict[str, InstanceType]:
-    from meshlab.model.reading.table import read_table
+    from meshlab.model.parsing.table import read_table
     from meshlab.model.spec.bundled import data_file
 
     return {

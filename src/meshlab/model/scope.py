@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
 from meshlab.model.topology import Topology
 
 WORKLOADS = "workloads"

@@ -14,7 +14,7 @@ from itertools import islice
 from typing import Generic, TypeVar
 
 from meshlab.model.components import Component, Link, LoadBalancer, Machine, RaftGroup, Service, Workload
-from meshlab.model.meeting import never_meet, reached, stranded
+from meshlab.model.reachability import never_meet, reached, stranded
 from meshlab.model.topology import Topology
 
 T = TypeVar("T")

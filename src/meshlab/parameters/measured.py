@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshlab.model.reading import JSON, read_bytes, text_of
-from meshlab.model.reading.table import decode_table
+from meshlab.model.parsing import JSON, read_bytes, text_of
+from meshlab.model.parsing.table import decode_table
 from meshlab.model.topology import Topology
 from meshlab.parameters.calibration.outcome import Calibration
 from meshlab.parameters.table import Parameters, read_csv

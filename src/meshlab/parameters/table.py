@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 from meshlab.aliases import replacement
 from meshlab.model.distribution import Distribution
 from meshlab.model.errors import MeshlabError, Problem
-from meshlab.model.reading import cells
-from meshlab.model.reading.table import TableRow, parse_table, raise_problems
+from meshlab.model.parsing import cells
+from meshlab.model.parsing.table import TableRow, parse_table, raise_problems
 from meshlab.model.units import UNITS
 
 if TYPE_CHECKING:

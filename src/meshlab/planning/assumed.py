@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.model import Topology
-from meshlab.model.review.interface import names, stated
+from meshlab.review.interface import names, stated
 
 _FEW = 3
 

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from meshlab.model import Topology
 from meshlab.model.errors import InputError
-from meshlab.model.near import near_names
-from meshlab.model.reading.table import CsvTable, parse_table, read_table, table_of_rows
+from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_of_rows
+from meshlab.model.suggestions import near_names
 from meshlab.planning import tables
 from meshlab.planning.clients import Kind, kind_of
-from meshlab.planning.figures import COLUMNS, REQUIRED, is_exchange_rate
 from meshlab.planning.progress import Progress
+from meshlab.planning.table_validation import COLUMNS, REQUIRED, is_exchange_rate
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 from meshlab.model import Topology
 from meshlab.model.errors import InputError
-from meshlab.model.reading import YAML, cells, parse_yaml, read_text
-from meshlab.model.reading.table import CsvTable, read_table, table_of_rows
+from meshlab.model.parsing import YAML, cells, parse_yaml, read_text
+from meshlab.model.parsing.table import CsvTable, read_table, table_of_rows
 from meshlab.model.spec import data_file
-from meshlab.planning.figures import COLUMNS, REQUIRED, day_of, figures, source_of
-from meshlab.planning.figures import SCALE as SCALE
-from meshlab.planning.figures import Row as Row
+from meshlab.planning.table_validation import COLUMNS, REQUIRED, day_of, figures, source_of
+from meshlab.planning.table_validation import SCALE as SCALE
+from meshlab.planning.table_validation import Row as Row
 
 FILES = {"prices": "prices.csv", "growth": "growth.csv", "requirements": "needs.csv"}
 """The bundled file of each kind of table that a user can override."""
@@ -143,7 +143,7 @@ def rows_of(table: CsvTable, kind: str, user: bool = True) -> Mapping[tuple[str,
 @lru_cache
 def _inline(rows: tuple[tuple[tuple[str, str], ...], ...], kind: str, origin: str) -> CsvTable:
     """Return rows written in a spec, located by their lines in its file or else by their row numbers."""
-    from meshlab.model.spec.places import Places
+    from meshlab.model.spec.source_map import Places
 
     file, lines = f"`{kind}` row", list(range(1, len(rows) + 1))
     with suppress(InputError):

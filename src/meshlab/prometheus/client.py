@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, quote_plus, unquote, urlencode, urlsplit
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import JSON, beyond, parse_json
+from meshlab.model.parsing import JSON, beyond, parse_json
 from meshlab.prometheus.selector import parse_selector, restrict, selector_text
 from meshlab.prometheus.services import ServiceAddress
 from meshlab.prometheus.transport import PrometheusError, Transport, direct_get

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-from meshlab.model.reading.shapes import mapping, mappings
+from meshlab.model.parsing.coercion import mapping, mappings
 
 _REFERENCE = re.compile(
     r"(?P<namespace>[a-z0-9-]+)/(?:(?P<scheme>https?):)?(?P<name>[a-z0-9-]+):(?P<port>[a-z0-9-]+)"

@@ -14,7 +14,7 @@ from urllib.error import HTTPError
 from urllib.request import BaseHandler, HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
 from meshlab.model.errors import LiveError
-from meshlab.model.reading import JSON
+from meshlab.model.parsing import JSON
 
 Transport = Callable[[str, Mapping[str, str], float], tuple[int, bytes]]
 """Takes a URL or path, headers and a timeout in seconds; returns status and body, or raises `OSError`."""

@@ -14,24 +14,24 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from meshlab.live.reach.ways import Ways
+from meshlab.live.access.ways import Ways
 from meshlab.live.secret import Secret
 from meshlab.live.target import ReachRule, Target, state_root
 from meshlab.model import InputError, LiveError, Machine, Topology
-from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
-from meshlab.provision.cluster.ownership import ENTRY as OWNERSHIP
 from meshlab.provision.compare import only_checks, waits
 from meshlab.provision.notices import NO_STATE
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.run.attach import begun
+from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
+from meshlab.provision.state.ownership import ENTRY as OWNERSHIP
 from meshlab.provision.systems.session import opened
 
 if TYPE_CHECKING:
+    from meshlab.importers.partial_spec import Part, Stated
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.secrets_bundle import SecretsBundle
     from meshlab.live.talos.talosconfig import Talosconfig
-    from meshlab.model.exchange.stated import Part, Stated
     from meshlab.model.snapshot import Snapshot
 
 LOOK = Takes(1.0, 0.5, 0.5)
@@ -66,9 +66,9 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
     InputError
         The talosconfig leads through Omni, or to nobody who answers an administrator.
     """
-    from meshlab.model.exchange.files.kubectl import stated_snapshot
-    from meshlab.model.exchange.stated import Stated
-    from meshlab.model.exchange.table import stated_in
+    from meshlab.importers.configs.kubectl import stated_snapshot
+    from meshlab.importers.partial_spec import Stated
+    from meshlab.importers.table import stated_in
 
     if talosconfig.through_omni:
         raise InputError.single(
@@ -127,7 +127,7 @@ def _members(talos: Callable[[str], TalosClient], addresses: Sequence[str]) -> t
 
 
 def _member(spec: Any, configurations: Sequence[Stated] = ()) -> Part:
-    from meshlab.model.exchange.stated import Part
+    from meshlab.importers.partial_spec import Part
 
     addresses = [str(ip_address(one.ip)) for one in spec.addresses]
     role = "control-plane" if spec.machine_type in _CONTROL_PLANE else "worker"

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from meshlab.live.aws.errors import ErrorKind
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.meeting import stranded
-from meshlab.model.review.interface import names, stated
+from meshlab.model.reachability import stranded
 from meshlab.provision.adopt import adopted, check_only, insist_on_our_own, look_after
 from meshlab.provision.compare import settled_in_this_life
 from meshlab.provision.notices import AWS_ONLY_HINT
+from meshlab.provision.observed_state import Situation, situation_of
 from meshlab.provision.ordering import free_steps_first
 from meshlab.provision.ownership import cluster_resources, find_unowned
 from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
@@ -20,18 +20,18 @@ from meshlab.provision.plan.plan import CHANGING, Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import planned
 from meshlab.provision.run.billing import DESTROY_POLICY_HINT
-from meshlab.provision.situation import Situation, situation_of
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.authors import last_change
-from meshlab.provision.systems.aws.planned import aws_gone, aws_removal
 from meshlab.provision.systems.aws.reaching import insist_on_a_way
+from meshlab.provision.systems.aws.steps import aws_gone, aws_removal
 from meshlab.provision.systems.aws.variants import insist_on_what_is_made
 from meshlab.provision.systems.kubernetes.strangers import strangers
-from meshlab.provision.systems.omni.planned import left_in_omni
+from meshlab.provision.systems.omni.steps import left_in_omni
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.strongbox.planned import STRONGBOX
+from meshlab.provision.systems.secret_store.steps import STRONGBOX
 from meshlab.provision.systems.table import SYSTEMS
-from meshlab.provision.systems.talos.upkeep.recovering import copies
+from meshlab.provision.systems.talos.maintenance.recovering import copies
+from meshlab.review.interface import names, stated
 
 
 @dataclass(frozen=True)

@@ -10,12 +10,12 @@ from dataclasses import dataclass, replace
 
 from meshlab.live.clients import not_bound
 from meshlab.once import Once
-from meshlab.provision.cluster.bound import systems_of
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.records import SETTLED
-from meshlab.provision.cluster.strongbox import StrongboxError
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.bound import systems_of
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import SETTLED
+from meshlab.provision.state.secret_store import StrongboxError
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.operations import operation_for

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from meshlab.model.errors import MeshlabError
 from meshlab.model.failover import failover_assumptions, initial_placement
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
 from meshlab.model.serving import dependencies
 
 if TYPE_CHECKING:
@@ -79,8 +79,8 @@ class NodeDrain:
 
 def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
     """Return the plan with the cluster's workloads for its preview; unchanged if a part of them cannot be read."""
+    from meshlab.importers.from_snapshot import with_workloads
     from meshlab.live.kubernetes_snapshot import read_kubernetes
-    from meshlab.model.exchange.from_snapshot import with_workloads
     from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
     from meshlab.provision.systems.session import opened
 

@@ -11,13 +11,13 @@ from meshlab.live import private_file, yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, Topology
-from meshlab.provision.cluster.connections import JOIN_TOKEN
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
+from meshlab.provision.state.connections import JOIN_TOKEN
 from meshlab.provision.systems.omni.joining import is_valid, kept_token
-from meshlab.provision.systems.omni.planned import token_steps
+from meshlab.provision.systems.omni.steps import token_steps
 from meshlab.provision.systems.session import opened
 
 

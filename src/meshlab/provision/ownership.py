@@ -14,12 +14,12 @@ from typing import Generic, TypeVar
 
 from meshlab.model import LiveError
 from meshlab.once import Once
-from meshlab.provision.cluster.bound import systems_of
-from meshlab.provision.cluster.ownership import LiveResource
-from meshlab.provision.cluster.strongbox import StrongboxError
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.bound import systems_of
+from meshlab.provision.state.ownership import LiveResource
+from meshlab.provision.state.secret_store import StrongboxError
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting, require_owned, unowned_message
 from meshlab.provision.systems.kubernetes.ownership import kubernetes_cluster

@@ -8,14 +8,14 @@ from dataclasses import replace
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.compare import compare, compare_with_results, waits
+from meshlab.provision.observed_state import Situation, situation_of
 from meshlab.provision.ownership import NotOwned, check_plan, find_unowned
 from meshlab.provision.plan.draft import Draft, Mode
 from meshlab.provision.plan.plan import Action, Plan, Purpose, in_order
 from meshlab.provision.run.attach import begun
-from meshlab.provision.run.keepers import reaches_a_cloud, works_on_aws
-from meshlab.provision.situation import Situation, situation_of
+from meshlab.provision.run.lease_backends import reaches_a_cloud, works_on_aws
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.account import require_same_account
 from meshlab.provision.systems.outcome import StepFailed
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.provision.maintenance.rotation.authority import Of
-    from meshlab.provision.maintenance.saving import Saved
+    from meshlab.provision.maintenance.snapshots import Saved
     from meshlab.provision.maintenance.upgrade import Software
     from meshlab.provision.plan.draft import Mode
     from meshlab.provision.plan.plan import Plan
@@ -142,7 +142,7 @@ class Asked:
             reboot,
             retire,
             room,
-            saving,
+            snapshots,
             upgrade,
         )
         from meshlab.provision.maintenance.recovery import etcd, vault_copy
@@ -172,7 +172,7 @@ class Asked:
             return cls(rotate_jwt=True)
         if of := authority.rotated(plan):
             return cls(rotate_ca=of)
-        if what := saving.saved(plan):
+        if what := snapshots.saved(plan):
             return cls(save=what)
         if split := shares.rekeyed(plan):
             return cls(rekey=split)
@@ -207,7 +207,7 @@ class Asked:
             reboot,
             retire,
             room,
-            saving,
+            snapshots,
             upgrade,
         )
         from meshlab.provision.maintenance.recovery import etcd, vault, vault_copy
@@ -232,7 +232,7 @@ class Asked:
         if self.rotate_jwt:
             return jwt.plan_jwt(topology, target)
         if self.save:
-            return saving.plan_save(topology, target, self.save)
+            return snapshots.plan_save(topology, target, self.save)
         if self.defragment:
             return defragment.plan_defragmentation(topology, target)
         if self.mend_members:

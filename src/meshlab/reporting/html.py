@@ -11,7 +11,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.model import plain_text
+from meshlab.model import sanitize
 from meshlab.reporting.blocks import Document, Text, pieces, plain
 
 if TYPE_CHECKING:
@@ -89,7 +89,7 @@ def _environment() -> Environment:
         autoescape=True,
         extensions=["jinja2.ext.do"],
         undefined=StrictUndefined,
-        finalize=lambda value: value if hasattr(value, "__html__") else plain_text.plain(str(value)),
+        finalize=lambda value: value if hasattr(value, "__html__") else sanitize.plain(str(value)),
         trim_blocks=True,
         lstrip_blocks=True,
         auto_reload=False,

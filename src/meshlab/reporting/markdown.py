@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from urllib.parse import quote
 
-from meshlab.model import plain_text
+from meshlab.model import sanitize
 from meshlab.reporting import blocks
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>|#!&~])")
@@ -28,7 +28,7 @@ def markdown_report(document: blocks.Document, figures: Mapping[str, str]) -> st
 
 
 def _escape(text: str) -> str:
-    return _SPECIAL.sub(r"\\\1", plain_text.plain(re.sub(r"\s+", " ", text)))
+    return _SPECIAL.sub(r"\\\1", sanitize.plain(re.sub(r"\s+", " ", text)))
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,7 @@ class _Writer:
                 excerpts = block.excerpts(self.document.quotes).values()
                 return head + "".join(f"\n  > {_escape(text)}\n" for text in excerpts)
             case blocks.Code():
-                text = plain_text.plain(block.content(self.document.quotes))
+                text = sanitize.plain(block.content(self.document.quotes))
                 fence = "```" + max(re.findall("`+", text), key=len, default="")
                 return f"{fence}\n{text}\n{fence}" + self.cite(block.evidence, "\n{}")
             case blocks.Definitions():

@@ -21,10 +21,10 @@ from meshlab.validation.etcd import commit
 from meshlab.validation.etcd import trials as etcd_trials
 from meshlab.validation.etcd.machine import Machine, ProcessorUse, description, measured
 from meshlab.validation.etcd.model import SIMULATED, EtcdModel
+from meshlab.validation.experiment import Setting
 from meshlab.validation.mesh import trials as mesh_trials
 from meshlab.validation.mesh.model import MeshModel
 from meshlab.validation.mesh.wireguard_binary import wireguard_version
-from meshlab.validation.setting import Setting
 from meshlab.validation.statistics import compare, quantiles, share
 from meshlab.validation.vault import trials as vault_trials
 from meshlab.validation.vault.model import VaultModel
@@ -129,7 +129,7 @@ def versions(setting: Setting) -> dict[str, str]:
     if setting.system == "mesh":
         return found | {"wireguard-go": wireguard_version()}
     if setting.system == "api":
-        from meshlab.emulate.kubernetes.real.server import available, described
+        from meshlab.emulate.kubernetes.upstream.server import available, described
 
         found["API server"] = described(available() if setting.server == "kube-apiserver" else None)
     name = (setting.server or "bao") if setting.system == "vault" else "etcd"

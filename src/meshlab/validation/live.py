@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.validation.cell import real_side, simulated_side
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 
 KILLS = 3
 SIMULATED = 300

@@ -6,7 +6,7 @@ from typing import Any
 
 from meshlab.emulate.processes import binaries
 from meshlab.model.units import UnitError, parse
-from meshlab.validation.setting import CannotValidate, Setting
+from meshlab.validation.experiment import CannotValidate, Setting
 
 _USUAL: dict[str, dict[str, str]] = {
     "etcd": {"heartbeat": "100ms", "election": "1s", "poll": "10ms", "client_timeout": "1s", "cut": "0s"},
@@ -66,7 +66,7 @@ def _refuse_idle(system: str, told: dict[str, Any]) -> None:
 
 def _server(asked: str) -> str:
     """The API server that was asked for; unless told, the real one if it is there."""
-    from meshlab.emulate.kubernetes.real.server import available
+    from meshlab.emulate.kubernetes.upstream.server import available
 
     if asked == "kube-apiserver":
         binaries.find(asked)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from meshlab.incident.report.files import content
-from meshlab.incident.report.files.content import Entry, limited
-from meshlab.incident.report.files.summary import Summary
+from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.content import Entry, limited
+from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.reporting.html import render
 
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from meshlab.model import State
 from meshlab.reporting.html import render
-from meshlab.views.marks import svg
+from meshlab.views.panels.components.lanes import Lanes
 from meshlab.views.panels.incident import LANES, IncidentPanel
-from meshlab.views.panels.parts.lanes import Lanes
+from meshlab.views.state_badges import svg
 
 MOST = 120
 """Moments at which something changes that are told apart; a longer incident keeps its first ones."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from meshlab.views.marks import PIXELS, picture_html, png
+from meshlab.views.state_badges import PIXELS, picture_html, png
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from meshlab.incident.rank.simulation.replay import Outage
     from meshlab.incident.report.document import Report
     from meshlab.model import Estimate
-    from meshlab.model.review import Finding
     from meshlab.planning import Fit
     from meshlab.planning.advise import Advice, Exposure
     from meshlab.planning.latency import Latency
     from meshlab.planning.report import Report as CapacityPlan
     from meshlab.provision.plan.plan import Plan
+    from meshlab.review import Finding
     from meshlab.simulate import Prediction
 
 
@@ -246,7 +246,7 @@ def built(made: Plan, steps: Mapping[str, str]) -> Sheet:
 
 def causes(explanation: Explanation, most: int = 6) -> Sheet:
     """Gives the likeliest causes in order; those that would have looked the same stand beside each other."""
-    from meshlab.incident.report.words import UNKNOWN_CAUSE, percent, unknown_share
+    from meshlab.incident.report.formatting import UNKNOWN_CAUSE, percent, unknown_share
 
     rows = [
         {

@@ -9,7 +9,7 @@ import sys
 from textwrap import wrap
 from typing import IO
 
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 
 PIPED_WIDTH = 140
 """Characters of a table that goes to a file, where COLUMNS says nothing."""

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from functools import cache
 from textwrap import wrap
 
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 from meshlab.views.terminal import GLUE, UNIT, glued, width
 
 NAME_WIDTH = 24

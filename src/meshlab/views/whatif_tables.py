@@ -8,7 +8,7 @@ from meshlab.availability.exact.exact import MINUTES_PER_YEAR
 from meshlab.planning.capacity import Resource, room
 from meshlab.planning.latency import Latency
 from meshlab.planning.report.chapters.demand import LIKELY
-from meshlab.planning.report.words import (
+from meshlab.planning.report.formatting import (
     DAYS,
     MOST_YEARS,
     least,

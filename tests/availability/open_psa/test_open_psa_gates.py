@@ -9,7 +9,7 @@ from small_models import EVENTS, A, B, C, answers, document, gate, refusal, tree
 
 from meshlab.availability.exact.solve import solve
 from meshlab.availability.trees.open_psa.read import read_open_psa
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from awslab import lab, make_lab
+from fakes.awslab import lab, make_lab
 
 __all__ = ["lab", "make_lab"]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from awslab import IMAGE, Lab, Loop, client
+from fakes.awslab import IMAGE, Lab, Loop, client
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.network.hidden import Front
 

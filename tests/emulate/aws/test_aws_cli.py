@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from awslab import Lab
-from needs import lacking, vendor
-from own_time import PATIENCE_S
+from fakes.awslab import Lab
+from support.clock import PATIENCE_S
+from support.needs import lacking, vendor
 
 AWS = vendor("aws")
 pytestmark = [pytest.mark.vendor, pytest.mark.skipif(AWS is None, reason=lacking("the AWS CLI"))]

@@ -8,7 +8,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from awslab import client
+from fakes.awslab import client
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.settings import INSTANT, AwsSettings
 from meshlab.emulate.processes.processes import ProcessTable, leftovers

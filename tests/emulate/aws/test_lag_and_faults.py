@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError, ConnectionClosedError
 
-from awslab import Lab, refused
+from fakes.awslab import Lab, refused
+from fakes.storm import Storm
 from meshlab.emulate.aws.settings import AwsTimings
 from meshlab.emulate.aws.visibility import PAST_S
-from meshlab.emulate.network.weather import Trouble
-from own_time import HandClock
-from storm import Storm
+from meshlab.emulate.network.api_faults import Trouble
+from support.clock import HandClock
 
 _LAG_S = 0.4
 

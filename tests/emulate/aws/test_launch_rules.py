@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from awslab import IMAGE_ARM, Lab, refused
+from fakes.awslab import IMAGE_ARM, Lab, refused
 from meshlab.emulate.aws.instances import PowerHooks
 from meshlab.emulate.aws.settings import INSTANT
 

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
 
-from awslab import Lab, refused
+from fakes.awslab import Lab, refused
 from meshlab.emulate.aws.instances import PowerHooks
 from meshlab.emulate.aws.settings import AwsTimings
-from own_time import HandClock
+from support.clock import HandClock
 
 _SLOW = AwsTimings(10, 0, 10, 10, (0, 0), 0, 0)
 

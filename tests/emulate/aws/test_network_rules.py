@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from awslab import Lab, refused
+from fakes.awslab import Lab, refused
 
 
 def _gateway(lab: Lab, vpc: str) -> str:

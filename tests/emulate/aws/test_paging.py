@@ -5,7 +5,7 @@ from __future__ import annotations
 import botocore.exceptions
 import pytest
 
-from awslab import Lab
+from fakes.awslab import Lab
 
 
 def test_a_listing_comes_in_pages_and_is_whole_when_they_are_followed(lab: Lab) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
-from awslab import Lab, refused
+from fakes.awslab import Lab, refused
 from meshlab.emulate.aws.settings import AwsTimings
 
 

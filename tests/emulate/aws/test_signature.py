@@ -11,7 +11,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotoCredentials
 
-from awslab import Lab, client, refused
+from fakes.awslab import Lab, client, refused
 from meshlab.emulate.aws import signature, wire
 from meshlab.live.aws.credentials import Credentials
 from meshlab.live.secret import Secret

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from awslab import Lab, refused
+from fakes.awslab import Lab, refused
 
 
 def test_same_token_and_parameters_give_the_first_instance(lab: Lab) -> None:

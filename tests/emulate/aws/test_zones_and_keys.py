@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from awslab import Lab, refused
+from fakes.awslab import Lab, refused
 from meshlab.emulate.aws.iam.policies import Request, allows
-from own_time import until
+from support.clock import until
 
 
 def test_a_reference_serves_once_and_a_network_has_one_zone_of_a_name(lab: Lab) -> None:

@@ -16,7 +16,7 @@ from meshlab.emulate.kubernetes.storage.store import (
 )
 from meshlab.emulate.kubernetes.storage.watchcache import WatchCache, feed
 from meshlab.emulate.processes.tasks import end
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 PODS, TEMPLATES, VALUE = "/registry/core/pods/", "/registry/core/podtemplates/", b'{"metadata": {}}'
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kubelab import Lab
+from fakes.kubelab import Lab
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from kubelab import PATIENT, Lab, wait_for
+from fakes.kubelab import PATIENT, Lab, wait_for
+from fakes.pki import authority
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.kubernetes.control_plane import ControlPlane, emulated_managers
 from meshlab.emulate.kubernetes.controllers.managers import Controllers
@@ -14,8 +15,7 @@ from meshlab.emulate.kubernetes.server.credentials import ControlPlaneTls, Pair
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
-from own_addresses import network
-from pki import authority
+from support.addresses import network
 
 ADDRESS = f"{network(3)}.20.1"
 HOST = loopback(ADDRESS)

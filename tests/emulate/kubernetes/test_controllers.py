@@ -12,21 +12,21 @@ from typing import Any
 
 import pytest
 
-import manifests
-from kubelab import Lab, RealLab, ready, wait_for
-from meshlab.emulate.kubernetes.real.managers import beside
-from meshlab.emulate.kubernetes.real.server import available
+from fakes import manifests
+from fakes.kubelab import Lab, RealLab, ready, wait_for
+from meshlab.emulate.kubernetes.upstream.managers import beside
+from meshlab.emulate.kubernetes.upstream.server import available
 from meshlab.live.kubernetes import connect
 from meshlab.live.secret import Secret
 from meshlab.live.target import Patience, Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.manifests import chains, storage
+from meshlab.provision.state.secret_store import Strongbox
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Found
-from needs import lacking
+from support.needs import lacking
 
 NODES = ("n1", "n2", "n3")
 WITH_REAL_ONES = [

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from meshlab.emulate.kubernetes.real.egress import EgressProxy
+from fakes.pki import authority
+from meshlab.emulate.kubernetes.upstream.egress import EgressProxy
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
-from own_addresses import network
-from own_time import PATIENCE_S
-from pki import authority
+from support.addresses import network
+from support.clock import PATIENCE_S
 
 MASTER = f"{network(3)}.21.1"
 WORKER = f"{network(3)}.21.2"

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-import manifests
-from kubelab import PATIENT, QUICK, Lab, ready, wait_for
+from fakes import manifests
+from fakes.kubelab import PATIENT, QUICK, Lab, ready, wait_for
 from meshlab.emulate.kubernetes.client.client import BalancerTimes, KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 

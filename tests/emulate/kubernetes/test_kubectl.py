@@ -10,10 +10,10 @@ import threading
 import pytest
 import urllib3
 
-import manifests
-from kubelab import Lab, ready, wait_for
+from fakes import manifests
+from fakes.kubelab import Lab, ready, wait_for
 from meshlab.provision.manifests import vault
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 
 def apply(lab: Lab, *items: dict[str, object], server_side: bool = False) -> str:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kubelab import Lab, wait_for
+from fakes.kubelab import Lab, wait_for
 from meshlab.emulate.kubernetes.client.client import KubeError
 from meshlab.emulate.kubernetes.node import kubelet
 from meshlab.emulate.kubernetes.objects.resources import resource_named

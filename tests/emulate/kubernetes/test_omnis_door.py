@@ -11,14 +11,14 @@ import aiohttp
 import pytest
 from aiohttp import web
 
+from fakes.talos_site import shared_bundle
 from meshlab.emulate.kubernetes.control_plane import API_PORT
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.sockets import listening
-from meshlab.emulate.omni import kubernetes_door
-from meshlab.emulate.omni.kubernetes_door import Behind, KubernetesDoor
+from meshlab.emulate.omni import kubernetes_proxy
+from meshlab.emulate.omni.kubernetes_proxy import Behind, KubernetesDoor
 from meshlab.live.key_pair import load_pair
 from meshlab.live.talos import pki
-from talos_site import shared_bundle
 
 HANGS, SERVES = "10.93.1.11", "10.93.2.11"
 
@@ -49,18 +49,18 @@ async def answer_through_omni(masters: Sequence[str]) -> tuple[int, str]:
 
 
 def test_the_next_api_server_is_asked_where_the_first_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kubernetes_door, "CONNECT_S", 0.5)
+    monkeypatch.setattr(kubernetes_proxy, "CONNECT_S", 0.5)
     assert asyncio.run(answer_through_omni([HANGS, SERVES])) == (200, "served")
 
 
 def test_one_that_is_only_late_is_waited_for_where_there_is_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kubernetes_door, "CONNECT_S", 1e-6)
+    monkeypatch.setattr(kubernetes_proxy, "CONNECT_S", 1e-6)
     assert asyncio.run(answer_through_omni([SERVES])) == (200, "served")
 
 
 def test_where_all_hang_it_says_what_omni_says(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kubernetes_door, "CONNECT_S", 0.05)
-    monkeypatch.setattr(kubernetes_door, "HANDSHAKE_S", 0.1)
+    monkeypatch.setattr(kubernetes_proxy, "CONNECT_S", 0.05)
+    monkeypatch.setattr(kubernetes_proxy, "HANDSHAKE_S", 0.1)
     assert asyncio.run(answer_through_omni([HANGS])) == (502, "proxy error")
 
 

@@ -4,53 +4,21 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-import manifests
-from kubelab import Lab
-from meshlab.emulate.kubernetes.real.server import ApiServerProcess, EtcdAccess, available
-from meshlab.emulate.kubernetes.real.static_pod import StaticPod
-from meshlab.emulate.processes.processes import ProcessTable
-from needs import lacking
+from fakes import manifests
+from fakes.kubelab import Lab
+from meshlab.emulate.kubernetes.upstream.server import available
+from support.api_server_pair import both
+from support.needs import lacking
+
+__all__ = ["both"]
 
 pytestmark = [
     pytest.mark.vendor,
     pytest.mark.skipif(available() is None, reason=lacking("kube-apiserver")),
 ]
-
-
-@pytest.fixture(scope="module")
-def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Lab, Lab]]:
-    """Our server, and a lab whose kubeconfig leads to the real one; both without nodes."""
-    with (
-        Lab(tmp_path_factory.mktemp("ours") / "c", nodes=()) as ours,
-        Lab(tmp_path_factory.mktemp("real") / "c", nodes=()) as real,
-    ):
-        processes = real.run(_table(real.folder))
-        ours.stop_managers()
-        real.stop_managers()
-        real.run(real.servers.pop().stop())
-        pod = StaticPod(processes, "kube-apiserver", real.folder / "kube-apiserver")
-        process = ApiServerProcess(EtcdAccess(real.etcd_url), real.authority.serving(), pod)
-        real.run(process.start())
-        try:
-            real.run(process.wait_ready(), 70.0)
-            real.servers.append(process)  # type: ignore[arg-type]
-            (real.folder / "kubeconfig.json").write_text(json.dumps(real.kubeconfig()))
-            for lab in (ours, real):
-                for name in ("default", "kube-public"):
-                    lab.try_kubectl("create", "serviceaccount", "default", "-n", name)
-            yield ours, real
-        finally:
-            real.servers.clear()
-            real.run(process.stop())
-
-
-async def _table(folder: Path) -> ProcessTable:
-    return ProcessTable(folder / "state")
 
 
 def settled(text: str) -> str:

@@ -12,15 +12,15 @@ from collections.abc import Iterator
 
 import pytest
 
-import manifests
-from kubelab import Lab, ready, wait_for
+from fakes import manifests
+from fakes.kubelab import Lab, ready, wait_for
 from meshlab.emulate.network.addresses import loopback
 from meshlab.live.key_pair import load_pair
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, connect
 from meshlab.live.kubernetes_streams import certificate, run
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 POD = "streamed"
 

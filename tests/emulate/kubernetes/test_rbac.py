@@ -10,29 +10,29 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_oracle import both
 
-from api_servers import PATIENT, Servers
-from fake_world import quick_target
-from kubelab import Lab
-from meshlab.emulate.kubernetes.real.server import available
+from fakes.fake_world import quick_target
+from fakes.kubelab import Lab
+from meshlab.emulate.kubernetes.upstream.server import available
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, connect
 from meshlab.live.kubernetes_streams import certificate
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.connections import KUBECONFIG
-from meshlab.provision.cluster.lease import Busy
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.export.policies import rbac
-from meshlab.provision.run import keepers, turn
+from meshlab.provision.run import lease_backends, turn
+from meshlab.provision.state.connections import KUBECONFIG
+from meshlab.provision.state.lease import Busy
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Found, StepFailed
-from meshlab.provision.systems.rights import Right, into_pods
+from meshlab.provision.systems.permissions import Right, into_pods
 from meshlab.provision.systems.session import opened
-from needs import lacking
-from own_time import until
+from support.api_server_pair import both
+from support.api_servers import PATIENT, Servers
+from support.clock import until
+from support.needs import lacking
 
 __all__ = ["both"]
 REAL = pytest.param(
@@ -127,14 +127,14 @@ def test_who_may_not_take_the_turn_does_not_work_without_it(office: Office, tmp_
         with opened(office.allow(rights), "hybrid") as context:
             for _ in range(2):  # made, and written anew
                 with turn.Turn(
-                    keepers.InCluster(lambda: context.connections.kubernetes), Workspace(tmp_path), str
+                    lease_backends.InCluster(lambda: context.connections.kubernetes), Workspace(tmp_path), str
                 ):
                     pass
 
-    taken(set(keepers.RIGHTS))
-    for one in keepers.RIGHTS:
+    taken(set(lease_backends.RIGHTS))
+    for one in lease_backends.RIGHTS:
         with pytest.raises(Busy, match=f"cannot check whether .* cannot {one.verb} resource"):
-            taken(set(keepers.RIGHTS - {one}))
+            taken(set(lease_backends.RIGHTS - {one}))
 
 
 def test_a_kubeconfig_that_is_not_there_is_named_and_the_administrators_is_not_taken_instead(

@@ -13,8 +13,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from meshlab.emulate.kubernetes.real.managers import MANAGER, SCHEDULER, beside
-from meshlab.emulate.kubernetes.real.server import available
+from fakes.talos_site import Cluster, call, cluster, shared_bundle, until
+from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER, beside
+from meshlab.emulate.kubernetes.upstream.server import available
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.pods import Pods
@@ -24,10 +25,9 @@ from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.hooks import ClusterHooks
 from meshlab.emulate.talos.machine import Machine
 from meshlab.parameters import Parameters
-from needs import lacking
-from own_addresses import network
-from own_time import PATIENCE_S
-from talos_site import Cluster, call, cluster, shared_bundle, until
+from support.addresses import network
+from support.clock import PATIENCE_S
+from support.needs import lacking
 
 pytestmark = [
     pytest.mark.vendor,

@@ -10,17 +10,17 @@ import pytest
 
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
-from meshlab.emulate.kubernetes.real.managers import MANAGER, SCHEDULER, beside
-from meshlab.emulate.kubernetes.real.server import available
+from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER, beside
+from meshlab.emulate.kubernetes.upstream.server import available
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.session import opened
-from needs import lacking
-from own_time import until
-from whole_road import moved_reference, start
+from support.clock import until
+from support.e2e_cluster import moved_reference, start
+from support.needs import lacking
 
 pytestmark = [
     pytest.mark.embedded,

@@ -20,8 +20,8 @@ from meshlab.emulate.saved_logs import NO_TIME, Asked
 from meshlab.incident.pipeline import gather
 from meshlab.incident.store.rows import Row
 from meshlab.model.spec import reference
-from needs import lacking, vendor
-from own_time import PATIENCE_S, until
+from support.clock import PATIENCE_S, until
+from support.needs import lacking, vendor
 
 ETCD = {"level": "warn", "ts": "2026-05-02T03:00:05.000Z", "msg": "slow fdatasync", "took": "2.1s"}
 """What a member of etcd says of its disk."""

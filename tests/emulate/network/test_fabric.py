@@ -13,8 +13,8 @@ import pytest
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy, PortTaken
 from meshlab.emulate.network.links import Link, Pipe, next_retransmission
 from meshlab.emulate.network.ports import free_port
-from own_addresses import dialled, network
-from own_time import PATIENCE_S
+from support.addresses import dialled, network
+from support.clock import PATIENCE_S
 
 HOSTS = dialled(network(0))
 A, B, C = (f"{network(0)}.10.{i}" for i in (1, 2, 3))

@@ -11,8 +11,8 @@ import pytest
 
 from meshlab.emulate.network import fine_timers
 from meshlab.emulate.network.fine_timers import call_at, early_s
-from needs import lacking
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
+from support.needs import lacking
 
 
 def test_what_falls_due_first_is_called_first_and_none_early() -> None:

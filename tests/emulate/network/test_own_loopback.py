@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-import needs
 from meshlab.emulate import own_loopback
 from meshlab.model import MeshlabError
 from meshlab.model.spec import reference
-from own_time import PATIENCE_S
+from support import needs
+from support.clock import PATIENCE_S
 
 OF_NOBODY = ["192.0.2.11", "192.0.2.12"]  # RFC 5737: for documentation, on no machine
 

@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 from meshlab.emulate.network.ports import free_port
-from own_addresses import dialled, network
+from support.addresses import dialled, network
 
 TAKE = """
 from meshlab.emulate.network.ports import free_port

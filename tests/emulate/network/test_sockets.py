@@ -13,8 +13,8 @@ from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.network.sockets import Listener
 from meshlab.emulate.network.sockets import dialled as dialled_from
 from meshlab.emulate.talos.api.tls import TlsFront
-from own_addresses import dialled, network
-from own_time import PATIENCE_S
+from support.addresses import dialled, network
+from support.clock import PATIENCE_S
 
 ADDRESS = f"{network(0)}.11.1"
 HOST = f"{dialled(network(0))}.11.1"

@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 
+from fakes.talos_site import Cluster, call, cluster, following, shared_bundle, until
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.talos.api.calls import MachineCalls
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.emulate.talos.etcd import EtcdService
 from meshlab.emulate.talos.machine import Machine
@@ -23,8 +24,7 @@ from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.resources import ACTIVE_CONFIG, MACHINE_CONFIG, PERSISTENT_CONFIG
 from meshlab.live.talos.settings import UserVolume
 from meshlab.live.talos.talosconfig import Talosconfig
-from own_time import PATIENCE_S
-from talos_site import Cluster, call, cluster, following, shared_bundle, until
+from support.clock import PATIENCE_S
 
 pb: Any = machine_pb2
 EPHEMERAL_CAP = {

@@ -12,17 +12,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from fakes.talos_site import Cluster, call, cluster, shared_bundle, until, with_kubernetes
 from meshlab.emulate.cosi import xid
 from meshlab.emulate.processes import log_file
 from meshlab.emulate.talos.api.calls import MachineCalls
-from meshlab.emulate.talos.api.faults import Fault
-from meshlab.emulate.talos.site import NoHooks, Running
+from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.talos.environment import NoHooks, Running
 from meshlab.incident.parse.parsers.sidero.machine import xid_seconds
 from meshlab.live._generated import common_pb2, machine_pb2
 from meshlab.live.talos.errors import TalosError
-from own_addresses import network
-from own_time import PATIENCE_S
-from talos_site import Cluster, call, cluster, shared_bundle, until, with_kubernetes
+from support.addresses import network
+from support.clock import PATIENCE_S
 
 NETWORK = network(2)
 WAIT = PATIENCE_S

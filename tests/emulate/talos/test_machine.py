@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from fakes.talos_site import call, cluster, following, shared_bundle, until
 from meshlab.emulate.faults.processes import end_api_server
 from meshlab.emulate.talos.node_facts import folder_of
 from meshlab.live.secret import Secret
@@ -16,9 +17,8 @@ from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.patch import patched
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.talosconfig import Talosconfig
-from own_addresses import dialled, network
-from own_time import PATIENCE_S
-from talos_site import call, cluster, following, shared_bundle, until
+from support.addresses import dialled, network
+from support.clock import PATIENCE_S
 
 
 @pytest.fixture(scope="module")

@@ -6,13 +6,13 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+from fakes.talos_site import call, cluster, shared_bundle, until, with_kubernetes
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.talos.node_apply import CONTROL_PLANE, NodeSpec, applied
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, connect
 from meshlab.live.secret import Secret
 from meshlab.live.talos.patch import patched
-from own_time import PATIENCE_S
-from talos_site import call, cluster, shared_bundle, until, with_kubernetes
+from support.clock import PATIENCE_S
 
 
 def node(labels: dict[str, str], *taints: dict[str, str]) -> dict[str, Any]:

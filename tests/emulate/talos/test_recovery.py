@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from fakes.talos_site import Cluster, call, cluster, shared_bundle, until
 from meshlab.live.talos.client import TalosClient
-from own_time import PATIENCE_S
-from talos_site import Cluster, call, cluster, shared_bundle, until
+from support.clock import PATIENCE_S
 
 SUBNET = 92
 DATABASE = "/var/lib/etcd/member/snap/db"

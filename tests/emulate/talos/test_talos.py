@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from fakes.storm import Storm
+from fakes.talos_site import Cluster, call, cluster, shared_bundle, until
+from meshlab.emulate.network.api_faults import Trouble
 from meshlab.emulate.network.fabric import Fabric
-from meshlab.emulate.network.weather import Trouble
 from meshlab.live.talos.errors import TalosError
-from own_time import PATIENCE_S
-from storm import Storm
-from talos_site import Cluster, call, cluster, shared_bundle, until
+from support.clock import PATIENCE_S
 
 
 async def one_control_plane(site: Cluster) -> None:

@@ -15,12 +15,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.talos.machine import Machine
-from meshlab.live.talos.talosconfig import Talosconfig
-from needs import lacking, vendor
-from own_time import PATIENCE_S
-from talos_site import (
+from fakes.talos_site import (
     OF_EVERY_MINOR,
     QUICK,
     Cluster,
@@ -30,6 +25,11 @@ from talos_site import (
     until,
     with_kubernetes,
 )
+from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.talos.machine import Machine
+from meshlab.live.talos.talosconfig import Talosconfig
+from support.clock import PATIENCE_S
+from support.needs import lacking, vendor
 
 TALOSCTL = vendor("talosctl")
 pytestmark = [pytest.mark.vendor, pytest.mark.skipif(TALOSCTL is None, reason=lacking("talosctl"))]

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from fakes.talos_site import call, cluster, shared_bundle, until
+from meshlab.emulate.image_catalog import WORD, discontinued, missing
 from meshlab.emulate.omni.offered import offered
-from meshlab.emulate.published import WORD, discontinued, missing
 from meshlab.live.secret import Secret
 from meshlab.live.talos.patch import patched
-from talos_site import call, cluster, shared_bundle, until
 
 MIRRORED = "registry.example.net/installer:v1.13.9"
 

@@ -7,7 +7,7 @@ from clock_lines import Evidence, holds, said
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.clocks.solving.bounds import bounds, consistent
+from meshlab.incident.clocks.solver.bounds import bounds, consistent
 
 NODES = "abcde"
 

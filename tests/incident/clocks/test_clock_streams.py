@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshlab.incident.clocks import Clocks
-from meshlab.incident.clocks.witnesses.table import WITNESSES
+from meshlab.incident.clocks.constraints.table import WITNESSES
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.records import Piece
 from meshlab.incident.parse.timestamps import Stamp

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from clock_lines import Evidence, holds, instant, said
 
-from meshlab.incident.clocks.witnesses.table import WITNESSES
+from meshlab.incident.clocks.constraints.table import WITNESSES
 
 OFF = "2026-03-11T09:00:48.5Z"
 TRUE = "2026-03-11T09:10:21.5"

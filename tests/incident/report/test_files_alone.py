@@ -19,10 +19,10 @@ from meshlab.incident.rank.scenario import NotPlayedError, staged
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
 from meshlab.incident.report.counterfactuals import worthwhile
-from meshlab.incident.report.files.downtime import shorter
-from meshlab.incident.report.files.impact import Impact, impacts
-from meshlab.incident.report.files.page import log_report
-from meshlab.incident.report.files.simulated import simulated
+from meshlab.incident.report.from_logs.downtime import shorter
+from meshlab.incident.report.from_logs.impact import Impact, impacts
+from meshlab.incident.report.from_logs.page import log_report
+from meshlab.incident.report.from_logs.simulated import simulated
 from meshlab.incident.report.html import html
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.store.rows import Row

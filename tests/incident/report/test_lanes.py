@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.report.files.lanes import Axis, Lane, Mark
+from meshlab.incident.report.from_logs.lanes import Axis, Lane, Mark
 from meshlab.model.states import State
 from meshlab.views.plots.lanes import MOST_ROWS, lanes_drawn
 

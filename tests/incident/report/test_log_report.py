@@ -9,17 +9,17 @@ from pathlib import Path
 
 import pytest
 
-import needs
+from fakes.saved_night import FILES, saved
 from meshlab.incident.pipeline import gather, gathered_in
 from meshlab.incident.record import Incident
-from meshlab.incident.report.files.page import LogReport, log_report
+from meshlab.incident.report.from_logs.page import LogReport, log_report
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import MOST_LINES, lines
 from meshlab.incident.report.markdown import markdown
-from meshlab.views.lines.closer import closer, script
+from meshlab.views.log_viewer.closer import closer, script
 from meshlab.views.plots.lanes import lanes_drawn
-from own_time import PATIENCE_S
-from saved_night import FILES, saved
+from support import needs
+from support.clock import PATIENCE_S
 
 
 @pytest.fixture(scope="module")

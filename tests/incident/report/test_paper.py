@@ -11,16 +11,16 @@ from typing import Any
 import matplotlib
 import pytest
 
-import needs
+from fakes.saved_night import saved
+from fakes.watching import raw_folder
 from meshlab.incident.pipeline import gather, gathered_in, of_watch
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.model import Topology
 from meshlab.parameters import Parameters
 from meshlab.views.plots.log_report import render_log_report
 from meshlab.views.plots.report_figures import write_report
-from own_time import PATIENCE_S
-from saved_night import saved
-from watching import raw_folder
+from support import needs
+from support.clock import PATIENCE_S
 
 matplotlib.use("Agg")
 pytestmark = [pytest.mark.browser, pytest.mark.long, pytest.mark.usefixtures("shared_simulations")]

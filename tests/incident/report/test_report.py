@@ -10,6 +10,7 @@ from html.parser import HTMLParser
 import matplotlib
 import pytest
 
+from fakes.watching import Answer, asked, master_1_dies, raw_folder, written
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.margin import margins
 from meshlab.incident.pipeline import of_watch
@@ -22,16 +23,15 @@ from meshlab.incident.report import sections
 from meshlab.incident.report.actions import actions
 from meshlab.incident.report.blocks import REPLAY, Page
 from meshlab.incident.report.counterfactuals import CHANGES, IN_THE_SPEC, Counterfactual
+from meshlab.incident.report.formatting import blur, outage_lines, percent, through_the_cluster
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.sections import _at_the_end
-from meshlab.incident.report.words import blur, outage_lines, percent, through_the_cluster
 from meshlab.incident.store.rows import Row
 from meshlab.model import Estimate, Interval, State, Timeline
 from meshlab.parameters import Parameters
 from meshlab.reporting.blocks import Section, Statement, Table
 from meshlab.views.plots.report_figures import write_report
-from watching import Answer, asked, master_1_dies, raw_folder, written
 
 pytestmark = pytest.mark.usefixtures("shared_simulations")
 

@@ -15,7 +15,6 @@ from uuid import uuid4
 
 import pytest
 
-import needs
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
@@ -27,7 +26,8 @@ from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.systems.omni.rendering import template
-from own_time import until
+from support import needs
+from support.clock import until
 
 ENDPOINT = os.environ.get("MESHLAB_OMNI", "")
 MACHINES = [uuid for uuid in os.environ.get("MESHLAB_OMNI_MACHINES", "").split(",") if uuid]

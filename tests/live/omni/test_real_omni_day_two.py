@@ -2,7 +2,7 @@
 
 Needs what `test_real_omni.py` needs, and machines of siderolabs/talemu are enough. These run no pods, no KubeSpan and
 no etcd of their own, so the steps that ask for these are left out here; they are played on the stand-in
-(`tests/provision/roads/test_through_omni.py`). One cluster goes through all tests, in their order.
+(`tests/provision/e2e/test_through_omni.py`). One cluster goes through all tests, in their order.
 
 Where ``MESHLAB_OMNI_POWER_OFF`` is a command that takes the power from a machine (its UUID is the last argument), the
 master that is replaced is a dead one.
@@ -22,7 +22,6 @@ from uuid import uuid4
 import pytest
 from typer.testing import CliRunner
 
-import needs
 from meshlab.cli import app
 from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
@@ -32,17 +31,18 @@ from meshlab.live.target import Patience, Target
 from meshlab.model import Topology
 from meshlab.model.spec import load
 from meshlab.provision.bringup import destroy, drift, plan_bringup
-from meshlab.provision.cluster.approval import approve, phrase
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.maintenance import retire
 from meshlab.provision.maintenance.running import running
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import Attached, start_or_attach
+from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import opened
+from support import needs
 
 ENDPOINT = os.environ.get("MESHLAB_OMNI", "")
 MACHINES = [uuid for uuid in os.environ.get("MESHLAB_OMNI_MACHINES", "").split(",") if uuid]

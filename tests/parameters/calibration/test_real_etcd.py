@@ -14,7 +14,6 @@ from statistics import median
 
 import pytest
 
-import needs
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes import binaries
 from meshlab.model.spec import reference
@@ -22,7 +21,8 @@ from meshlab.parameters import Parameters
 from meshlab.parameters.calibration.etcd import WAL_FSYNC, learn_etcd
 from meshlab.parameters.calibration.outcome import Fit
 from meshlab.parameters.calibration.scrape import Scrape, parse_scrape
-from own_time import PATIENCE_S
+from support import needs
+from support.clock import PATIENCE_S
 
 ADDRESS = "127.155.0.1"
 

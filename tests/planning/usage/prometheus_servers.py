@@ -13,7 +13,7 @@ from urllib.request import Request, urlopen
 
 import pyarrow as pa
 
-import needs
+from support import needs
 
 
 def varint(number):

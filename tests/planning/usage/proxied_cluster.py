@@ -17,12 +17,12 @@ from prometheus_servers import real_prometheus, remote_write
 from shop_cluster import TIMES, exported
 from shop_snapshot import service, snapshot
 
-import needs
 from meshlab.api.live.usage import read_usage, save_usage
 from meshlab.emulate.processes import binaries
 from meshlab.live.kubernetes import KubernetesError, Timeouts
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
-from own_time import until
+from support import needs
+from support.clock import until
 
 POD_ADDRESS = "10.244.0.5"
 CORE = "/api/v1/namespaces/monitoring"

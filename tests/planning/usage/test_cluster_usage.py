@@ -14,13 +14,13 @@ from prometheus_servers import matrix, scripted
 from shop_cluster import EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported, shop
 from shop_snapshot import service, snapshot
 
-import needs
 from meshlab.api.live.usage import read_usage, save_usage
 from meshlab.live.kubernetes import Timeouts
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
 from meshlab.model.snapshot import Coverage, Outcome, Snapshot
 from meshlab.prometheus.client import TOKEN_VARIABLE, Prometheus
 from meshlab.prometheus.services import find_services
+from support import needs
 
 PROMETHEUS = service("prometheus-k8s", 9090)
 
@@ -179,7 +179,7 @@ def test_history_through_the_service_proxy_of_a_real_api_server(tmp_path):
     if subprocess.run(["unshare", "-rnpf", "true"], capture_output=True).returncode:
         needs.skip("a network namespace")
     script = Path(__file__).with_name("proxied_cluster.py")
-    python = ["env", "no_proxy=*", f"PYTHONPATH={Path(needs.__file__).parent}", sys.executable]
+    python = ["env", "no_proxy=*", f"PYTHONPATH={Path(needs.__file__).parents[1]}", sys.executable]
     subprocess.run(["unshare", "-rnpf", "--kill-child", *python, script, tmp_path], check=True, timeout=600)
 
     denied = capacity(usage=tmp_path / "denied" / "usage.json")

@@ -6,7 +6,7 @@ from shop_cluster import GIB, capacity, days_left, shop
 
 import meshlab
 from meshlab.model import InputError
-from meshlab.model.reading import cells
+from meshlab.model.parsing import cells
 from meshlab.parameters import Parameters
 from meshlab.parameters.calibration.calibrate import calibrate, calibrated
 from meshlab.parameters.calibration.scrape import Scrape

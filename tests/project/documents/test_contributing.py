@@ -12,14 +12,14 @@ from typing import Any
 
 import pytest
 
+from meshlab.importers import table as notations
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.model.exchange import table as notations
-from meshlab.model.reading import parse_yaml, plain
-from meshlab.model.review import table as rules
+from meshlab.model.parsing import parse_yaml, plain
 from meshlab.provision import bringup
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems import operations
-from meshlab.provision.systems.kubernetes.planned import kubernetes_steps
+from meshlab.provision.systems.kubernetes.steps import kubernetes_steps
+from meshlab.review import table as rules
 from meshlab.simulate.scenario import file as scenario_file
 from meshlab.simulate.scenario.kinds import table as kinds
 
@@ -60,10 +60,10 @@ def test_a_notation_is_its_file_and_a_line_in_the_table(
 
 
 def test_a_rule_is_its_file_a_line_in_the_table_and_two_examples(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(str(ROOT / "tests" / "model" / "review"))
+    monkeypatch.syspath_prepend(str(ROOT / "tests" / "review"))
     examples = importlib.import_module("examples")
     [rule] = blocks("Add a review rule")
-    module = ModuleType("meshlab.model.review.quorum.behind_one_switch")
+    module = ModuleType("meshlab.review.quorum.behind_one_switch")
     vars(module).update(rule)
     monkeypatch.setattr(rules, "RULES", (*rules.RULES, module))
     [example] = parse_yaml(re.findall(r"```yaml\n(behind.*?)```", TEXT, re.DOTALL)[0], "example").values()

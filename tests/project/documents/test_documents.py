@@ -18,15 +18,14 @@ from command_tree import commands as known_commands
 from command_tree import options, parse, program
 from documents import DOCUMENTS, ROOT, Block, Said, blocks, commands, inline
 
-import amber
-import saved_night
+from fakes import amber, saved_night
 from meshlab import Cluster, cli, load
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.api.provisioning.runs import Run
 from meshlab.cli import GROUPS
 from meshlab.commands.incidents.group import USUAL
 from meshlab.live.target import Patience, Target
-from whole_road import moved_reference
+from support.e2e_cluster import moved_reference
 
 # Kernels are compiled at their first use, on a busy machine for minutes.
 pytestmark = pytest.mark.timeout(900)
@@ -38,11 +37,11 @@ ONLY_PARSED = {
     "apply": "changes live systems; tests/provision",
     "destroy": "changes live systems; tests/provision",
     "drift": "compares with live systems; tests/provision",
-    "media": "needs a run that waits for machines; tests/provision/systems/test_steps_omni.py",
-    "credentials": "needs a cluster that was brought up; tests/provision/cluster/test_owners_keys.py",
-    "backup": "needs a cluster that was brought up; tests/provision/cluster/test_owners_keys.py",
-    "restore": "needs a backup; tests/provision/cluster/test_owners_keys.py",
-    "journal": "needs a cluster that was brought up; tests/provision/cluster/test_journal_chain.py",
+    "media": "needs a run that waits for machines; tests/provision/systems/omni/test_steps_omni.py",
+    "credentials": "needs a cluster that was brought up; tests/provision/state/test_owners_keys.py",
+    "backup": "needs a cluster that was brought up; tests/provision/state/test_owners_keys.py",
+    "restore": "needs a backup; tests/provision/state/test_owners_keys.py",
+    "journal": "needs a cluster that was brought up; tests/provision/state/test_journal_chain.py",
     "observe": "watches live systems; tests/incident",
     "pause": "needs a run that is open; tests/provision/test_hold_command.py",
     "incident": "needs a recorded incident and a minute of simulations; tests/incident",
@@ -62,7 +61,7 @@ OTHER_PROGRAMS = {
     "pip": "installs; that the extra exists is tested",
     "kubectl": "needs the embedded cluster; tests/emulate",
     "talosctl": "needs the embedded cluster; tests/emulate/talos",
-    "bao": "needs a Vault; tests/provision/roads/test_least_rights.py does the same by its API",
+    "bao": "needs a Vault; tests/provision/e2e/test_least_rights.py does the same by its API",
     "cp": "copies the credentials of a cluster",
     "dask": "starts a cluster that does not end",
     "source": "of the shell itself",
@@ -129,7 +128,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Return a folder with a reader's own files, and nothing from a checkout."""
     shutil.copytree(ROOT / "data" / "scenarios", tmp_path / "scenarios")
     shutil.copy(ROOT / "data" / "reference.yaml", tmp_path / "cluster.yaml")
-    shutil.copy(ROOT / "tests" / "cli" / "own-design.yaml", tmp_path / "cheaper.yaml")
+    shutil.copy(ROOT / "tests" / "commands" / "own-design.yaml", tmp_path / "cheaper.yaml")
     shutil.copy(ROOT / "tests" / "data" / "design.md", tmp_path / "design.md")
     (tmp_path / "pair.yaml").write_text(the_block("yaml", "two-things-at-once").text)
     (tmp_path / "talconfig.yaml").write_text(TALCONFIG)

@@ -4,50 +4,20 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
-from dataclasses import replace
-from functools import cache
 from itertools import chain, combinations, product
 
 import pytest
-from test_guard import five_masters
 
-from fake_world import World, plan_of, step
+from fakes.fake_world import World, plan_of
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.plan.step import Effect, Step
+from meshlab.provision.plan.step import Step
+from support.provision.guard_oracle import STRANGER, allowed, decides, only_etcd, taking
+from support.provision.guard_plans import five_masters
 
 STATES = ("serves", "idle", "dark", "no-voter")
-STRANGER = "master-0"
-"""A voter that was replaced and never removed."""
-
-
-@cache
-def majorities(voters: frozenset[str]) -> tuple[frozenset[str], ...]:
-    """Every set of more than half of the voters."""
-    sizes = range(len(voters) // 2 + 1, len(voters) + 1)
-    return tuple(map(frozenset, chain.from_iterable(combinations(sorted(voters), n) for n in sizes)))
-
-
-def decides(voters: frozenset[str], up: frozenset[str]) -> bool:
-    return any(majority <= up for majority in majorities(voters))
-
-
-def allowed(states: dict[str, str], voters: frozenset[str], taken: frozenset[str], wipes: bool) -> bool:
-    """The rule said with sets: what is lost is compared with what every gentler way would lose."""
-    serving = frozenset(name for name, state in states.items() if state == "serves")
-    holders = frozenset(name for name, state in states.items() if state in ("serves", "idle"))
-    left = serving - taken
-    if taken & serving:
-        if not decides(voters, left):
-            return False
-        spare = all(decides(voters, voters - {one, other}) for one in voters for other in voters)
-        if spare and not all(decides(voters, left - {another}) for another in left):
-            return False
-    if wipes and taken & voters and not decides(voters, left):
-        return False
-    return not (taken & holders and holders <= taken)
 
 
 def cases(masters: list[str]) -> Iterator[tuple[dict[str, str], frozenset[str], frozenset[str], bool]]:
@@ -69,12 +39,6 @@ def guard_in(cluster: Topology, states: dict[str, str], voters: frozenset[str]) 
     return Guard(cluster, lambda: [name for name, state in states.items() if state == "dark"], members)
 
 
-def taking(world: World, taken: frozenset[str], wipes: bool, *needs: str, name: str = "step") -> Step:
-    change = {"after": State.DOWN} if wipes else {"during": State.BOOTING}
-    effects = tuple(Effect(machine, **change) for machine in sorted(taken))
-    return step(world.path, name, "named", *needs, effects=effects)
-
-
 def check(
     cluster: Topology, world: World, case: tuple[dict[str, str], frozenset[str], frozenset[str], bool]
 ) -> None:
@@ -82,13 +46,6 @@ def check(
     guard = guard_in(cluster, states, voters)
     refused = guard.judge(taking(world, taken, wipes))
     assert (refused is None) == allowed(states, voters, taken, wipes), (case, refused)
-
-
-def only_etcd(cluster: Topology) -> Topology:
-    return replace(
-        cluster,
-        components=tuple(c for c in cluster.components if c.name != "vault" or not isinstance(c, RaftGroup)),
-    )
 
 
 @pytest.fixture(scope="module")

@@ -13,13 +13,12 @@ from dataclasses import replace
 from random import Random
 
 import pytest
-from test_brute_force import STRANGER, allowed
 
+from fakes.talos_site import shared_bundle
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.live.vault import Seal
 from meshlab.model import RaftGroup, Topology
-from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
 from meshlab.provision.maintenance import defragment
@@ -31,18 +30,19 @@ from meshlab.provision.maintenance.room import plan_room
 from meshlab.provision.maintenance.rotation import authority
 from meshlab.provision.maintenance.rotation.seal import Pod, steps
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
-from meshlab.provision.maintenance.saving import plan_save
+from meshlab.provision.maintenance.snapshots import plan_save
 from meshlab.provision.maintenance.upgrade import plan_upgrade
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
+from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.calls import Roll
-from meshlab.provision.systems.talos.upkeep.space import Room
-from meshlab.provision.systems.talos.upkeep.troubles import Troubles
+from meshlab.provision.systems.talos.maintenance.node_health import Troubles
+from meshlab.provision.systems.talos.maintenance.space import Room
 from meshlab.provision.systems.vault.keys import INIT_REPLY
-from talos_site import shared_bundle
+from support.provision.guard_oracle import STRANGER, allowed
 
 SEQUENCES = 5_000 if os.environ.get("MESHLAB_CRASHES") == "all" else 200
 """For each number of masters; `make crash-matrix` has the ten thousand."""

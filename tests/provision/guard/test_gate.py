@@ -7,9 +7,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
-from test_guard import maintenance, reboot
 
-from fake_world import plan_of, step
+from fakes.fake_world import plan_of, step
 from meshlab.model import State, Topology
 from meshlab.provision.guard import gate as gates
 from meshlab.provision.guard.gate import Gate, StepRefused
@@ -17,6 +16,7 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step
 from meshlab.provision.systems.outcome import StepFailed
+from support.provision.guard_plans import maintenance, reboot
 
 ONE, TWO, WORKER = (reboot(Path(), name) for name in ("master-1", "master-2", "worker-1"))
 

@@ -5,15 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from test_executor import context, journal_of
 
-from fake_world import World, plan_of, step
+from fakes.fake_world import World, plan_of, step
 from meshlab.live.target import Target
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.cluster.lease import Lease
-from meshlab.provision.cluster.records import Kind, Outcome
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.guard.course import founded, given_up
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
@@ -21,6 +17,10 @@ from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.run.executor import Executor
+from meshlab.provision.state.lease import Lease
+from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.workspace import Workspace
+from support.provision.operation_context import context, journal_of
 
 
 @pytest.fixture(scope="module")

@@ -9,25 +9,25 @@ from pathlib import Path
 
 import pytest
 
+from fakes.racks import DATA, HOSTS, SYSTEM, racks
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import load
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.cluster.approval import NotApproved
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.compare import compare
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import start_or_attach
+from meshlab.provision.state.approval import NotApproved
+from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
-from own_time import until
-from racks import DATA, HOSTS, SYSTEM, racks
+from support.clock import until
 
 
 def approval(cluster: Topology, target: Target, folder: Path) -> None:

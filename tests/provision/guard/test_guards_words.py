@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from test_guard import five_masters, maintenance, reboot
 
-from fake_world import plan_of, step
+from fakes.fake_world import plan_of, step
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
 from meshlab.provision.guard.rule import joined
 from meshlab.provision.plan.step import Effect
+from support.provision.guard_plans import five_masters, maintenance, reboot
 
 THREE = frozenset(("master-1", "master-2", "master-3"))
 TAKES = "refused: the step takes master-3 down while "

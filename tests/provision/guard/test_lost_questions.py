@@ -12,9 +12,9 @@ import pytest
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.errors import TalosError
 from meshlab.model import Topology
-from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.guard.membership import Members
 from meshlab.provision.guard.observed import Observed
+from meshlab.provision.state.connections import Connections
 
 
 @pytest.mark.parametrize(

@@ -8,17 +8,17 @@ from functools import partial
 from itertools import combinations, combinations_with_replacement, product
 
 import pytest
-from test_brute_force import decides, only_etcd, taking
-from test_guard import five_masters
 
-from fake_world import World
+from fakes.fake_world import World
+from fakes.watching import REFUSES, SILENT, UP, Answer, asked, written
 from meshlab.incident.advise.condition import DEAD, Condition, advised, watched
 from meshlab.incident.collect.observe.margin import margins
 from meshlab.incident.collect.observe.observed import observed
 from meshlab.model import Timeline, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
-from watching import REFUSES, SILENT, UP, Answer, asked, written
+from support.provision.guard_oracle import decides, only_etcd, taking
+from support.provision.guard_plans import five_masters
 
 STATES = ("serves", "dark", "no-etcd", "idle-etcd", "learner", "removed")
 BEGINS, END = 2.0, 10.0

@@ -7,15 +7,15 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from test_guard import five_masters, maintenance, reboot
 
-from fake_world import World
+from fakes.fake_world import World
 from meshlab.availability.exact.evaluate import probabilities
 from meshlab.availability.exact.exact import service_diagrams
 from meshlab.availability.exact.structure import raft_group
 from meshlab.model import Distribution, Reliability, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.risk import lost_within
+from support.provision.guard_plans import five_masters, maintenance, reboot
 
 HOUR = 3600.0
 

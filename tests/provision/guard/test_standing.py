@@ -13,7 +13,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from fake_world import World, plan_of, small_plan, step
+from fakes.fake_world import World, plan_of, small_plan, step
 from meshlab.cli import app
 from meshlab.commands.bringup import drift, plans, shown, status
 from meshlab.commands.bringup.holding import hold
@@ -21,9 +21,6 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import data_file, reference
 from meshlab.provision.bringup import Difference, Drift, destroy, plan_bringup
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.records import Kind, Outcome
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.compare import compare
 from meshlab.provision.guard.guard import Verdict
 from meshlab.provision.maintenance.reboot import plan_reboot
@@ -32,8 +29,11 @@ from meshlab.provision.plan.preview import rows, summary
 from meshlab.provision.run import drive as driving
 from meshlab.provision.run.attach import Progress, _lay_out
 from meshlab.provision.run.brief import brief
-from meshlab.provision.run.standing import standing
-from meshlab.provision.run.telling import Telling
+from meshlab.provision.run.progress import Telling
+from meshlab.provision.run.status import standing
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.workspace import Workspace
 
 
 @pytest.fixture
@@ -267,7 +267,7 @@ def test_what_was_done_before_and_lies_below_something_missing_is_no_sure_change
     world: World, target: Target
 ) -> None:
     """One pod was sealed: `apply` said 9 changes, `drift` listed 9 rows."""
-    from test_executor import context
+    from support.provision.operation_context import context
 
     inside = [step(world.path, name, "inside", "vpc", reads=("vpc",)) for name in ("gateway", "instance")]
     plan = plan_of(step(world.path, "vpc", "named"), *inside)

@@ -13,7 +13,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Subject, versions_claim
 from meshlab.provision.systems.talos import claims
 from meshlab.provision.systems.vault import claims as vault_claims
-from message_values import values
+from support.message_values import values
 
 
 def etcd_claim(monkeypatch: pytest.MonkeyPatch, places: list[str], voters: int) -> Any:

@@ -17,8 +17,6 @@ from typing import Any
 import pytest
 import requests
 
-import needs
-import vault_site
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes.binaries import version
 from meshlab.live.registry import ImageReference, RegistryError, architectures
@@ -26,7 +24,8 @@ from meshlab.live.registry_auth import RegistryLogin
 from meshlab.live.secret import Secret
 from meshlab.provision.manifests import chains, probe
 from meshlab.provision.systems.chains.following import following
-from own_time import PATIENCE_S, until
+from support import needs, vault_servers
+from support.clock import PATIENCE_S, until
 
 pytestmark = [pytest.mark.vendor, pytest.mark.long]
 HTPASSWD = "puller:$2b$04$/eq6MkxDhKFouCuMeGmhSOOF8AzXI7b/djRYRcC.nQgh6OlPoj8Tq"
@@ -177,7 +176,7 @@ def test_the_client_reads_a_real_registry(http: requests.Session, tmp_path: Path
 
 
 def test_openbao_2_7_has_no_built_in_kms_seal(tmp_path: Path) -> None:
-    bao = vault_site.program("bao")
+    bao = vault_servers.program("bao")
     if version(bao) < (2, 7):
         needs.skip("OpenBao", "this one is older than 2.7")
     seal = f'region = "r"\nkms_key_id = "k"\naccess_key = "a"\nsecret_key = "s"\nendpoint = "http://127.0.0.1:{free_port()}"'

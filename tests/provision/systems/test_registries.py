@@ -8,11 +8,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_executor import context
-from test_omni_classes import asking_for
-from test_omni_classes import told as with_omni
 
-import one_master
+from fakes.oci_registry import Registry, auth_file, serving
+from fakes.omni_site import Joined
+from fakes.talos_site import Cluster, call
 from meshlab.live.checks import CheckResult
 from meshlab.live.omni import resources as types
 from meshlab.live.registry import ImageReference, RegistryError
@@ -29,10 +28,11 @@ from meshlab.provision.systems.kubernetes import images
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Found, Probe
 from meshlab.provision.systems.vault.seal import seal_checks
-from oci_registry import Registry, auth_file, serving
-from omni_site import Joined
-from own_time import until
-from talos_site import Cluster, call
+from support import single_control_plane
+from support.clock import until
+from support.provision.omni_classes import asking_for
+from support.provision.omni_classes import told as with_omni
+from support.provision.operation_context import context
 
 PASSWORD = "canary: first #1"
 ROTATED = "canary-second"
@@ -236,14 +236,14 @@ def test_logins_reach_a_node_directly_and_rotate_unseen(
     assert "canary" not in json.dumps(plan.to_dict())
 
     async def story(site: Cluster, context: Context, step: Step) -> None:
-        await one_master.looked(step, context, Found, lambda probe: not probe.differs)
+        await single_control_plane.looked(step, context, Found, lambda probe: not probe.differs)
         assert passwords(site.site.machines["master-2"].config) == [PASSWORD]
         auth_file(tmp_path, "r.example", ROTATED)
-        assert_masked_drift(await one_master.looked(step, context, Found))
+        assert_masked_drift(await single_control_plane.looked(step, context, Found))
         await call(operation_for(step).perform, context)
         assert passwords(site.site.machines["master-2"].config) == [ROTATED]
 
-    one_master.told(tmp_path, target, plan["talos/master-2-config"], story)
+    single_control_plane.told(tmp_path, target, plan["talos/master-2-config"], story)
 
 
 @pytest.mark.long

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-import own_time
+from fakes.talos_site import Cluster, call, cluster, shared_bundle, until, with_kubernetes
 from meshlab.emulate.network.addresses import loopback
 from meshlab.live.kubernetes import KubernetesError, connect
 from meshlab.live.talos.errors import TalosError
@@ -18,15 +18,15 @@ from meshlab.live.talos.secrets_bundle import turned
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import parse
-from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.maintenance.rotation.authority import Of, plan_rotation
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found
 from meshlab.provision.systems.session import opened
-from talos_site import Cluster, call, cluster, shared_bundle, until, with_kubernetes
+from support import clock
 
 
 def small(site: Cluster) -> Topology:
@@ -119,7 +119,7 @@ def test_a_new_authority_of_kubernetes_reaches_every_kubelet_and_api_server(
                         TALOSCONFIG: site.talosconfig.to_yaml(),
                     }
                     context.strongbox.change({**secrets, KUBECONFIG: old})
-                    await call(own_time.until, lambda: len(nodes(context)) == 2, "both nodes")
+                    await call(clock.until, lambda: len(nodes(context)) == 2, "both nodes")
                     steps = await planned(site, target, "kubernetes")
                     await done(steps, context)
                     assert await call(nodes, context) == ["master-1", "worker-1"]

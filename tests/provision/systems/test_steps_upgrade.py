@@ -11,18 +11,19 @@ from typing import Any
 
 import pytest
 
-import talos_site
+from fakes import talos_site
+from fakes.talos_site import Cluster, call, shared_bundle, until
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.config_text import with_entries
 from meshlab.live.talos.extensions import Extensions, read_extensions
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.connections import TALOSCONFIG
-from meshlab.provision.cluster.records import Kind
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.connections import TALOSCONFIG
+from meshlab.provision.state.records import Kind
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.upgrading import proxy_runs
 from meshlab.provision.systems.operations import operation_for
@@ -31,10 +32,9 @@ from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.configuration import wanted_config
 from meshlab.provision.systems.talos.images import INSTALLER, retagged, text_at
 from meshlab.provision.systems.talos.rebooting import Reboot
-from message_values import absent, values
-from one_master import SUBNET, looked, moved, told
-from own_time import PATIENCE_S
-from talos_site import Cluster, call, shared_bundle, until
+from support.clock import PATIENCE_S
+from support.message_values import absent, values
+from support.single_control_plane import SUBNET, looked, moved, told
 
 
 @pytest.fixture

@@ -10,12 +10,11 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from test_executor import context, journal_of
 
-import one_master
-from fake_world import plan_of
-from kubelab import Lab, RealLab
-from meshlab.emulate.kubernetes.real.managers import MANAGER, SCHEDULER
+from fakes.fake_world import plan_of
+from fakes.kubelab import Lab, RealLab
+from fakes.talos_site import Cluster, call
+from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER
 from meshlab.emulate.pods.commands import Ran
 from meshlab.live import yaml_text
 from meshlab.live.kubernetes import KubernetesApi, connect
@@ -23,22 +22,23 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.approval import approve, consume, phrase
 from meshlab.provision.export.policies import NAME, RBAC, policies
 from meshlab.provision.manifests import probe
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import Attached
 from meshlab.provision.run.attempt import Attempt, ClaimsFailed
 from meshlab.provision.run.drive import Pace, start_if_new
+from meshlab.provision.state.approval import approve, consume, phrase
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Subject
 from meshlab.provision.systems.kubernetes import claims, probing
 from meshlab.provision.systems.outcome import Found
 from meshlab.provision.systems.talos.claims import machines_ready
-from needs import on_path, required
-from own_time import until
-from talos_site import Cluster, call
+from support import single_control_plane
+from support.clock import until
+from support.needs import on_path, required
+from support.provision.operation_context import context, journal_of
 
 pytestmark = pytest.mark.long
 PODS = {"meshlab-probe-0": ["n1"], "meshlab-probe-1": ["n2"]}
@@ -216,11 +216,11 @@ def test_a_lease_without_a_live_holder_fails(target: Target, lease: object) -> N
 def test_a_node_that_talos_calls_unready_fails(cluster: Topology, target: Target, tmp_path: Path) -> None:
     async def story(site: Cluster, here: Context, step: Step) -> None:
         subject = Subject([{"name": "master-2", "address": step.settings["address"]}], {})
-        await one_master.looked(step, here, Found)
+        await single_control_plane.looked(step, here, Found)
         (check,) = await call(list, machines_ready(here, subject))
         assert check.status == "failed" and "master-2" in check.measured and "etcd" in check.measured
 
-    one_master.told(
+    single_control_plane.told(
         tmp_path, target, plan_bringup(cluster, target, looked=False)["talos/master-2-config"], story
     )
 

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
-from test_executor import context
 
 from meshlab.live.target import Target
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Claim, Subject, System
 from meshlab.provision.systems.outcome import StepFailed
+from support.provision.operation_context import context
 
 
 class Check:

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
+from fakes.talos_site import shared_bundle
 from meshlab.commands.bringup.status import _how_to_rotate
 from meshlab.commands.bringup.troubles import told
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.provision.systems.talos.calls import Answer, not_heard
-from meshlab.provision.systems.talos.upkeep.troubles import Troubles
-from talos_site import shared_bundle
+from meshlab.provision.systems.talos.maintenance.node_health import Troubles
 
 
 def said_of(**machines: Troubles) -> list[str]:

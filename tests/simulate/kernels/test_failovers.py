@@ -12,8 +12,10 @@ import pytest
 
 from meshlab.model.distribution import Distribution
 from meshlab.model.errors import InputError
-from meshlab.simulate.groups.etcd import EtcdGroup
-from meshlab.simulate.groups.failovers import (
+from meshlab.simulate.kernels.compiling import cache_folder
+from meshlab.simulate.raft.timed.environment import World
+from meshlab.simulate.raft_groups.etcd import EtcdGroup
+from meshlab.simulate.raft_groups.failovers import (
     FAULTS,
     Failovers,
     GroupFault,
@@ -21,10 +23,8 @@ from meshlab.simulate.groups.failovers import (
     commit_latencies,
     failovers,
 )
-from meshlab.simulate.kernels.compiling import cache_folder
-from meshlab.simulate.raft.timed.world import World
 from meshlab.simulate.tracks import Track
-from own_time import PATIENCE_S
+from support.clock import PATIENCE_S
 
 DELAY, FSYNC = 0.0005, 0.002
 STILL = {"delay": Distribution.constant(DELAY), "fsync": Distribution.constant(FSYNC)}
@@ -194,7 +194,7 @@ def test_what_makes_no_sense_is_refused_with_the_number(wrong: object) -> None:
 def test_machine_code_from_the_disk_is_run_without_the_compilers_imports() -> None:
     failovers(GroupSettings(), n=1)
     code = (
-        "import sys; from meshlab.simulate.groups.failovers import GroupSettings, failovers;"
+        "import sys; from meshlab.simulate.raft_groups.failovers import GroupSettings, failovers;"
         "failovers(GroupSettings(), n=1); print('numba.np.linalg' in sys.modules)"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

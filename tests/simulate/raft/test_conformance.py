@@ -20,7 +20,7 @@ from trace_stage import Stage
 from meshlab.simulate.raft.member import Member
 from meshlab.simulate.raft.messages import Message
 from meshlab.simulate.raft.progress import Progress
-from needs import lacking
+from support.needs import lacking
 
 ROOT = Path(__file__).parents[3]
 TRACES = ROOT.parent / "shared/data/etcd-raft-traces"

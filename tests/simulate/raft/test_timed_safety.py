@@ -10,11 +10,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from fakes.timer_group import TimerGroup
 from meshlab.simulate.raft.settings import Settings
+from meshlab.simulate.raft.timed.environment import World
 from meshlab.simulate.raft.timed.timed import TimedGroup
-from meshlab.simulate.raft.timed.world import World
 from meshlab.simulate.tracks import Track
-from timer_group import TimerGroup
 
 TROUBLE, HORIZON = 120.0, 400.0
 

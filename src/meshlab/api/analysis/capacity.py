@@ -22,9 +22,9 @@ from meshlab.planning.capacity.projection import Headroom, n_plus_one_date, proj
 from meshlab.planning.cost import monthly_cost
 from meshlab.planning.cost.borrowed import bill_notes
 from meshlab.planning.inputs import input_notes
-from meshlab.planning.report import words
+from meshlab.planning.report import formatting
 from meshlab.planning.report.dates import Runout
-from meshlab.planning.report.words import DAYS, MOST_YEARS, years
+from meshlab.planning.report.formatting import DAYS, MOST_YEARS, years
 from meshlab.planning.usage.limits import ETCD_QUOTA
 from meshlab.planning.usage.summary import NEARLY_FULL, usage_notes, usage_rows, usage_warnings
 from meshlab.planning.whatif.growth import grown_from, sooner
@@ -318,7 +318,7 @@ class Cost(Result):
             prices = (item.monthly.mid, item.monthly.low, item.monthly.high)
             rows.append(
                 (
-                    words.cost_item(item.item),
+                    formatting.cost_item(item.item),
                     item.count,
                     item.unit,
                     *(None if item.missing else p for p in prices),

@@ -20,7 +20,7 @@ from meshlab.model.serving import NO_SERVICES
 from meshlab.parameters import Parameters
 from meshlab.parameters.measured import with_file
 from meshlab.simulate import Fault, Scenario, simulate
-from meshlab.simulate.run.standing import standing_with_stopped, unknown_services, workload_states
+from meshlab.simulate.run.steady_state import standing_with_stopped, unknown_services, workload_states
 from meshlab.simulate.scenario.bundled import bundled_scenarios, load_scenario
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.views.bar import Bar

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from meshlab.api.result import Table, frame_of
 from meshlab.model import InputError, Topology
-from meshlab.model.review import Finding, review
-from meshlab.model.review.interface import ORDER
-from meshlab.model.review.upgrade import rehearse
 from meshlab.model.scope import scope_of
+from meshlab.review import Finding, review
+from meshlab.review.interface import ORDER
+from meshlab.review.upgrade import rehearse
 
 if TYPE_CHECKING:
     import pandas as pd

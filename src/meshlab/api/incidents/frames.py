@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
-from meshlab.incident.report.files.content import Step, citation, quotes
-from meshlab.incident.report.files.summary import numbers, seconds, selected
+from meshlab.incident.report.from_logs.content import Step, citation, quotes
+from meshlab.incident.report.from_logs.summary import numbers, seconds, selected
 
 if TYPE_CHECKING:
     from meshlab.incident.rank.simulation.replay import Outage
     from meshlab.incident.report.counterfactuals import Counterfactual
-    from meshlab.incident.report.files.impact import Impact
+    from meshlab.incident.report.from_logs.impact import Impact
 
 TIME, TEXT, NUMBER = "datetime64[us, UTC]", "string", "float64"
 UNKNOWN, NO_FAULT = "unknown", "no-fault"

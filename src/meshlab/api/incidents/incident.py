@@ -24,15 +24,15 @@ from meshlab.incident.episodes.selection import select
 from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import asked_within
 from meshlab.incident.rank.scenario import NO_DESIGN, modelled
-from meshlab.incident.report.files import content
-from meshlab.incident.report.files.summary import (
+from meshlab.incident.report.formatting import percent
+from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.summary import (
     MIN_PROBABILITY,
     numbered,
     numbers,
     period,
     selected,
 )
-from meshlab.incident.report.words import percent
 from meshlab.incident.store.events import insist_unchanged
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.snapshot import Snapshot
@@ -47,9 +47,9 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.incident.post_mortem import PostMortem
-    from meshlab.incident.report.files.simulated import NotSimulated, Simulated
+    from meshlab.incident.report.from_logs.simulated import NotSimulated, Simulated
+    from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
-    from meshlab.views.panels.parts.panel import Panel
 
 _ARGUMENTS = {
     "--since, --until": "since, until",
@@ -361,8 +361,8 @@ class Incident(Result):
         ``predicted_p05_s``, ``predicted_p50_s`` and ``predicted_p95_s`` need a cluster and a cause that can be
         simulated.
         """
-        from meshlab.incident.report.files.impact import impacts
-        from meshlab.incident.report.files.simulated import episode_of
+        from meshlab.incident.report.from_logs.impact import impacts
+        from meshlab.incident.report.from_logs.simulated import episode_of
 
         if self.recorded:
             result = self._post_mortem
@@ -502,7 +502,7 @@ class Incident(Result):
 
     @property
     def _simulation(self) -> Simulated | NotSimulated:
-        from meshlab.incident.report.files.simulated import simulated
+        from meshlab.incident.report.from_logs.simulated import simulated
 
         summary = self._summary
         if summary["episode"] not in self._simulations:
@@ -539,7 +539,7 @@ class Incident(Result):
         return list(causes[rank - 1]["for"])
 
     def _replay_panel(self) -> IncidentPanel:
-        from meshlab.incident.report.files.simulated import replay
+        from meshlab.incident.report.from_logs.simulated import replay
         from meshlab.views.panels.incident import IncidentPanel
 
         if not self.recorded:
@@ -559,7 +559,7 @@ class Incident(Result):
         return render_log_report(self._folder, self._summary, self._folder, self._simulation)[0]
 
     def _markdown(self, folder: Path) -> str:
-        from meshlab.incident.report.files.page import log_report
+        from meshlab.incident.report.from_logs.page import log_report
         from meshlab.incident.report.markdown import markdown
 
         page = (

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import cast
 
 from meshlab.model import InputError
-from meshlab.model.near import near_names
-from meshlab.model.reading import near_file
+from meshlab.model.parsing import near_file
 from meshlab.model.spec import data_file
+from meshlab.model.suggestions import near_names
 
 PathArgument = str | os.PathLike[str]
 TimeArgument = str | datetime | None

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from meshlab.api.result import listed
-from meshlab.incident.detect.words import counted
+from meshlab.incident.detect.formatting import counted
 from meshlab.incident.rank.scenario import designed, modelled
 from meshlab.incident.record import Incident
-from meshlab.incident.report.files.summary import Summary, clock_lines, covered
-from meshlab.incident.report.words import ALL_SILENT, unasked_line
+from meshlab.incident.report.formatting import ALL_SILENT, unasked_line
+from meshlab.incident.report.from_logs.summary import Summary, clock_lines, covered
 from meshlab.incident.store.topology import assumptions
 
 if TYPE_CHECKING:

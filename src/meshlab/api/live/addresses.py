@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.model import Machine, Topology
-from meshlab.model.review.interface import stated
+from meshlab.review.interface import stated
 
 
 def addresses(machine: Machine) -> set[str]:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from meshlab.importers.configs.kubernetes.controllers import PodSet, pod_sets
+from meshlab.importers.configs.kubernetes.objects import Index
+from meshlab.importers.configs.normalize import name_of
 from meshlab.model import Topology, Workload
-from meshlab.model.exchange.files.kubernetes.controllers import PodSet, pod_sets
-from meshlab.model.exchange.files.kubernetes.objects import Index
-from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.health import replica_counts
 

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from meshlab.live.secret import Secret
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.model.reading import read_text
+from meshlab.model.parsing import read_text
 
 
 class BindError(MeshlabError, TypeError):

@@ -13,10 +13,10 @@ from meshlab.api.live.coverage import coverage_notes
 from meshlab.api.live.groups import group_state
 from meshlab.api.live.inventory import APP_LABEL, Inventory
 from meshlab.api.live.readings import UNKNOWN, Reading, joined, machine_state
+from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.model import Topology
 from meshlab.model.components import Service, Workload
-from meshlab.model.exchange.files.kubernetes.controllers import PodSet
-from meshlab.model.reading.shapes import number, text
+from meshlab.model.parsing.coercion import number, text
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.model.snapshot.health import unix_time
 

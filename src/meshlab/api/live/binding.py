@@ -16,16 +16,16 @@ from meshlab.api.live.inventory import Inventory
 from meshlab.api.live.machine import BoundMachine
 from meshlab.api.live.observed import Observed, observe
 from meshlab.api.live.status import Status, status
+from meshlab.importers import from_snapshot
+from meshlab.importers.extend import with_workload_gaps
 from meshlab.live.clients import SYSTEMS, Clients
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.live.target_lookup import target_for
 from meshlab.model import LiveError, MeshlabError, Topology, extras
-from meshlab.model.exchange import from_snapshot
-from meshlab.model.exchange.extend import with_workload_gaps
-from meshlab.model.near import near_names
-from meshlab.model.review.interface import stated
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, WORKLOAD_KINDS
+from meshlab.model.suggestions import near_names
+from meshlab.review.interface import stated
 
 __all__ = ["Binding", "Observed", "bind"]
 

@@ -10,10 +10,10 @@ from meshlab.api.live import arguments
 from meshlab.api.live.binding import Binding, bind
 from meshlab.api.live.capture.cluster import open_connections, take_snapshot
 from meshlab.api.live.capture.parallel import Progress
+from meshlab.importers.configs.normalize import name_of
+from meshlab.importers.from_snapshot import topology_of
 from meshlab.live.kube_context import KubeContext
 from meshlab.model import LiveError, Topology
-from meshlab.model.exchange.files.texts import name_of
-from meshlab.model.exchange.from_snapshot import topology_of
 from meshlab.model.snapshot import Outcome, Snapshot
 
 if TYPE_CHECKING:

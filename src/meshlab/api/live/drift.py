@@ -12,13 +12,13 @@ from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.capture.parallel import ParallelReads
 from meshlab.api.live.inventory import Inventory, node_addresses
 from meshlab.api.result import Table, frame_of, listed
+from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.live.target import Target
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.exchange.files.kubernetes.controllers import PodSet
-from meshlab.model.reading.shapes import mapping, mappings, text
-from meshlab.model.review.interface import stated
+from meshlab.model.parsing.coercion import mapping, mappings, text
 from meshlab.model.snapshot import Snapshot
-from meshlab.provision.cluster.connections import KUBECONFIG, Connections
+from meshlab.provision.state.connections import KUBECONFIG, Connections
+from meshlab.review.interface import stated
 
 RESOURCES_TIMEOUT_FACTOR = 8
 """Comparing every resource of a bring-up takes many more calls than a snapshot."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from meshlab.api.live.inventory import VAULT_APPS, Inventory
 from meshlab.api.live.readings import UNKNOWN, Reading, joined
 from meshlab.model import RaftGroup
-from meshlab.model.reading.shapes import mapping, mappings, number, text, texts
+from meshlab.model.parsing.coercion import mapping, mappings, number, text, texts
 from meshlab.model.snapshot import Record
 
 

@@ -6,11 +6,11 @@ from urllib.parse import urlsplit
 
 from meshlab.api.live.addresses import addresses, aws_regions
 from meshlab.api.live.applications import Applications
+from meshlab.importers.configs.kubernetes.controllers import PodSet
+from meshlab.importers.configs.kubernetes.software import profile_of
 from meshlab.live.clients import SYSTEMS
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.exchange.files.kubernetes.controllers import PodSet
-from meshlab.model.exchange.files.kubernetes.software import profile_of
-from meshlab.model.reading.shapes import mapping, mappings, text, texts
+from meshlab.model.parsing.coercion import mapping, mappings, text, texts
 from meshlab.model.snapshot import Outcome, Record, Snapshot
 from meshlab.model.snapshot.kinds import system_of
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from meshlab.api.live.inventory import Inventory
 from meshlab.model import Machine
-from meshlab.model.reading.shapes import text, texts
+from meshlab.model.parsing.coercion import text, texts
 
 UNKNOWN = "unknown"
 SERVING = ("up", "degraded")

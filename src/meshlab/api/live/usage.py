@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.model.errors import InputError, LiveError, MeshlabError
-from meshlab.model.reading.shapes import mappings, text
+from meshlab.model.parsing.coercion import mappings, text
 from meshlab.model.snapshot import Snapshot
 from meshlab.planning.inputs import HISTORY
 from meshlab.planning.progress import Progress

@@ -9,10 +9,10 @@ from meshlab.api.provisioning.options import request_from
 from meshlab.api.result import Result, frame_of
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.cluster.stuck import protect_this_process
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.doctor import checklist
 from meshlab.provision.plan.draft import Mode
+from meshlab.provision.state.stuck import protect_this_process
+from meshlab.provision.state.workspace import Workspace
 
 if TYPE_CHECKING:
     import pandas as pd

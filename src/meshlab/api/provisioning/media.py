@@ -6,9 +6,9 @@ from pathlib import Path
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.cluster.approval import NotApproved
 from meshlab.provision.media import BootMedia, write_media
 from meshlab.provision.run.drive import drive
+from meshlab.provision.state.approval import NotApproved
 
 
 def media(topology: Topology, target: Target, output: str | Path, approve: str | None) -> BootMedia:

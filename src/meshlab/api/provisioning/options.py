@@ -10,7 +10,7 @@ from typing import Any
 
 from meshlab.api.arguments import names
 from meshlab.model import InputError, Topology
-from meshlab.model.near import near_names
+from meshlab.model.suggestions import near_names
 from meshlab.provision.request import OPTION_NAMES, Asked
 
 _DEFAULTS = {field.name: field.default for field in fields(Asked)}

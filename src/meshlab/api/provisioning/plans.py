@@ -18,11 +18,6 @@ from meshlab.live.clients import Clients, not_bound
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
 from meshlab.provision import notices
-from meshlab.provision.cluster.approval import NotApproved, phrase, split_phrase
-from meshlab.provision.cluster.bound import missing_clients
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.cluster.stuck import protect_this_process
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
 from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.guard.guard import Guard
@@ -38,6 +33,11 @@ from meshlab.provision.run.brief import cautions, counted
 from meshlab.provision.run.drive import Pace, start_if_new
 from meshlab.provision.run.histories import left
 from meshlab.provision.run.stops import check_stop, critical_sequences, find_step, is_irreversible
+from meshlab.provision.state.approval import NotApproved, phrase, split_phrase
+from meshlab.provision.state.bound import missing_clients
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.stuck import protect_this_process
+from meshlab.provision.state.workspace import Workspace
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api.arguments import Duration, extras_named, seconds
 from meshlab.api.result import Result, Table, frame_of, plotted
 from meshlab.model import LiveError, Timeline
-from meshlab.provision.cluster.records import SETTLED, Kind
 from meshlab.provision.notices import remaining
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.run.attach import Attached
 from meshlab.provision.run.drive import watch
-from meshlab.provision.run.standing import SETTLED_WORDS, stands
-from meshlab.provision.run.telling import is_check, status_label
+from meshlab.provision.run.progress import is_check, status_label
+from meshlab.provision.run.status import SETTLED_WORDS, stands
+from meshlab.provision.state.records import SETTLED, Kind
 from meshlab.provision.systems import verify
 
 if TYPE_CHECKING:

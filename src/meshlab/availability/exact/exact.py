@@ -25,7 +25,7 @@ from meshlab.availability.trees.delays import delay_event, replacement_seconds
 from meshlab.availability.trees.formula import Formula, events, failure, single_points
 from meshlab.availability.trees.rates import SAMPLES, SEED, rates, sampled, steady
 from meshlab.model import InputError, Link, Topology, UnknownComponent
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
 from meshlab.model.serving import NO_SERVICES
 
 if TYPE_CHECKING:

@@ -42,7 +42,7 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     >>> [tolerance(reference(), down)["etcd"] for down in ([], ["us-east-1a"], ["us-east-1"])]
     [1, 0, None]
     """
-    from meshlab.simulate.run.standing import workload_states
+    from meshlab.simulate.run.steady_state import workload_states
 
     failed = {topology[name].name for name in ([down] if isinstance(down, str) else down)}
     stopped = {machine.name for name in failed for machine in topology.machines_in(name)}

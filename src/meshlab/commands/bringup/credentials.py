@@ -14,7 +14,7 @@ from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
     from meshlab.live.secret import Secret
-    from meshlab.provision.cluster.strongbox import Strongbox
+    from meshlab.provision.state.secret_store import Strongbox
 
 Approve = Annotated[
     str | None,
@@ -39,7 +39,7 @@ def credentials(
 ) -> None:
     """Write the admin kubeconfig and talosconfig (mode 0600). Example: `meshlab credentials cluster.yaml`"""
     from meshlab.live import private_file
-    from meshlab.provision.cluster.connections import KUBECONFIG, TALOSCONFIG
+    from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
     from meshlab.provision.systems.vault.keys import INIT_REPLY, TO_COME
 
     topology = topology_of(spec)
@@ -86,7 +86,7 @@ def backup(
 
     The file is encrypted with a passphrase; keep it off this machine. For etcd or Vault data, use `apply --snapshot`.
     """
-    from meshlab.provision.cluster.strongbox import Strongbox
+    from meshlab.provision.state.secret_store import Strongbox
 
     topology = topology_of(spec)
     box = _box(target_of(target, topology), topology.name)
@@ -118,8 +118,8 @@ def restore(
     as_json: Json = False,
 ) -> None:
     """Restore a lost secret store from a backup. Example: `meshlab restore cluster.yaml secrets.backup`"""
-    from meshlab.provision.cluster.strongbox import Strongbox
-    from meshlab.provision.cluster.workspace import Workspace
+    from meshlab.provision.state.secret_store import Strongbox
+    from meshlab.provision.state.workspace import Workspace
 
     if (file is None) != lost:
         raise InputError.single(
@@ -159,7 +159,7 @@ def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> 
         that of a folder.
     """
     from meshlab.live import private_file
-    from meshlab.provision.cluster.connections import KUBECONFIG
+    from meshlab.provision.state.connections import KUBECONFIG
 
     if target.real:
         raise InputError.single(
@@ -174,8 +174,8 @@ def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> 
 
 
 def _box(target: Target, cluster: str) -> Strongbox:
-    from meshlab.provision.cluster.strongbox import Strongbox
-    from meshlab.provision.cluster.workspace import Workspace
+    from meshlab.provision.state.secret_store import Strongbox
+    from meshlab.provision.state.workspace import Workspace
 
     return Strongbox.of(Workspace.locate(target, cluster))
 
@@ -187,7 +187,7 @@ def _addressed(kubeconfig: Secret[bytes], target: Target, cluster: str, machine:
     stays as it is: it leads through Omni.
     """
     from meshlab.live import yaml_text
-    from meshlab.live.reach.ways import Ways
+    from meshlab.live.access.ways import Ways
 
     document = yaml_text.load(kubeconfig.reveal_text())
     if any("token" in entry["user"] for entry in document.get("users", ())):  # only Omni's have one
@@ -225,7 +225,7 @@ def _passphrase(file: Path | None, *, again: bool = False) -> Secret[str]:
     from getpass import getpass
 
     from meshlab.live.secret import Secret
-    from meshlab.model.reading import read_text
+    from meshlab.model.parsing import read_text
 
     if file is not None:
         found = read_text(file).partition("\n")[0]

@@ -10,8 +10,8 @@ from meshlab.live.talos.pki import RENEWAL, expiry, renewed_from
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
-from meshlab.provision.cluster.strongbox import Strongbox, StrongboxError
+from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
+from meshlab.provision.state.secret_store import Strongbox, StrongboxError
 from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, pair_of
 from meshlab.provision.systems.session import opened
 

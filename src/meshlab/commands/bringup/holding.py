@@ -26,10 +26,10 @@ def hold(
     The pause survives restarts. If the runner process has exited, repeat `meshlab apply` (or `destroy`) to continue.
     A time-critical sequence, such as a Talos upgrade through Omni, finishes first; `--stop` interrupts it.
     """
-    from meshlab.provision.cluster.journal import Journal
-    from meshlab.provision.cluster.lease import runner_alive
-    from meshlab.provision.cluster.workspace import Workspace
     from meshlab.provision.run.attach import attach, open_runs
+    from meshlab.provision.state.journal import Journal
+    from meshlab.provision.state.lease import runner_alive
+    from meshlab.provision.state.workspace import Workspace
 
     if release and end:
         raise InputError.single("--stop", "cannot be combined with --resume", "use only one of them")

@@ -21,11 +21,11 @@ def journal(
     `verify` reports the first altered, missing or reordered entry. `repair` archives a damaged journal and keeps its
     intact entries; the next plan reads the remaining state from the live systems.
     """
-    from meshlab.provision.cluster.journal import Journal, JournalDamaged
-    from meshlab.provision.cluster.mend import mend
-    from meshlab.provision.cluster.seal import seal_anew, verify
-    from meshlab.provision.cluster.strongbox import Strongbox
-    from meshlab.provision.cluster.workspace import Workspace
+    from meshlab.provision.state.journal import Journal, JournalDamaged
+    from meshlab.provision.state.mend import mend
+    from meshlab.provision.state.seal import seal_anew, verify
+    from meshlab.provision.state.secret_store import Strongbox
+    from meshlab.provision.state.workspace import Workspace
 
     topology = topology_of(spec)
     workspace = Workspace.locate(target_of(target, topology), topology.name)

@@ -13,10 +13,10 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
 from meshlab.live.vault import InitKeys, VaultClient, VaultError
 from meshlab.model import InputError, MeshlabError
-from meshlab.provision.cluster.connections import Connections
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.manifests import vault
+from meshlab.provision.state.connections import Connections
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 

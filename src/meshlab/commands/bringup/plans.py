@@ -85,9 +85,9 @@ def plan(
     from meshlab.provision.guard.observed import verdicts
     from meshlab.provision.plan.preview import rows, summary
     from meshlab.provision.run.brief import cautions
-    from meshlab.provision.run.standing import standing
+    from meshlab.provision.run.status import standing
     from meshlab.provision.systems.operations import operation_for
-    from meshlab.provision.systems.rights import told
+    from meshlab.provision.systems.permissions import told
 
     asked = _request(locals())
     topology = topology_of(spec)
@@ -259,7 +259,7 @@ def bring_up(spec: Path, target: Target, verbose: bool = False) -> Attached:
 
 
 def _document(made: Plan, rows: list[dict[str, Any]]) -> dict[str, Any]:
-    from meshlab.provision.cluster.approval import phrase
+    from meshlab.provision.state.approval import phrase
 
     return {**made.to_dict(), "hash": made.hash, "approve": phrase(made), "rows": rows}
 
@@ -277,7 +277,7 @@ def _policies(made: Plan, topology: Topology, where: Target, folder: Path | None
 
 
 def _refused(made: Plan, judged: dict[str, Verdict]) -> list[str]:
-    from meshlab.provision.cluster.approval import phrase
+    from meshlab.provision.state.approval import phrase
 
     refused = [f"{name}: {verdict.text}" for name, verdict in judged.items() if verdict.ruling == "refused"]
     return (
@@ -288,7 +288,7 @@ def _refused(made: Plan, judged: dict[str, Verdict]) -> list[str]:
 
 
 def _how_to_approve(made: Plan, command: str, begun: bool) -> str:
-    from meshlab.provision.cluster.approval import phrase
+    from meshlab.provision.state.approval import phrase
 
     if begun:
         return f"to continue: {command}"
@@ -309,9 +309,9 @@ def _run(
     checked: Preflight | None = None,
 ) -> Attached:
     """Runs a plan, approved as the caller said."""
-    from meshlab.provision.cluster.approval import split_phrase
     from meshlab.provision.run.brief import brief
     from meshlab.provision.run.drive import drive
+    from meshlab.provision.state.approval import split_phrase
 
     def approval(wanted: str) -> str:
         for occupied in checked.blocking if checked and not yes else ():

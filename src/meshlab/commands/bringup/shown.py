@@ -12,7 +12,7 @@ from meshlab.provision.notices import unseen as unseen
 
 if TYPE_CHECKING:
     from meshlab.provision.plan.plan import Plan
-    from meshlab.provision.run.standing import Standing
+    from meshlab.provision.run.status import Standing
 
 UNTOUCHED = "untouched"
 SETTLED = ("done", "adopted")

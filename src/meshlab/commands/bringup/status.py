@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from meshlab.model import Topology
     from meshlab.model.snapshot import Snapshot
     from meshlab.provision.plan.plan import Plan
-    from meshlab.provision.run.standing import Standing
+    from meshlab.provision.run.status import Standing
     from meshlab.provision.systems.chains.following import Following
-    from meshlab.provision.systems.talos.upkeep.troubles import Troubles
+    from meshlab.provision.systems.talos.maintenance.node_health import Troubles
 
 
 LAST_YEAR = timedelta(days=365)
@@ -48,9 +48,9 @@ def status(
     """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`"""
     from meshlab.api.live.assessment import Assessment
     from meshlab.commands.bringup.ends import access, authorities, vault_certificate
-    from meshlab.provision.cluster.workspace import ClientsRequired
     from meshlab.provision.run import others
-    from meshlab.provision.run.standing import standing
+    from meshlab.provision.run.status import standing
+    from meshlab.provision.state.workspace import ClientsRequired
 
     topology = topology_of(spec)
     if from_cluster is not None or kubeconfig is not None:
@@ -135,8 +135,8 @@ def _pending_stops(now: Standing) -> str:
 def _how_to_go_on(begun: Plan, spec: Path, where: Target, target: str, stops: str = "") -> str:
     """Names the command that goes on with exactly this run: of the spec, or of what this was when the run was begun."""
     from meshlab.model.spec import load
-    from meshlab.provision.cluster.workspace import Workspace
     from meshlab.provision.plan.draft import CannotPlan, Mode
+    from meshlab.provision.state.workspace import Workspace
 
     asked = Asked()
     mode: Mode = "omni" if begun.mode == "omni" else "direct"
@@ -164,7 +164,7 @@ def _how_to_rotate(ends: dict[str, str], spec: Path, target: str) -> list[str]:
 
 
 def _troubles(topology: Topology, where: Target) -> dict[str, Troubles]:
-    from meshlab.provision.situation import situation_of
+    from meshlab.provision.observed_state import situation_of
 
     with situation_of(topology, where) as now:
         try:
@@ -177,7 +177,7 @@ def _troubles(topology: Topology, where: Target) -> dict[str, Troubles]:
 def _chains(topology: Topology, where: Target) -> dict[str, Following]:
     """Gives how far each chain node is behind its network, by its pod; nothing without credentials or an API."""
     from meshlab.live.kubernetes import KubernetesError
-    from meshlab.provision.cluster.strongbox import StrongboxError
+    from meshlab.provision.state.secret_store import StrongboxError
     from meshlab.provision.systems.chains.following import following
     from meshlab.provision.systems.chains.pods import pods_of
     from meshlab.provision.systems.session import opened
@@ -197,8 +197,8 @@ def _target_state(topology: Topology, where: Target) -> Snapshot:
     """Read the cluster. No system is contacted until its credentials are stored."""
     from meshlab.api.live.binding import Binding
     from meshlab.model.snapshot import Snapshot
-    from meshlab.provision.cluster.connections import Connections
-    from meshlab.provision.cluster.strongbox import StrongboxError
+    from meshlab.provision.state.connections import Connections
+    from meshlab.provision.state.secret_store import StrongboxError
 
     try:
         with Connections.read_only(where, topology.name) as connections:

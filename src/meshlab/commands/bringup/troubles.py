@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 from meshlab.commands.bringup.asked import Asked
 
 if TYPE_CHECKING:
-    from meshlab.provision.systems.talos.upkeep.troubles import Troubles
+    from meshlab.provision.systems.talos.maintenance.node_health import Troubles
 
 
 def told(found: Mapping[str, Troubles], command: Callable[[Asked], str]) -> Iterator[str]:
     """Says what troubles machines; `command` gives the words that ask for a plan."""
     from meshlab.provision.maintenance.clocks import WAY_TO_THE_TIME
     from meshlab.provision.maintenance.room import OF_A_WORKLOAD
-    from meshlab.provision.systems.talos.upkeep.troubles import FULL, OF_THE_SYSTEM
+    from meshlab.provision.systems.talos.maintenance.node_health import FULL, OF_THE_SYSTEM
 
     for name, one in sorted(found.items()):
         if one.ahead is None:

@@ -27,7 +27,7 @@ from meshlab.commands.output import (
     write,
 )
 from meshlab.model.errors import InputError
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
 
 if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
@@ -128,10 +128,10 @@ def _services(
     from meshlab.availability import availability_notes
     from meshlab.availability.exact.exact import require_services
     from meshlab.model.failover import failover_assumptions
-    from meshlab.model.meeting import stranded
-    from meshlab.model.review.interface import names
+    from meshlab.model.reachability import stranded
     from meshlab.model.scope import PARTIAL_RESULT, scope_of
     from meshlab.planning.assumed import assumed
+    from meshlab.review.interface import names
     from meshlab.views.shortlist import most_affected, omitted
 
     topology = topology_of(spec)

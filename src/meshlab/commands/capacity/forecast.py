@@ -65,8 +65,8 @@ def capacity(
 ) -> None:
     """Forecast when N+1 ends and resources run out. Example: `meshlab capacity cluster.yaml --horizon 24mo`"""
     from meshlab.api.analysis.capacity import Capacity
-    from meshlab.planning.day import day_of, today
     from meshlab.planning.inputs import with_inputs
+    from meshlab.planning.reference_date import day_of, today
 
     if more and not usage:
         raise InputError.single(
@@ -102,7 +102,7 @@ def capacity(
 
 
 def _lines(found: Document, horizon: str, verbose: bool) -> Iterator[str]:
-    from meshlab.planning.report.words import DAYS, MOST_YEARS
+    from meshlab.planning.report.formatting import DAYS, MOST_YEARS
 
     def section(title: str, columns: list[str], rows: list[list[str]]) -> Iterator[str]:
         if rows:

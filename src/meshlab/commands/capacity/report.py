@@ -61,7 +61,7 @@ def report(
     """
     from datetime import date
 
-    from meshlab.planning.day import day_of
+    from meshlab.planning.reference_date import day_of
     from meshlab.planning.report import Signed, answers
     from meshlab.views.plots.plan_files import check_output, write_plan
 

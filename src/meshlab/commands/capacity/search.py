@@ -60,8 +60,8 @@ def ahead(horizon: str) -> float:
 
 def with_options(topology: Topology, on: str, **given: Any) -> Topology:
     """Attach the tables and measurements that the command line names."""
-    from meshlab.planning.day import day_of
     from meshlab.planning.inputs import with_inputs
+    from meshlab.planning.reference_date import day_of
 
     with progress_bar("reading inputs") as progress:
         return with_inputs(topology, day=day_of("--on", on), progress=progress, **given)
@@ -103,8 +103,8 @@ def search(
     """Measures and compares designs, and says on stderr how far it is, at most once a second."""
     import time
 
-    from meshlab.planning.day import day_of
     from meshlab.planning.explore import explore
+    from meshlab.planning.reference_date import day_of
 
     last = -1.0
 

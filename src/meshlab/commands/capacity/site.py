@@ -18,7 +18,7 @@ def site(
     as_json: Json = False,
 ) -> None:
     """Write an offline web page of failures, capacity and cost. Example: `meshlab site cluster.yaml -o demo.html`"""
-    from meshlab.views.site import site_page
+    from meshlab.views.design_page import site_page
 
     ready(output)
     topology = topology_of(spec)

@@ -12,7 +12,7 @@ import typer
 
 from meshlab.commands.output import Json, Spec, answer, span, target_of, topology_of
 from meshlab.model import InputError, Topology
-from meshlab.model.near import near_names
+from meshlab.model.suggestions import near_names
 
 if TYPE_CHECKING:
     from meshlab.incident.advise.condition import Condition

@@ -14,7 +14,7 @@ from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.incident.record import Incident
-    from meshlab.incident.report.files.summary import Summary
+    from meshlab.incident.report.from_logs.summary import Summary
 
 
 def explain(
@@ -87,8 +87,8 @@ def _explain_logs(
 ) -> None:
     """Print the diagnosis of imported logs, and write their report. `links` needs evidence that stays on disk."""
     from meshlab.commands.incidents.screen import show
-    from meshlab.incident.report.files.impact import impacts
-    from meshlab.incident.report.files.simulated import episode_of, simulated
+    from meshlab.incident.report.from_logs.impact import impacts
+    from meshlab.incident.report.from_logs.simulated import episode_of, simulated
 
     more = {}
     if report or as_json:

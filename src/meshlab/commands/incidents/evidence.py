@@ -15,10 +15,10 @@ import typer
 from meshlab.commands.incidents.times import moment, window
 from meshlab.commands.output import Json, progress_bar, ready, say, topology_of
 from meshlab.model import InputError
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 
 if TYPE_CHECKING:
-    from meshlab.incident.report.files.summary import Summary
+    from meshlab.incident.report.from_logs.summary import Summary
 
 Folder = Annotated[Path, typer.Argument(metavar="FOLDER", help="incident directory")]
 Paths = Annotated[
@@ -100,7 +100,7 @@ def selection_time(at: str, episode: int | None = None) -> float | None:
 def episode_at(summary: Summary, time: float | None, number: int | None = None) -> Summary:
     """Select an episode by Unix time or by number, with a notice if there is only a nearest one."""
     from meshlab.incident.episodes.selection import select
-    from meshlab.incident.report.files.summary import period
+    from meshlab.incident.report.from_logs.summary import period
 
     if number:
         if number > (found := len(summary["episodes"])):

@@ -15,7 +15,7 @@ from meshlab.model.units import duration
 from meshlab.views.terminal import told
 
 if TYPE_CHECKING:
-    from meshlab.incident.ongoing.analysis import LiveAnalysis
+    from meshlab.incident.live_analysis.analysis import LiveAnalysis
 
 Known = Mapping[str, Any]
 
@@ -36,7 +36,7 @@ class Ongoing:
         self._due = 0.0
 
     def __call__(self, now: float, end: float, silent: str) -> None:
-        from meshlab.incident.ongoing.analysis import LiveAnalysis
+        from meshlab.incident.live_analysis.analysis import LiveAnalysis
 
         if now < self._due:
             return
@@ -121,8 +121,8 @@ def line(change: Known) -> str:
 
 def cause(ranking: Known | None) -> Iterator[str]:
     """Gives what is known of the cause; while the ranking moves that it is not known, and what is first so far."""
-    from meshlab.incident.report.files.summary import MIN_PROBABILITY
-    from meshlab.incident.report.words import UNKNOWN_CAUSE, percent
+    from meshlab.incident.report.formatting import UNKNOWN_CAUSE, percent
+    from meshlab.incident.report.from_logs.summary import MIN_PROBABILITY
 
     if ranking is None:
         yield "unknown: not analysed yet"
@@ -144,7 +144,7 @@ def cause(ranking: Known | None) -> Iterator[str]:
 
 def _silent(told: str) -> str:
     """Gives the first of what is silent now, and how many more there are."""
-    from meshlab.incident.detect.words import first
+    from meshlab.incident.detect.formatting import first
 
     return first(told.split(", "), MOST_SILENT)
 

@@ -58,26 +58,33 @@ class Counting(_Line):
 def found(result: PostMortem, every: bool) -> str:
     """Gives the answer: cause, outages, what to do now, the likeliest causes."""
     from meshlab.incident.collect.observe.observed import about_the_observer
-    from meshlab.incident.report import words
+    from meshlab.incident.report import formatting
 
     causes = result.explanation.causes
-    notable = [cause for cause in causes[:SHOWN] if cause.probability >= words.NOTABLE]
+    notable = [cause for cause in causes[:SHOWN] if cause.probability >= formatting.NOTABLE]
     shown = causes if every else notable or causes[:1]
     ranked = [
-        (c.probability, [c.name, words.percent(c.probability), f"{c.score:.1f}", ", ".join(c.alike)])
+        (c.probability, [c.name, formatting.percent(c.probability), f"{c.score:.1f}", ", ".join(c.alike)])
         for c in shown
     ]
-    named = [one for one in result.explanation.named if every or one.probability >= words.NOTABLE]
+    named = [one for one in result.explanation.named if every or one.probability >= formatting.NOTABLE]
     ranked += [
-        (one.probability, [one.name, words.percent(one.probability), "not simulated", ""]) for one in named
+        (one.probability, [one.name, formatting.percent(one.probability), "not simulated", ""])
+        for one in named
     ]
     rows = [row for _, row in sorted(ranked, key=lambda one: -one[0])]
-    if none := words.unknown_share(result.explanation):
-        rows.append([words.UNKNOWN_CAUSE, none, "", ""])
+    if none := formatting.unknown_share(result.explanation):
+        rows.append([formatting.UNKNOWN_CAUSE, none, "", ""])
     lines = [
-        words.answer_line(result.explanation),
-        *(one.text for one in words.outage_lines(result.replay.outages, foreseen=result.explanation.known)),
-        *(f"{action.kind}: {action.text} ({action.why})" for action in words.urgent(result.report.actions)),
+        formatting.answer_line(result.explanation),
+        *(
+            one.text
+            for one in formatting.outage_lines(result.replay.outages, foreseen=result.explanation.known)
+        ),
+        *(
+            f"{action.kind}: {action.text} ({action.why})"
+            for action in formatting.urgent(result.report.actions)
+        ),
         "",
         table(
             "causes, most likely first",

@@ -7,9 +7,9 @@ from textwrap import wrap
 from typing import Any
 
 from meshlab.commands.output import answer
-from meshlab.incident.report.files import content
-from meshlab.incident.report.files.content import Entry, excerpt, limited
-from meshlab.incident.report.files.summary import (
+from meshlab.incident.report.from_logs import content
+from meshlab.incident.report.from_logs.content import Entry, excerpt, limited
+from meshlab.incident.report.from_logs.summary import (
     STATUS,
     Summary,
     Times,
@@ -20,7 +20,7 @@ from meshlab.incident.report.files.summary import (
     numbered,
     read,
 )
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 from meshlab.views.terminal import told, width
 
 MOST = 12

@@ -25,16 +25,16 @@ from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.paging import PAGED, Pages
 from meshlab.emulate.aws.rules import keys
 from meshlab.emulate.aws.rules.balancers import same_load_balancer, same_target_group
+from meshlab.emulate.aws.rules.context import World
 from meshlab.emulate.aws.rules.launch import LAUNCH_RULES, zone_of
 from meshlab.emulate.aws.rules.network import NETWORK_RULES, same_association
-from meshlab.emulate.aws.rules.world import World
 from meshlab.emulate.aws.rules.zones import ZONE_RULES
 from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.emulate.aws.tokens import TokenBook, digest
 from meshlab.emulate.aws.visibility import Past, Visibility, ids
 from meshlab.emulate.aws.wire import AwsFault, Call, Reply
+from meshlab.emulate.network.api_faults import Trouble
 from meshlab.emulate.network.sockets import listening
-from meshlab.emulate.network.weather import Trouble
 from meshlab.live.aws.credentials import Credentials
 
 if TYPE_CHECKING:

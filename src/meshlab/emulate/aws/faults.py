@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from meshlab.emulate.aws.log import ACCOUNT, Entry
 from meshlab.emulate.aws.wire import AwsFault, Call
-from meshlab.emulate.network.weather import Trouble, Weather
+from meshlab.emulate.network.api_faults import Trouble, Weather
 
 
 class LostReply(Exception):

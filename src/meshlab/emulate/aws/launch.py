@@ -8,6 +8,7 @@ from typing import Any
 from meshlab.emulate.aws import wire
 from meshlab.emulate.aws.images import talos_of
 from meshlab.emulate.aws.instances import Instance
+from meshlab.emulate.aws.rules.context import World
 from meshlab.emulate.aws.rules.launch import (
     decoded_user_data,
     first_interface,
@@ -15,7 +16,6 @@ from meshlab.emulate.aws.rules.launch import (
     private_address_of,
     subnet_of,
 )
-from meshlab.emulate.aws.rules.world import World
 from meshlab.emulate.aws.wire import AwsFault, Call
 
 _NOT_OVERRIDDEN = ("LaunchTemplate", "ClientToken", "DryRun")

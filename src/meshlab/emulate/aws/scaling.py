@@ -12,7 +12,7 @@ from typing import Any
 
 from meshlab.emulate.aws import launch, wire
 from meshlab.emulate.aws.log import ACCOUNT
-from meshlab.emulate.aws.rules.world import World
+from meshlab.emulate.aws.rules.context import World
 from meshlab.emulate.aws.wire import AwsFault, Call, Reply
 from meshlab.live.aws.scaling import GROUP_TAG, SUSPENDED
 

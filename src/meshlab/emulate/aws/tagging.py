@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any
 
 from meshlab.emulate.aws.log import ACCOUNT
-from meshlab.emulate.aws.rules.world import World
+from meshlab.emulate.aws.rules.context import World
 
 
 async def get_resources(

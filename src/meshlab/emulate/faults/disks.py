@@ -6,12 +6,12 @@ import asyncio
 from contextlib import suppress
 from dataclasses import replace
 
+from meshlab.emulate.cluster import World
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered
 from meshlab.emulate.faults.machines import wipe_volumes
 from meshlab.emulate.faults.processes import child_of
 from meshlab.emulate.processes.tasks import again_and_again, end
 from meshlab.emulate.talos.facts import publish_disks
-from meshlab.emulate.world import World
 from meshlab.live.talos import resources
 from meshlab.model import MeshlabError
 

@@ -12,11 +12,11 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Any
 
+from meshlab.emulate.cluster import World
 from meshlab.emulate.faults import disks, machines, members, objects, processes, told
 from meshlab.emulate.faults.interface import Asked, Strike, Struck, named, powered
 from meshlab.emulate.network.fabric import OUTSIDE, LinkPolicy
 from meshlab.emulate.processes.tasks import end
-from meshlab.emulate.world import World
 from meshlab.model import Discovery, MeshlabError, Orchestrator, RaftGroup
 from meshlab.model.components import Service, Workload
 

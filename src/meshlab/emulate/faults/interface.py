@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.emulate.world import World
+from meshlab.emulate.cluster import World
 from meshlab.model import MeshlabError
 
 Asked = Mapping[str, Any]

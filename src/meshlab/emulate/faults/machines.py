@@ -6,10 +6,10 @@ import shutil
 from functools import partial
 from typing import Any
 
+from meshlab.emulate.cluster import World
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered
 from meshlab.emulate.kubernetes.client.client import KubeError
 from meshlab.emulate.talos.request import Request
-from meshlab.emulate.world import World
 from meshlab.model import MeshlabError, Zone
 
 

@@ -9,15 +9,15 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
+from meshlab.emulate.cluster import World
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.wire import Alarm, EtcdError, EtcdUnavailable
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refuse
 from meshlab.emulate.faults.machines import power
 from meshlab.emulate.faults.processes import end_api_server, etcd_of, start_api_server
+from meshlab.emulate.talos.environment import Flaw
 from meshlab.emulate.talos.etcd import EtcdService
 from meshlab.emulate.talos.pki import YEAR
-from meshlab.emulate.talos.site import Flaw
-from meshlab.emulate.world import World
 from meshlab.model import MeshlabError
 from meshlab.simulate.scenario.kinds.table import KINDS
 

@@ -8,12 +8,12 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
+from meshlab.emulate.cluster import World
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.kubernetes.storage.podsecurity import ENFORCE, level_of, violations
-from meshlab.emulate.world import World
 from meshlab.model import MeshlabError
 
 AGAIN_S = 0.5

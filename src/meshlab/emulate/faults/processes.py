@@ -9,11 +9,11 @@ import signal
 from functools import partial
 from typing import Any
 
+from meshlab.emulate.cluster import World
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refuse
 from meshlab.emulate.pods.pod_spec import Kind
 from meshlab.emulate.processes.processes import Child
 from meshlab.emulate.processes.tasks import again_and_again, end
-from meshlab.emulate.world import World
 from meshlab.model import MeshlabError, RaftGroup
 from meshlab.model.components import Service, Workload
 from meshlab.simulate.scenario.kinds.interface import KUBELET, process_name

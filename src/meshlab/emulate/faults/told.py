@@ -13,13 +13,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from meshlab.emulate.cluster import World
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered
 from meshlab.emulate.faults.objects import administrator, pods_of_sets
 from meshlab.emulate.faults.said import render, sayings
 from meshlab.emulate.kubernetes.controllers.base import Recorder
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.processes.tasks import end
-from meshlab.emulate.world import World
 from meshlab.incident.catalogue.interface import InjectedLog
 from meshlab.model import MeshlabError
 

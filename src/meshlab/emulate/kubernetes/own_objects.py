@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.live.talos.accepted.minors import POLICIES
+from meshlab.live.talos.config_schema.minors import POLICIES
 from meshlab.live.talos.config_view import ConfigView
 
 NAMESPACE = "kube-system"

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.emulate.talos.api import roles as talos_roles
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.live.omni import resources as types
 
 _MANAGEMENT = {

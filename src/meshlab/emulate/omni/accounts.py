@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.live._generated import omni_management_pb2
 from meshlab.live.omni.resources import ROLES
 from meshlab.live.omni.signature import SERVICE_ACCOUNT_DOMAIN, ServiceAccount

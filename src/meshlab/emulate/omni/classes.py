@@ -12,7 +12,7 @@ from typing import Any
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.omni.machines import HOLDER
 from meshlab.live.omni import resources as types
-from meshlab.model.review.versions.known import numbers
+from meshlab.review.versions.compatibility import numbers
 
 UNLIMITED = 1
 _TERM = re.compile(r"\s*(!?)([\w./-]+)\s*(?:(!?)==?\s*([\w./-]+)\s*)?")

@@ -7,8 +7,8 @@ from typing import Any
 
 from meshlab.emulate.kubespan.identity import PURPOSE_SIDEROLINK, ula_prefix
 from meshlab.emulate.omni.machines import Machines
-from meshlab.emulate.talos.api.faults import Fault
-from meshlab.emulate.talos.site import Host, Site
+from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.talos.environment import Host, Site
 from meshlab.live import private_file, rpc
 from meshlab.live._generated import siderolink_pb2
 from meshlab.live.secret import Secret

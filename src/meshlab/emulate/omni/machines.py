@@ -11,8 +11,8 @@ from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.omni.audit import kernel_line
+from meshlab.emulate.talos.environment import Host
 from meshlab.emulate.talos.request import Request
-from meshlab.emulate.talos.site import Host
 from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.omni.signed import metadata_of
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.disk import BASE62
 from meshlab.live import yaml_text
 from meshlab.live._generated import common_pb2, omni_management_pb2, omni_specs_pb2
@@ -17,7 +17,7 @@ from meshlab.live.secret import Secret
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
     from meshlab.emulate.omni.audit import AuditLog
-    from meshlab.emulate.omni.kubernetes_door import KubernetesDoor
+    from meshlab.emulate.omni.kubernetes_proxy import KubernetesDoor
     from meshlab.emulate.omni.machines import Machines
 
 management: Any = omni_management_pb2
@@ -149,7 +149,7 @@ class ManagementService:
     async def ValidateConfig(self, request: Any, context: Any, identity: str) -> Any:
         from google.protobuf.empty_pb2 import Empty
 
-        from meshlab.live.talos.accepted.validation import ConfigError, validate
+        from meshlab.live.talos.config_schema.validation import ConfigError, validate
 
         try:
             validate(request.config)

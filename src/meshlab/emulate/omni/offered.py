@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.emulate.published import releases
-from meshlab.live.talos.accepted.minors import MINORS, mismatch
-from meshlab.model.review.versions.known import numbers
+from meshlab.emulate.image_catalog import releases
+from meshlab.live.talos.config_schema.minors import MINORS, mismatch
+from meshlab.review.versions.compatibility import numbers
 
 
 def offered() -> Iterator[tuple[str, list[str]]]:

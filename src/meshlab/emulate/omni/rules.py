@@ -6,13 +6,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
+from meshlab.emulate.image_catalog import EXTENSIONS
 from meshlab.emulate.omni.classes import understood, version_conflict
 from meshlab.emulate.omni.offered import may_follow
-from meshlab.emulate.published import EXTENSIONS
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
-from meshlab.model.review.versions.known import numbers
+from meshlab.review.versions.compatibility import numbers
 
 FORBIDDEN = (
     "cluster.clusterName",

@@ -15,9 +15,10 @@ from typing import Any
 
 from meshlab.emulate.cosi.store import RESOURCE_DEFINITION, ResourceStore, definition_yaml
 from meshlab.emulate.cosi.yaml import spec_data
+from meshlab.emulate.image_catalog import EXTENSIONS
+from meshlab.emulate.network.api_faults import Trouble
 from meshlab.emulate.network.hidden import Front
 from meshlab.emulate.network.ports import free_port
-from meshlab.emulate.network.weather import Trouble
 from meshlab.emulate.omni.access import authorize
 from meshlab.emulate.omni.accounts import Accounts
 from meshlab.emulate.omni.audit import AuditLog
@@ -25,7 +26,7 @@ from meshlab.emulate.omni.clusters.cluster import OmniCluster
 from meshlab.emulate.omni.clusters.nodes import Nodes
 from meshlab.emulate.omni.joining import ProvisionService
 from meshlab.emulate.omni.kinds import KINDS
-from meshlab.emulate.omni.kubernetes_door import Behind, KubernetesDoor
+from meshlab.emulate.omni.kubernetes_proxy import Behind, KubernetesDoor
 from meshlab.emulate.omni.machines import Machines
 from meshlab.emulate.omni.management import ManagementService, new_token
 from meshlab.emulate.omni.offered import offered
@@ -33,14 +34,13 @@ from meshlab.emulate.omni.signed import guarded, metadata_of
 from meshlab.emulate.omni.state import StateService
 from meshlab.emulate.omni.talos_door import TalosDoor
 from meshlab.emulate.processes.tasks import end
-from meshlab.emulate.published import EXTENSIONS
-from meshlab.emulate.talos.api.faults import Fault
-from meshlab.emulate.talos.site import Site
+from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.talos.environment import Site
 from meshlab.live import rpc, yaml_text
 from meshlab.live._generated import cosi_resource_pb2, omni_management_pb2, omni_specs_pb2, siderolink_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.signature import InvalidSignature, ServiceAccount, verify
-from meshlab.model.review.versions.known import numbers
+from meshlab.review.versions.compatibility import numbers
 
 specs: Any = omni_specs_pb2
 

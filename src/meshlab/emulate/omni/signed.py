@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any, Protocol
 
 from meshlab.emulate.cosi.store import Conflict
-from meshlab.emulate.network.weather import Trouble
-from meshlab.emulate.talos.api.faults import Fault, from_exception, in_weather
+from meshlab.emulate.network.api_faults import Trouble
+from meshlab.emulate.talos.api.errors import Fault, from_exception, in_weather
 from meshlab.live import rpc
 
 Admit = Callable[[str, Any, Any], str]

@@ -12,7 +12,7 @@ from meshlab.emulate.omni.machines import HOLDER
 from meshlab.emulate.omni.rules import has_install_disks, insist, insist_on_unused, require_unlocked
 from meshlab.emulate.omni.signed import metadata_of
 from meshlab.emulate.omni.talos_door import TalosDoor
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.live._generated import cosi_resource_pb2
 from meshlab.live.omni import resources as types
 

@@ -8,10 +8,10 @@ from typing import Any
 from meshlab.emulate.omni.machines import Machines
 from meshlab.emulate.omni.signed import metadata_of
 from meshlab.emulate.talos.api import roles
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.server import Call
 from meshlab.emulate.talos.api.tls import Caller
-from meshlab.emulate.talos.site import Host
+from meshlab.emulate.talos.environment import Host
 from meshlab.live import rpc
 
 STATE = "cosi.resource.State"

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from meshlab.emulate.image_catalog import discontinued
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods import commands, confinement, vault_limits
 from meshlab.emulate.pods.commands import Ran, keeper_of
@@ -34,7 +35,6 @@ from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.output import Output
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.processes.tasks import end
-from meshlab.emulate.published import discontinued
 from meshlab.live import private_file
 
 _SOURCES = Path(__file__).parents[3]

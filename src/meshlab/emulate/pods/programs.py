@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import PurePosixPath
 from typing import Any
 
-from meshlab.model.reading.table import TableRow, read_table
+from meshlab.model.parsing.table import TableRow, read_table
 from meshlab.model.spec import data_file
 
 

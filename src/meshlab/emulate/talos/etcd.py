@@ -12,13 +12,13 @@ from meshlab.emulate.etcd.restore import restore
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.network.addresses import cluster_address, loopback
 from meshlab.emulate.processes.tasks import end
-from meshlab.emulate.talos.site import Flaw
+from meshlab.emulate.talos.environment import Flaw
 from meshlab.live._generated import talos_etcd_pb2
 from meshlab.live.talos import resources as types
 
 if TYPE_CHECKING:
     from meshlab.emulate.etcd.client import EtcdClient
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 etcd_pb: Any = talos_etcd_pb2
 

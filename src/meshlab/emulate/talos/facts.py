@@ -31,7 +31,7 @@ from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.extensions import SCHEMATIC_ENTRY, Extensions
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 block_pb: Any = talos_block_pb2
 cluster_pb: Any = talos_cluster_pb2

@@ -26,28 +26,28 @@ from meshlab.emulate.kubernetes.node.serving import KubeletTls
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.kubernetes.own_objects import make_missing, manifests, static_pods
-from meshlab.emulate.kubernetes.real import server as real
-from meshlab.emulate.kubernetes.real.managers import MANAGER, SCHEDULER, ManagerProcesses, beside
-from meshlab.emulate.kubernetes.real.server import ApiServerProcess, EtcdAccess
-from meshlab.emulate.kubernetes.real.static_pod import StaticPod
 from meshlab.emulate.kubernetes.server.apiserver import ApiServer, ServingTls
 from meshlab.emulate.kubernetes.server.credentials import ControlPlaneTls, Pair, client_context
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
+from meshlab.emulate.kubernetes.upstream import server as real
+from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER, ManagerProcesses, beside
+from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess, EtcdAccess
+from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.pods import Pods
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.processes.tasks import end
 from meshlab.emulate.talos import pki as machine_pki
+from meshlab.emulate.talos.environment import Running
 from meshlab.emulate.talos.node_apply import NodeApply, NodeSpec
 from meshlab.emulate.talos.node_facts import folder_of, node_facts
-from meshlab.emulate.talos.site import Running
 from meshlab.live.talos import pki
 from meshlab.live.talos.pki import CertificateAndKey
 from meshlab.model.components import Networks
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host, Site
+    from meshlab.emulate.talos.environment import Host, Site
 
 KUBELET_PORT = 10250
 SHUTDOWN_GRACE_S = 5.0

@@ -14,25 +14,25 @@ from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
+from meshlab.emulate.image_catalog import missing
 from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS
 from meshlab.emulate.kubespan.discovery import DiscoveryUnavailable
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import MeshNode
 from meshlab.emulate.processes.tasks import end
-from meshlab.emulate.published import missing
 from meshlab.emulate.talos import facts as machine_facts
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api.server import TalosApi
 from meshlab.emulate.talos.api.upgrade import schematic_of, version_of
 from meshlab.emulate.talos.disk import Disk
+from meshlab.emulate.talos.environment import Site, Stage
 from meshlab.emulate.talos.etcd import EtcdNotHere, EtcdService
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.talos.log import EventLog, KernelLog, ServiceTable, pb
 from meshlab.emulate.talos.request import Request
 from meshlab.emulate.talos.siderolink import SideroLink, is_complete, sidero_link
-from meshlab.emulate.talos.site import Site, Stage
 from meshlab.live.secret import Secret
-from meshlab.live.talos.accepted.validation import ConfigError, validate
+from meshlab.live.talos.config_schema.validation import ConfigError, validate
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.resources import ACTIVE_CONFIG, PERSISTENT_CONFIG, TALOS_TYPES
 

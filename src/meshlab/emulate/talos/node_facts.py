@@ -11,7 +11,7 @@ from meshlab.live.talos.settings import KUBERNETES_VERSION
 from meshlab.model.kept_back import kept_back
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 
 def node_facts(machine: Host, cores: int) -> NodeFacts:

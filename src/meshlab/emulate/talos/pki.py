@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.talos.site import Flaw
+from meshlab.emulate.talos.environment import Flaw
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
@@ -19,7 +19,7 @@ from meshlab.live.talos.secrets_bundle import encode
 
 if TYPE_CHECKING:
     from meshlab.emulate.etcd.member import TlsFiles
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
     from meshlab.live.talos.config_view import ConfigView
 
 MAINTENANCE_NAME = "maintenance-service.talos.dev"

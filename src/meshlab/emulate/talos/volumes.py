@@ -14,7 +14,7 @@ from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.model import units
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 MIB = 2**20
 ROOT_IMAGE = DiskSpec("loop0", 75 * MIB, transport="", model="", signature="squashfs", readonly=True)

@@ -23,8 +23,8 @@ from meshlab.incident.catalogue.interface import (
     Signature,
 )
 from meshlab.model.errors import Problem
-from meshlab.model.near import near_names
-from meshlab.model.reading import parse_yaml, read_text
+from meshlab.model.parsing import parse_yaml, read_text
+from meshlab.model.suggestions import near_names
 
 _ID = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _CHOICES = {

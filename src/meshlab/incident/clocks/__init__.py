@@ -3,6 +3,6 @@
 from __future__ import annotations
 
 from meshlab.incident.clocks.clocks import Clocks
-from meshlab.incident.clocks.settled import Settled
+from meshlab.incident.clocks.corrected_time import Settled
 
 __all__ = ["Clocks", "Settled"]

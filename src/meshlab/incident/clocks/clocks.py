@@ -9,13 +9,13 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from meshlab.incident.clocks.constraints.interface import Witness
+from meshlab.incident.clocks.constraints.table import WITNESSES
+from meshlab.incident.clocks.corrected_time import Settled
 from meshlab.incident.clocks.dates import Given
-from meshlab.incident.clocks.ledger import Ledger, Moment
-from meshlab.incident.clocks.settled import Settled
+from meshlab.incident.clocks.observations import Ledger, Moment
 from meshlab.incident.clocks.solve import ClockSolver
 from meshlab.incident.clocks.streams import Stream, Stretch
-from meshlab.incident.clocks.witnesses.interface import Witness
-from meshlab.incident.clocks.witnesses.table import WITNESSES
 from meshlab.incident.clocks.zones import QUARTER_S
 from meshlab.incident.clocks.zones import zone as zone_of
 from meshlab.incident.parse.records import Piece, Run

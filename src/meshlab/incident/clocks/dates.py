@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from meshlab.incident.clocks.days import Dated, first_year, last_year
-from meshlab.incident.clocks.ledger import Ledger, Link, Moment
+from meshlab.incident.clocks.observations import Ledger, Link, Moment
 from meshlab.incident.clocks.streams import ASIDE_S, Stream, Stretch
 from meshlab.incident.clocks.zones import Zone, quarter
 from meshlab.incident.parse.timestamps import DAY_S

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from datetime import UTC, datetime
 
-from meshlab.incident.clocks.ledger import Moment
+from meshlab.incident.clocks.observations import Moment
 from meshlab.incident.clocks.streams import Stream, dated
 from meshlab.incident.parse.timestamps import DAY_S
 

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from meshlab.incident.clocks.corrected_time import Interval
 from meshlab.incident.clocks.readings import Readings
-from meshlab.incident.clocks.settled import Interval
-from meshlab.incident.clocks.solving.agreements import Agreement
-from meshlab.incident.clocks.solving.profiles import RIGHT, Profile
-from meshlab.incident.clocks.solving.steps import Cut, Cuts, ends
-from meshlab.incident.clocks.solving.truth import NEARLY_S, Era, Key
+from meshlab.incident.clocks.solver.agreements import Agreement
+from meshlab.incident.clocks.solver.profiles import RIGHT, Profile
+from meshlab.incident.clocks.solver.reference_clocks import NEARLY_S, Era, Key
+from meshlab.incident.clocks.solver.steps import Cut, Cuts, ends
 from meshlab.incident.clocks.streams import SILENCE_S
 
 

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from meshlab.incident.clocks.dates import TimeBase
-from meshlab.incident.clocks.ledger import Ledger, Link, Moment
+from meshlab.incident.clocks.observations import Ledger, Link, Moment
 from meshlab.incident.clocks.readings import FAR, Readings
-from meshlab.incident.clocks.solving.agreements import Note
-from meshlab.incident.clocks.solving.truth import TRUE, Key
+from meshlab.incident.clocks.solver.agreements import Note
+from meshlab.incident.clocks.solver.reference_clocks import TRUE, Key
 from meshlab.incident.clocks.streams import SILENCE_S, Stream
 
 NTP_S = 0.5

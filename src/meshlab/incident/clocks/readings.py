@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
-from meshlab.incident.clocks.ledger import Moment
+from meshlab.incident.clocks.observations import Moment
 from meshlab.incident.clocks.streams import Stretch
 
 FAR = 1e11

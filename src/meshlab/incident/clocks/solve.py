@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
+from meshlab.incident.clocks.corrected_time import Interval, Settled, Shift
 from meshlab.incident.clocks.dates import Dates, Given, TimeBase
 from meshlab.incident.clocks.ends import with_its_ends
-from meshlab.incident.clocks.ledger import UTC, Ledger
 from meshlab.incident.clocks.notes import Notes
+from meshlab.incident.clocks.observations import UTC, Ledger
 from meshlab.incident.clocks.readings import Readings
-from meshlab.incident.clocks.settled import Interval, Settled, Shift
-from meshlab.incident.clocks.solving.agreements import Agreement, agreements
-from meshlab.incident.clocks.solving.offsets import close_open_bound, offsets
-from meshlab.incident.clocks.solving.profiles import RIGHT, Profile, profile
-from meshlab.incident.clocks.solving.steps import Cut, Placed, explained
-from meshlab.incident.clocks.solving.truth import TRUE, Era, Key
+from meshlab.incident.clocks.solver.agreements import Agreement, agreements
+from meshlab.incident.clocks.solver.offsets import close_open_bound, offsets
+from meshlab.incident.clocks.solver.profiles import RIGHT, Profile, profile
+from meshlab.incident.clocks.solver.reference_clocks import TRUE, Era, Key
+from meshlab.incident.clocks.solver.steps import Cut, Placed, explained
 from meshlab.incident.clocks.streams import LEAP_S, Stream, Stretch
 from meshlab.incident.clocks.summary import contradictions, proofs, told
 from meshlab.incident.clocks.uncertainty import with_its_doubts

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from meshlab.incident.clocks.corrected_time import ClockSummary, Step
 from meshlab.incident.clocks.dates import TimeBase
-from meshlab.incident.clocks.ledger import Link
+from meshlab.incident.clocks.observations import Link
 from meshlab.incident.clocks.readings import FAR
-from meshlab.incident.clocks.settled import ClockSummary, Step
-from meshlab.incident.clocks.solving.agreements import Agreement
-from meshlab.incident.clocks.solving.bounds import Widened
-from meshlab.incident.clocks.solving.profiles import Profile
-from meshlab.incident.clocks.solving.steps import Placed, ends
-from meshlab.incident.clocks.solving.truth import NEARLY_S, Era, Key, true_times
+from meshlab.incident.clocks.solver.agreements import Agreement
+from meshlab.incident.clocks.solver.bounds import Widened
+from meshlab.incident.clocks.solver.profiles import Profile
+from meshlab.incident.clocks.solver.reference_clocks import NEARLY_S, Era, Key, true_times
+from meshlab.incident.clocks.solver.steps import Placed, ends
 from meshlab.incident.clocks.streams import Stream
 from meshlab.incident.parse.timestamps import DAY_S
 

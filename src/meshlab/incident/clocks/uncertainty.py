@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from meshlab.incident.clocks.corrected_time import Interval
 from meshlab.incident.clocks.readings import FAR, NEAR_S, Readings
-from meshlab.incident.clocks.settled import Interval
-from meshlab.incident.clocks.solving.agreements import CLOSE_SLACK_S, Agreement
-from meshlab.incident.clocks.solving.profiles import Profile
-from meshlab.incident.clocks.solving.steps import Cut
-from meshlab.incident.clocks.solving.truth import RIGHT_S, Key
+from meshlab.incident.clocks.solver.agreements import CLOSE_SLACK_S, Agreement
+from meshlab.incident.clocks.solver.profiles import Profile
+from meshlab.incident.clocks.solver.reference_clocks import RIGHT_S, Key
+from meshlab.incident.clocks.solver.steps import Cut
 from meshlab.incident.clocks.streams import LEAP_S, SILENCE_S
 
 PARTNERS = 2

@@ -26,7 +26,7 @@ from meshlab.incident.collect.files.masking.masked import LONGEST, masked
 from meshlab.incident.collect.files.names import safe
 from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
 from meshlab.incident.collect.times import rfc3339
-from meshlab.live.no_way import NoWay
+from meshlab.live.errors import NoWay
 from meshlab.model import MeshlabError
 
 T = TypeVar("T")

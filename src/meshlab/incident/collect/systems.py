@@ -20,9 +20,9 @@ from meshlab.live.omni.reach import account_of
 from meshlab.live.target import Target
 from meshlab.live.vault import InitKeys
 from meshlab.model import CheckFailed, Topology
-from meshlab.provision.cluster.connections import Connections
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.state.connections import Connections
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 if TYPE_CHECKING:

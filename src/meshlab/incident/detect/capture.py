@@ -16,7 +16,7 @@ from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_
 from meshlab.incident.detect.subjects import identify
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
 from meshlab.incident.store.events import rfc3339
-from meshlab.model.reading.shapes import mappings
+from meshlab.model.parsing.coercion import mappings
 from meshlab.model.snapshot import Health, Record, Snapshot
 from meshlab.model.snapshot.health import unix_time
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from meshlab.incident.detect.bursts import bursts, finding, subject
 from meshlab.incident.detect.clocks import OFF_S, ahead, rejections, to_limit
+from meshlab.incident.detect.formatting import clock, day, times
 from meshlab.incident.detect.interface import Evidence, Finding
 from meshlab.incident.detect.subjects import failing_program
-from meshlab.incident.detect.words import clock, day, times
 from meshlab.incident.parse.timestamps import full
 from meshlab.model.units import duration
 

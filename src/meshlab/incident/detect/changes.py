@@ -7,9 +7,9 @@ from itertools import pairwise
 
 from meshlab.incident.detect.bursts import bursts, finding, grouped, subject
 from meshlab.incident.detect.etcd import members
+from meshlab.incident.detect.formatting import first_clause, short, times
 from meshlab.incident.detect.interface import Evidence, Finding, places
 from meshlab.incident.detect.machines import instances
-from meshlab.incident.detect.words import first_clause, short, times
 
 LANE = "changes"
 """The component that all changes stand with: whoever asks what changed looks at one place."""

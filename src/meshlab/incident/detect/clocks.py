@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.incident.clocks.witnesses.measured import seconds
+from meshlab.incident.clocks.constraints.measured import seconds
 from meshlab.incident.detect.bursts import bursts, finding
+from meshlab.incident.detect.formatting import clock, times
 from meshlab.incident.detect.interface import Evidence, Finding, distinct, moment, places
-from meshlab.incident.detect.words import clock, times
 from meshlab.incident.parse.timestamps import DAY_S, full
 from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration

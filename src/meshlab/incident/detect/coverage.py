@@ -9,7 +9,7 @@ from typing import Any
 
 from meshlab.incident.collect.files import NotRead
 from meshlab.incident.detect.bursts import grouped
-from meshlab.incident.detect.words import first, joined
+from meshlab.incident.detect.formatting import first, joined
 from meshlab.incident.parse.parsers.state import CHECK_KINDS
 from meshlab.model.snapshot import Detail, Outcome, Record, Snapshot
 from meshlab.model.snapshot.files.export import BUNDLE_PODS

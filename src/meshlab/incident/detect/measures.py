@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import finding, grouped, overlapping, subject
+from meshlab.incident.detect.formatting import first, joined
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, lasted
-from meshlab.incident.detect.words import first, joined
 from meshlab.incident.store.rows import Row, ordered
 from meshlab.model.states import State
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from meshlab.incident.detect.bursts import bursts, concurrent, finding, grouped, merged, split
+from meshlab.incident.detect.formatting import first, joined, times
 from meshlab.incident.detect.interface import (
     UNKNOWN,
     UNNAMED,
@@ -19,7 +20,6 @@ from meshlab.incident.detect.interface import (
     places,
 )
 from meshlab.incident.detect.values import number
-from meshlab.incident.detect.words import first, joined, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 from meshlab.model.units import duration

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from meshlab.incident.detect.bursts import grouped
+from meshlab.incident.detect.formatting import clock, first
 from meshlab.incident.detect.interface import Evidence, Finding, places
 from meshlab.incident.detect.values import number, values
-from meshlab.incident.detect.words import clock, first
 from meshlab.incident.parse.parsers.prometheus import MISSING
 from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 
 from meshlab.incident.detect.bursts import bursts, finding, grouped, subject
+from meshlab.incident.detect.formatting import first, times
 from meshlab.incident.detect.interface import Evidence, Finding, distinct, machine_of
 from meshlab.incident.detect.values import number, values
-from meshlab.incident.detect.words import first, times
 
 _NO_WAY = re.compile(r"dial \w+ \d+\.[\d.]+:\d+: connect: network is unreachable")
 BOOTS_S = 60.0

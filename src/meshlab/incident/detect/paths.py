@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from meshlab.incident.detect.bursts import finding, grouped, split
+from meshlab.incident.detect.formatting import joined, times
 from meshlab.incident.detect.interface import Evidence, Finding
 from meshlab.incident.detect.values import number
-from meshlab.incident.detect.words import joined, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
 

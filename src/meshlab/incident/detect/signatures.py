@@ -15,6 +15,7 @@ from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.catalogue.table import BUILT_IN, Catalogue, Matcher
 from meshlab.incident.detect.bursts import finding, grouped, split
 from meshlab.incident.detect.chains import nodes as chains
+from meshlab.incident.detect.formatting import first, short, times
 from meshlab.incident.detect.interface import (
     NOT_MESSAGES,
     UNKNOWN,
@@ -31,7 +32,6 @@ from meshlab.incident.detect.interface import (
 from meshlab.incident.detect.kubernetes.pods import pod_of, workload_of
 from meshlab.incident.detect.subjects import failing_program, identify
 from meshlab.incident.detect.values import whole
-from meshlab.incident.detect.words import first, short, times
 from meshlab.incident.parse.blocks import ANSI
 from meshlab.incident.store.rows import Row, ordered
 from meshlab.incident.store.search import Candidate, search

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from meshlab.incident.detect.bursts import overlapping
+from meshlab.incident.detect.formatting import first
 from meshlab.incident.detect.interface import Evidence, Finding, lasted, places
 from meshlab.incident.detect.values import number
-from meshlab.incident.detect.words import first
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 from meshlab.model.units import duration

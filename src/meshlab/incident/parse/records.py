@@ -12,9 +12,9 @@ from typing import BinaryIO, NamedTuple
 import orjson
 
 from meshlab.incident.parse.blocks import ANSI, LONGEST_LINE, Line, Lines, blocks, clean
-from meshlab.incident.parse.layouts.documents import is_empty_list, items
-from meshlab.incident.parse.layouts.interface import Block, Record
-from meshlab.incident.parse.layouts.table import LAYOUTS
+from meshlab.incident.parse.multiline.documents import is_empty_list, items
+from meshlab.incident.parse.multiline.interface import Block, Record
+from meshlab.incident.parse.multiline.table import LAYOUTS
 from meshlab.incident.parse.parsers.bare_errors import error
 from meshlab.incident.parse.parsers.fallback import unparsed
 from meshlab.incident.parse.parsers.interface import Family, LogRecord, Reader, json_object

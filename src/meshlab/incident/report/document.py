@@ -13,8 +13,8 @@ from meshlab.incident.record import Incident
 from meshlab.incident.report import counterfactuals, sections
 from meshlab.incident.report.actions import Action, actions
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, Page, blameless
+from meshlab.incident.report.formatting import UNKNOWN_CAUSE, urgent
 from meshlab.incident.report.quotes import quoted
-from meshlab.incident.report.words import UNKNOWN_CAUSE, urgent
 from meshlab.incident.store.store import FILE
 from meshlab.model import Estimate, Timeline, Topology
 from meshlab.model.units import duration

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.detect.words import short
+from meshlab.incident.detect.formatting import short
 from meshlab.incident.store.events import said_at
 from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, table
 from meshlab.reporting.blocks import Figure

@@ -16,9 +16,7 @@ from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, last_troubles
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, listing
-from meshlab.incident.report.lines import EVERY_LINE
-from meshlab.incident.report.logs import bursts
-from meshlab.incident.report.words import (
+from meshlab.incident.report.formatting import (
     ALL_SILENT,
     BUDGET,
     UNKNOWN_CAUSE,
@@ -34,6 +32,8 @@ from meshlab.incident.report.words import (
     unasked_line,
     unknown_share,
 )
+from meshlab.incident.report.lines import EVERY_LINE
+from meshlab.incident.report.logs import bursts
 from meshlab.incident.store.rows import Row
 from meshlab.model import Interval, State, Timeline
 from meshlab.model.units import duration

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.model import Event, InputError
-from meshlab.model.reading import json_lines
+from meshlab.model.parsing import json_lines
 
 ALWAYS = (-math.inf, math.inf)
 """From when to when, where nobody says."""

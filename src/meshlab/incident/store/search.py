@@ -15,7 +15,7 @@ from meshlab.incident.store.store import (
     file_ranges,
     joined,
 )
-from meshlab.model.reading.streams import matching_lines
+from meshlab.model.parsing.streams import matching_lines
 
 if TYPE_CHECKING:
     import numpy as np

@@ -17,8 +17,8 @@ from meshlab.incident.parse.names import Names
 from meshlab.incident.parse.records import LineCounts
 from meshlab.incident.store.rows import Row
 from meshlab.model import InputError
-from meshlab.model.reading import JSON
-from meshlab.model.reading.streams import Stream
+from meshlab.model.parsing import JSON
+from meshlab.model.parsing.streams import Stream
 from meshlab.model.snapshot import Coverage, Detail, Outcome, Record, Snapshot, storage
 from meshlab.model.snapshot.files import snapshot_of
 from meshlab.model.snapshot.files.export import Export, kind_of_file

@@ -14,17 +14,17 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.importers.configs.normalize import address_of, name_of, version_of
+from meshlab.importers.configs.places import PLATFORMS, place
+from meshlab.importers.defaults import complete
+from meshlab.importers.partial_spec import Part, Stated, few_enough, merge
+from meshlab.importers.possible import possible
 from meshlab.incident.parse.names import Names
 from meshlab.incident.store.events import speakers
 from meshlab.model import InputError, Topology
 from meshlab.model.components import Machine, Orchestrator, Overlay, RaftGroup, Workload
-from meshlab.model.exchange.complete import complete
-from meshlab.model.exchange.files.places import PLATFORMS, place
-from meshlab.model.exchange.files.texts import address_of, name_of, version_of
-from meshlab.model.exchange.possible import possible
-from meshlab.model.exchange.stated import Part, Stated, few_enough, merge
-from meshlab.model.reading import parse_yaml_documents
-from meshlab.model.reading.shapes import mapping, mappings, text, texts
+from meshlab.model.parsing import parse_yaml_documents
+from meshlab.model.parsing.coercion import mapping, mappings, text, texts
 from meshlab.model.snapshot import Detail, Snapshot
 from meshlab.model.spec import reference
 
@@ -116,8 +116,8 @@ def _control_plane(parts: Iterable[Part]) -> set[str]:
 
 def _from_snapshot(snapshot: Snapshot, voters: Sequence[str]) -> Stated:
     """Return the machines and the overlay network of a snapshot."""
-    from meshlab.model.exchange.files.kubernetes.nodes import stated_nodes
-    from meshlab.model.exchange.files.kubernetes.objects import Index
+    from meshlab.importers.configs.kubernetes.nodes import stated_nodes
+    from meshlab.importers.configs.kubernetes.objects import Index
 
     records = [node for node in snapshot.of("Node") if "nodeInfo" in node.status]
     records.sort(key=lambda node: (node.file, node.line))

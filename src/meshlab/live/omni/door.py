@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.live.no_way import NoWay
+from meshlab.live.errors import NoWay
 from meshlab.live.omni.addresses import Addresses
 from meshlab.live.omni.connection import connected
 from meshlab.live.omni.signature import ServiceAccount

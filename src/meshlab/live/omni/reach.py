@@ -7,10 +7,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from meshlab.live.clients import not_bound
-from meshlab.live.no_way import NoWay
+from meshlab.live.errors import NoWay
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
-from meshlab.model.reading import read_text
+from meshlab.model.parsing import read_text
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target

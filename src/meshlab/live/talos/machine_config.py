@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
-from meshlab.live.talos.accepted.minors import minor
+from meshlab.live.talos.config_schema.minors import minor
 from meshlab.live.talos.secrets_bundle import Authority, SecretsBundle, encode, pair
 from meshlab.live.talos.settings import ClusterSettings, KubeSpanSettings, NodeSettings, UserVolume
 
@@ -21,16 +21,16 @@ def machine_config(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSe
     """Write the multi-document configuration of one machine.
 
     A worker's configuration holds no CA key and nothing of etcd; a control plane's holds them all. The text is
-    checked with :func:`meshlab.live.talos.accepted.validation.validate` before it is given out.
+    checked with :func:`meshlab.live.talos.config_schema.validation.validate` before it is given out.
 
     Raises
     ------
-    meshlab.live.talos.accepted.validation.ConfigError
+    meshlab.live.talos.config_schema.validation.ConfigError
         The settings make no valid configuration; says which setting.
-    meshlab.live.talos.accepted.minors.UnknownTalos
+    meshlab.live.talos.config_schema.minors.UnknownTalos
         Nobody here knows how that Talos wants it.
     """
-    from meshlab.live.talos.accepted.validation import validate
+    from meshlab.live.talos.config_schema.validation import validate
 
     text = yaml_text.dump_all(documents(bundle, cluster, node))
     validate(text, version=cluster.talos_version)

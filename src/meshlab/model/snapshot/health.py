@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-from meshlab.model.reading.shapes import dig, mapping, mappings, number, text
+from meshlab.model.parsing.coercion import dig, mapping, mappings, number, text
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 
 Object = dict[str, Any]

@@ -7,7 +7,7 @@ from enum import IntEnum
 from functools import cached_property
 from typing import Any
 
-from meshlab.model.reading.shapes import dig, mapping, mappings, text
+from meshlab.model.parsing.coercion import dig, mapping, mappings, text
 from meshlab.model.snapshot.health import Health, condition_of, health_of
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS
 from meshlab.model.snapshot.redaction import redact

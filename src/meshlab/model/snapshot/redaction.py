@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from meshlab.model.masking.text import MASK, mask_text
-from meshlab.model.reading.shapes import mappings
+from meshlab.model.parsing.coercion import mappings
 
 KEPT_ANNOTATIONS = frozenset(
     {

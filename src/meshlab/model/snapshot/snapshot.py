@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 
-from meshlab.model.reading.shapes import mapping, text
+from meshlab.model.parsing.coercion import mapping, text
 from meshlab.model.snapshot.coverage import Coverage
 from meshlab.model.snapshot.health import Health
 from meshlab.model.snapshot.records import Detail, Key, Record, namespace_of

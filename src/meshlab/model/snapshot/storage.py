@@ -18,11 +18,11 @@ from typing import IO, Any, NamedTuple
 
 from meshlab.model.errors import InputError
 from meshlab.model.formats import check_document, marker
-from meshlab.model.reading import JSON, beyond, parse_json, text_of
-from meshlab.model.reading.limits import told
-from meshlab.model.reading.problems import without_values
-from meshlab.model.reading.shapes import texts
-from meshlab.model.reading.streams import Stream
+from meshlab.model.parsing import JSON, beyond, parse_json, text_of
+from meshlab.model.parsing.coercion import texts
+from meshlab.model.parsing.limits import told
+from meshlab.model.parsing.problems import without_values
+from meshlab.model.parsing.streams import Stream
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.records import Detail, Record
 from meshlab.model.snapshot.snapshot import Snapshot

@@ -7,8 +7,8 @@ from functools import cache
 from pathlib import Path
 
 from meshlab.model.errors import InputError
-from meshlab.model.near import near_names
-from meshlab.model.reading.files import STDIN, near_file
+from meshlab.model.parsing.files import STDIN, near_file
+from meshlab.model.suggestions import near_names
 
 _PACKAGE = Path(__file__).parents[2]
 _SPECS = ("reference", "starter")

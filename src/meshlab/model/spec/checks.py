@@ -8,13 +8,13 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 
 from meshlab.model.errors import Problem
-from meshlab.model.near import near_names
 from meshlab.model.spec import meant, workload_checks
 from meshlab.model.spec.build import link_name
 from meshlab.model.spec.doubt import Doubt
 from meshlab.model.spec.found import Found
-from meshlab.model.spec.places import Path
 from meshlab.model.spec.schema import LinkSpec, Named, Spec
+from meshlab.model.spec.source_map import Path
+from meshlab.model.suggestions import near_names
 
 _UNNAMED = re.compile(r"unnamed\.part\.\d+")
 

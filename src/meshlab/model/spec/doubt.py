@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from meshlab.model.spec.places import Path
+from meshlab.model.spec.source_map import Path
 
 
 class Doubt:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
-from meshlab.model.reading import YAML, parse_yaml, plain, read_text
+from meshlab.model.parsing import YAML, parse_yaml, plain, read_text
 from meshlab.model.spec.bundled import data_file, spec_file
 from meshlab.model.topology import Topology
 
@@ -30,8 +30,8 @@ def parse(text: str, file: str = "<spec>") -> Topology:
     """Gives the Topology of a spec given as text; `file` is what problems are reported against."""
     from meshlab.model.spec.build import topology
     from meshlab.model.spec.checks import check
-    from meshlab.model.spec.places import Places
     from meshlab.model.spec.repair import Repair
+    from meshlab.model.spec.source_map import Places
 
     root = parse_yaml(text, file)
     if not isinstance(root, dict):

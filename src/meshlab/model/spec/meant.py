@@ -9,8 +9,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from meshlab.model.spec.found import Found
-from meshlab.model.spec.places import Path
 from meshlab.model.spec.schema import Part, Spec
+from meshlab.model.spec.source_map import Path
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 from typing import Any
 
-from meshlab.model.reading import is_text
+from meshlab.model.parsing import is_text
 
 WIDTH = 1 << 20
 """Characters of a line: none is broken."""

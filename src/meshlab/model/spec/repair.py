@@ -12,10 +12,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, get_args, get_origin
 
 from meshlab.model.errors import Problem
-from meshlab.model.near import near_names
 from meshlab.model.spec.doubt import Doubt
-from meshlab.model.spec.places import Path, Places
 from meshlab.model.spec.schema import Spec
+from meshlab.model.spec.source_map import Path, Places
+from meshlab.model.suggestions import near_names
 
 if TYPE_CHECKING:
     from pydantic import BaseModel

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.constraints import TOPOLOGY_KEYS
-from meshlab.model.near import near_names
 from meshlab.model.spec.found import Found
-from meshlab.model.spec.places import Path
 from meshlab.model.spec.schema import MAX_PODS, ApplicationSpec, Spec
+from meshlab.model.spec.source_map import Path
+from meshlab.model.suggestions import near_names
 
 
 def entries(spec: Spec) -> Iterator[tuple[Path, ApplicationSpec]]:

@@ -10,7 +10,7 @@ from typing import Any
 from meshlab.model.distribution import Distribution, Estimate
 from meshlab.model.errors import InputError
 from meshlab.model.formats import check_document
-from meshlab.model.reading import parse_json
+from meshlab.model.parsing import parse_json
 from meshlab.parameters.table import Parameter, parse_distribution, write_distribution
 
 FORMAT = "meshlab-calibration-1"

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import read_text
+from meshlab.model.parsing import read_text
 from meshlab.parameters.calibration.histogram import Histogram
 
 Labels = frozenset[tuple[str, str]]

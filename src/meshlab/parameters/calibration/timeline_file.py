@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, TypeGuard
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.reading import JSON, parse_json, parse_yaml, read_text
+from meshlab.model.parsing import JSON, parse_json, parse_yaml, read_text
 from meshlab.model.states import State
 from meshlab.model.timeline import LAST_EPOCH, Timeline
 from meshlab.parameters.calibration.histories import History
@@ -35,7 +35,7 @@ def parse_history(text: str, file: str) -> History:
         raise InputError.single(file, "not a timeline: origin, horizon_s and intervals are required", "", 1)
     problems = list(_problems(data))
     if problems:
-        from meshlab.model.spec.places import Places
+        from meshlab.model.spec.source_map import Places
 
         places = Places(file, parse_yaml(text, file))
         raise InputError(

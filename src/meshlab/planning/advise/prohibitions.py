@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from meshlab.model import Topology
 from meshlab.planning.advise.situation import Situation
 from meshlab.planning.advise.words import either, joined
-from meshlab.simulate.run.standing import raft_standing
+from meshlab.simulate.run.steady_state import raft_standing
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ from math import comb
 
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.components import Component, Reliability
-from meshlab.simulate.run.standing import raft_standing
+from meshlab.simulate.run.steady_state import raft_standing
 
 YEAR = 31_557_600.0
 _MOST_LOOKED_AT = 1_000

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from meshlab.model import Topology
-from meshlab.model.plain_text import listed
-from meshlab.simulate.run.standing import WorkloadState, workload_states
+from meshlab.model.sanitize import listed
+from meshlab.simulate.run.steady_state import WorkloadState, workload_states
 
 _OUT_OF_SERVICE = (
     "bring the node back, or confirm that it is powered off and run `kubectl taint node NODE "

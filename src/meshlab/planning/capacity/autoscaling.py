@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from meshlab.model import Topology
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
 
 
 def autoscaling_warning(topology: Topology, domains: Sequence[str]) -> str:

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
 from meshlab.model.inputs import Measurement
-from meshlab.model.review.interface import stated
 from meshlab.planning.capacity.fits import data_disk, disk_of_data
 from meshlab.planning.capacity.needs import ETCD, Needs
 from meshlab.planning.clients import Kind, kind_of
+from meshlab.planning.sampling import Worlds
 from meshlab.planning.tables import traffic
 from meshlab.planning.usage.limits import (
     ETCD_QUOTA,
@@ -22,13 +22,13 @@ from meshlab.planning.usage.limits import (
     resource_name,
 )
 from meshlab.planning.usage.sampling import line_at, sampled
-from meshlab.planning.worlds import Worlds
+from meshlab.review.interface import stated
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.cost.draws import Draws
+    from meshlab.planning.cost.price_sampling import Draws
 
     Samples = NDArray[np.float64]
 

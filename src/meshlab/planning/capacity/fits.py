@@ -10,8 +10,6 @@ from ipaddress import ip_network
 
 from meshlab.model import Disk, Machine, Topology, Workload
 from meshlab.model.profiles import CHAINS, PROFILES
-from meshlab.model.review.interface import stated
-from meshlab.model.review.storage.disks import data_disks
 from meshlab.model.scheduling import Placement
 from meshlab.model.scheduling.compiled import UNREAD
 from meshlab.model.scheduling.placement import place_on_ready_nodes
@@ -20,6 +18,8 @@ from meshlab.model.scope import NODES, scope_of
 from meshlab.model.units import rate, size
 from meshlab.planning.capacity.needs import Need, Needs
 from meshlab.planning.tables import SCALE, Row, disks
+from meshlab.review.interface import stated
+from meshlab.review.storage.disks import data_disks
 
 Media = Mapping[tuple[str, str], Row]
 Loads = Sequence[tuple[Workload, int]]

@@ -11,14 +11,14 @@ from meshlab.model import Estimate, Topology
 from meshlab.model.units import size
 from meshlab.planning.capacity.claims import DAY, Claim, claims
 from meshlab.planning.capacity.fits import need
+from meshlab.planning.sampling import WORLDS, Worlds
 from meshlab.planning.tables import growth, rests_on
-from meshlab.planning.worlds import WORLDS, Worlds
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.cost.draws import Draws
+    from meshlab.planning.cost.price_sampling import Draws
 
 
 @dataclass(frozen=True)
@@ -157,7 +157,7 @@ def prospects(
 
 def each_prospect(topology: Topology, samples: int, seed: int, day: date | None) -> Iterator[Prospect]:
     """Yield the `prospects` one at a time, so that their samples need not all be in memory."""
-    from meshlab.planning.cost.draws import Draws
+    from meshlab.planning.cost.price_sampling import Draws
 
     for claim in claims(topology, Worlds(growth(topology), samples, seed, day), Draws(samples, seed)):
         yield _prospect(claim, f"{samples} samples, seed {seed}")

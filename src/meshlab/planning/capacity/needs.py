@@ -8,7 +8,7 @@ from datetime import date
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.scheduling.nodes import reserved, system_pods
 from meshlab.planning.clients import Kind, kind_of
-from meshlab.planning.day import today
+from meshlab.planning.reference_date import today
 from meshlab.planning.tables import SCALE, Row, growth, needs
 
 ETCD = Kind("etcd")

@@ -17,11 +17,11 @@ from meshlab.planning import tables
 from meshlab.planning.capacity.autoscaling import autoscaling_warning
 from meshlab.planning.capacity.needs import Needs
 from meshlab.planning.clients import kind_of
-from meshlab.planning.day import today
-from meshlab.planning.figures import RELATIVE, SCALE
 from meshlab.planning.progress import Progress, Steps
+from meshlab.planning.reference_date import today
+from meshlab.planning.sampling import triangle
+from meshlab.planning.table_validation import RELATIVE, SCALE
 from meshlab.planning.usage.sampling import line_at, score
-from meshlab.planning.worlds import triangle
 
 MAX_DAYS = 36_525
 DOMAINS = ("node", "host", "zone")

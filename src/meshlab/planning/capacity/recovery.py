@@ -11,8 +11,8 @@ from meshlab.parameters import Parameters
 from meshlab.planning.capacity.claims import WIREGUARD_RATE
 from meshlab.planning.capacity.needs import ETCD
 from meshlab.planning.clients import kind_of
+from meshlab.planning.sampling import WORLDS, Worlds
 from meshlab.planning.tables import growth
-from meshlab.planning.worlds import WORLDS, Worlds
 
 HOUR = 3_600.0
 

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Disk, Machine, Topology
 from meshlab.model.components import LoadBalancer
-from meshlab.model.review.interface import stated
 from meshlab.planning.cost.line import (
     EBS,
     GB,
@@ -23,9 +22,10 @@ from meshlab.planning.cost.line import (
 )
 from meshlab.planning.cost.traffic import Flow, flows
 from meshlab.planning.tables import SCALE, disks
+from meshlab.review.interface import stated
 
 if TYPE_CHECKING:
-    from meshlab.planning.cost.draws import Draws
+    from meshlab.planning.cost.price_sampling import Draws
 
 
 def aws_lines(topology: Topology, draws: Draws) -> Iterator[Line]:

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Estimate, Machine, Topology
 from meshlab.model.components import Host
-from meshlab.model.review.interface import names
 from meshlab.planning.cost.aws import aws_lines
 from meshlab.planning.cost.clouds import cloud_lines
-from meshlab.planning.cost.draws import Draws
 from meshlab.planning.cost.line import GIB, TABLE, Line, has_own_price, hourly, unpriced
+from meshlab.planning.cost.price_sampling import Draws
 from meshlab.planning.cost.rack import rack_lines
-from meshlab.planning.worlds import WORLDS
+from meshlab.planning.sampling import WORLDS
+from meshlab.review.interface import names
 
 if TYPE_CHECKING:
     import numpy as np

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from meshlab.model import Topology
 from meshlab.planning.assumed import assumed
 from meshlab.planning.cost.bill import monthly_total
-from meshlab.planning.cost.draws import Draws
 from meshlab.planning.cost.line import EBS, has_own_price, paid_at, region_of
+from meshlab.planning.cost.price_sampling import Draws
 from meshlab.planning.cost.rack import colocated
 from meshlab.planning.inputs import table_notes
 from meshlab.planning.tables import PRICED_REGION, priced_in, prices

@@ -10,7 +10,7 @@ from meshlab.model import Topology
 from meshlab.planning.cost.line import TABLE, Line, hourly, list_priced, region_of, unpriced
 
 if TYPE_CHECKING:
-    from meshlab.planning.cost.draws import Draws
+    from meshlab.planning.cost.price_sampling import Draws
 
 
 def cloud_lines(topology: Topology, draws: Draws) -> Iterator[Line]:

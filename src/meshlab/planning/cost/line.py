@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.cost.draws import Draws
+    from meshlab.planning.cost.price_sampling import Draws
 
 HOURS_PER_MONTH = 730.5
 GB = 1e9

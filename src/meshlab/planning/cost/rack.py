@@ -7,12 +7,12 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, MachineGroup, Topology
-from meshlab.model.review.interface import stated
 from meshlab.planning.cost.line import GIB, TABLE, Line, hourly, list_priced, paid_at, unpriced
 from meshlab.planning.cost.traffic import sent_by
+from meshlab.review.interface import stated
 
 if TYPE_CHECKING:
-    from meshlab.planning.cost.draws import Draws
+    from meshlab.planning.cost.price_sampling import Draws
 
 INCLUDED_MEMORY = {"16-cores": 128 * GIB, "32-cores": 512 * GIB}
 """What a server of the price table comes with, bytes (prices.csv, server-16-cores and server-32-cores)."""

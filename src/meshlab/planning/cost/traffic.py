@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.cost.draws import Draws
+    from meshlab.planning.cost.price_sampling import Draws
 
 MONTH = 2_629_800.0
 """Seconds in a month: a twelfth of a Julian year."""

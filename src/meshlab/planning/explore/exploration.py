@@ -8,8 +8,7 @@ from datetime import date
 from typing import Any, cast
 
 from meshlab.model import InputError, Topology, UnknownComponent
-from meshlab.model.meeting import stranded
-from meshlab.planning.day import today
+from meshlab.model.reachability import stranded
 from meshlab.planning.explore.data_centre import switches
 from meshlab.planning.explore.designs import Design, designs
 from meshlab.planning.explore.dimensions import DIMENSIONS, dimensions
@@ -19,7 +18,8 @@ from meshlab.planning.explore.measures import DAYS_PER_MONTH, Measurer, Measures
 from meshlab.planning.explore.recommendation import Recommendation, recommend
 from meshlab.planning.explore.sizing import Sizing, WorkerChange, size_workers, unbilled
 from meshlab.planning.progress import Progress, Steps
-from meshlab.planning.worlds import WORLDS
+from meshlab.planning.reference_date import today
+from meshlab.planning.sampling import WORLDS
 
 
 @dataclass(frozen=True)

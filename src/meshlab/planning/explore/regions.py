@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 
 from meshlab.model import Distribution, InputError, Link, Reliability, Site, Topology, Zone
-from meshlab.model.reading.table import TableRow, read_table
+from meshlab.model.parsing.table import TableRow, read_table
 from meshlab.model.spec import data_file
 from meshlab.planning.explore.control_plane import over_zones
 from meshlab.planning.latency.timers import advised

@@ -21,11 +21,11 @@ from meshlab.planning.capacity.projection import (
     without_a_loss,
 )
 from meshlab.planning.cost.bill import monthly_worlds
-from meshlab.planning.cost.draws import Draws
-from meshlab.planning.day import today
+from meshlab.planning.cost.price_sampling import Draws
 from meshlab.planning.explore import workers
 from meshlab.planning.explore.limits import CONFIDENCE, Rejected
 from meshlab.planning.progress import Progress, Steps
+from meshlab.planning.reference_date import today
 
 _MAX_POOLS = 3
 _PRICE_SAMPLES = 4_000

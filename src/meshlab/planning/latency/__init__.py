@@ -15,7 +15,7 @@ from meshlab.planning.latency.requests import REQUESTS, NoSuchRequest, walk
 from meshlab.planning.latency.stretch import stretched
 from meshlab.planning.latency.timers import Timers, advised, timers
 from meshlab.planning.latency.tunnel import TunnelCost, tunnel_cost
-from meshlab.planning.worlds import WORLDS
+from meshlab.planning.sampling import WORLDS
 
 __all__ = [
     "REQUESTS",

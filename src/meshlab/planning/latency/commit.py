@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Estimate, Topology
 from meshlab.planning.latency.network import WIREGUARD_DELAY, Ways
-from meshlab.planning.worlds import WORLDS
+from meshlab.planning.sampling import WORLDS
 
 if TYPE_CHECKING:
     import numpy as np

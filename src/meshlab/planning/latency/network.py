@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.model import Distribution, Topology
-from meshlab.model.meeting import never_meet
+from meshlab.model.reachability import never_meet
 from meshlab.planning.latency.all_pairs import NEIGHBOUR, relayed_ways
 from meshlab.planning.latency.hops import Hop, Latency, latency_of
 

@@ -11,8 +11,8 @@ from meshlab.planning.latency.commit import commit_at_rest, commit_under_load, l
 from meshlab.planning.latency.hops import Hop
 from meshlab.planning.latency.network import Ways
 from meshlab.planning.latency.queueing import Queue
+from meshlab.planning.sampling import triangle
 from meshlab.planning.tables import Row, latencies
-from meshlab.planning.worlds import triangle
 
 if TYPE_CHECKING:
     import numpy as np

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from meshlab.model import Link, Overlay, Topology
-from meshlab.planning.worlds import WORLDS
+from meshlab.planning.sampling import WORLDS
 
 
 @dataclass(frozen=True)

@@ -9,13 +9,12 @@ from datetime import date
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Topology
-from meshlab.planning.day import today
 from meshlab.planning.progress import Progress, Steps, with_ticks
-from meshlab.planning.worlds import WORLDS
+from meshlab.planning.reference_date import today
+from meshlab.planning.sampling import WORLDS
 
 if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
-    from meshlab.model.review import Finding
     from meshlab.model.scheduling.redundancy import Loss
     from meshlab.planning.advise import Advice
     from meshlab.planning.capacity import Fit, Recovery
@@ -23,6 +22,7 @@ if TYPE_CHECKING:
     from meshlab.planning.explore.sizing import Sizing
     from meshlab.planning.latency import CommitLatency, Latency
     from meshlab.planning.report.dates import Runout
+    from meshlab.review import Finding
 
 TWO_YEARS = 730 * 86_400.0
 STEPS = 56
@@ -127,7 +127,6 @@ _QUESTIONS = (
 
 def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> Answers:
     from meshlab.availability import availability
-    from meshlab.model.review import review
     from meshlab.model.scheduling import n_plus_one
     from meshlab.planning.advise import advise
     from meshlab.planning.capacity import fits, recoveries
@@ -135,6 +134,7 @@ def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> An
     from meshlab.planning.explore.sizing import size_workers
     from meshlab.planning.latency import REQUESTS, NoSuchRequest, commit_latency, latency
     from meshlab.planning.report.dates import runouts
+    from meshlab.review import review
 
     samples, seed = asked.samples, asked.seed
     requests = []

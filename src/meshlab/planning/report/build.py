@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.planning.explore import Exploration
-from meshlab.planning.report import words
+from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters import demand, money, redundancy, standing
 from meshlab.planning.report.chapters.conclusion import conclusion, decision, proposals
@@ -66,7 +66,7 @@ def capacity_plan(
 
 def asked(a: Answers, s: Sources, note: str) -> Line:
     """What the plan was asked for."""
-    horizon = words.span(a.horizon)
+    horizon = formatting.span(a.horizon)
     basis = s.basis("asked", s.asked("horizon", horizon))
     worlds = s.basis("asked", s.asked("samples and seed", f"{a.samples:,} samples, seed {a.seed}"))
     told = numbered(f", changed: {note}", s.basis("asked", s.asked("changes", note))) if note else ()
@@ -89,11 +89,11 @@ def drawn(a: Answers, s: Sources) -> Section:
     counted = s.basis("asked", s.stated("components", f"{len(t.components)} components"))
     masters, workers = len(t.control_plane), len(t.workers)
     line: Line = (
-        Number(words.counted(masters, "control-plane node"), counted),
+        Number(formatting.counted(masters, "control-plane node"), counted),
         " and ",
-        Number(words.counted(workers, "worker"), counted),
+        Number(formatting.counted(workers, "worker"), counted),
         f" in {', '.join(site.name for site in t.sites)}, running ",
-        Number(words.counted(len(t.all_workloads), "workload"), counted),
+        Number(formatting.counted(len(t.all_workloads), "workload"), counted),
         ".",
     )
     return Section("Cluster design", (Sentence(line), Figure("design", ("Machines and network links",))))

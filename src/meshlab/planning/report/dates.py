@@ -8,8 +8,8 @@ from datetime import date
 from meshlab.model import Topology
 from meshlab.planning.capacity import Resource
 from meshlab.planning.capacity.forecast import prospects
+from meshlab.planning.sampling import WORLDS
 from meshlab.planning.whatif.growth import grown_from, sooner
-from meshlab.planning.worlds import WORLDS
 
 
 @dataclass(frozen=True)

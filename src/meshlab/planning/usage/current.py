@@ -7,8 +7,8 @@ from contextlib import suppress
 
 import numpy as np
 
-from meshlab.model.reading import cells
-from meshlab.model.reading.shapes import dig, mappings, text
+from meshlab.model.parsing import cells
+from meshlab.model.parsing.coercion import dig, mappings, text
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.model.units import quantity
 from meshlab.planning.usage.series import METRICS_API, Series, Usage

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
 from meshlab.model.inputs import Measurement
-from meshlab.model.review.interface import stated
+from meshlab.review.interface import stated
 
 SHARED = "shared file system"
 """The `part` of a volume far larger than its claim: NFS and local volumes report their whole file system."""

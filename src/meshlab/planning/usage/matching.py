@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
-from meshlab.model.near import near_names
+from meshlab.model.suggestions import near_names
 from meshlab.planning.usage.series import Series
 from meshlab.prometheus.clusters import is_cluster_label
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.worlds import Worlds
+    from meshlab.planning.sampling import Worlds
 
 _Z95 = NormalDist().inv_cdf(0.95)
 

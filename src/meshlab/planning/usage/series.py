@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.reading import cells, parse_json_documents, read_bytes
-from meshlab.model.reading.table import CsvTable, TableRow, decode_table, parse_table, raise_problems
+from meshlab.model.parsing import cells, parse_json_documents, read_bytes
+from meshlab.model.parsing.table import CsvTable, TableRow, decode_table, parse_table, raise_problems
 from meshlab.planning.usage.trend import Values
 from meshlab.prometheus.client import response_warnings
 from meshlab.prometheus.clusters import REPLICA_LABELS, is_cluster_label, label_key

@@ -8,7 +8,7 @@ from dataclasses import replace
 from meshlab.model import Topology
 from meshlab.planning.capacity import Resource
 from meshlab.planning.capacity.forecast import Prospect, prospects
-from meshlab.planning.worlds import WORLDS
+from meshlab.planning.sampling import WORLDS
 
 
 def grown(

@@ -9,10 +9,10 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
+from meshlab.planning.sampling import WORLDS
 from meshlab.planning.whatif.against import held_against
 from meshlab.planning.whatif.change import Change, changed
 from meshlab.planning.whatif.growth import grown_from
-from meshlab.planning.worlds import WORLDS
 
 if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
@@ -71,9 +71,9 @@ class Quick:
         seed: int = 0,
         day: date | None = None,
     ) -> None:
-        from meshlab.planning.cost.draws import Draws
+        from meshlab.planning.cost.price_sampling import Draws
+        from meshlab.planning.sampling import Worlds
         from meshlab.planning.tables import growth
-        from meshlab.planning.worlds import Worlds
 
         self.topology = topology
         self.worlds, self.few, self.seed = worlds, few, seed

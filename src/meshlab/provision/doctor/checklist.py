@@ -11,14 +11,13 @@ from typing import Any
 from meshlab.live.checks import CheckResult, Status, check_version
 from meshlab.live.target import Target
 from meshlab.model import InputError, MeshlabError, Topology
-from meshlab.model.review.versions.known import image, written
 from meshlab.provision.adopt import adopted
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.connections import KUBECONFIG
 from meshlab.provision.doctor.machines import rack_checks, volume_checks
+from meshlab.provision.observed_state import situation_of
 from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
 from meshlab.provision.plan.plan import Action, Plan
-from meshlab.provision.situation import situation_of
+from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems.aws.preflight import aws_checks
 from meshlab.provision.systems.aws.reaching import insist_on_a_way
 from meshlab.provision.systems.context import Context
@@ -29,6 +28,7 @@ from meshlab.provision.systems.talos.layout import check_volume_sizes
 from meshlab.provision.systems.talos.sizes import assumed_sizes
 from meshlab.provision.systems.vault.seal import seal_checks
 from meshlab.provision.unapplied import unencrypted_volumes
+from meshlab.review.versions.compatibility import image, written
 
 Checks = Callable[[Context, Draft], Iterable[CheckResult]]
 _ORDER = ("fail", "unknown", "pass")

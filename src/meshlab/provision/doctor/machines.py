@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from meshlab.live.checks import CheckResult
 from meshlab.live.talos.errors import TalosError
 from meshlab.model import Machine
-from meshlab.model.review.versions.known import numbers
+from meshlab.provision.observed_state import insisted
 from meshlab.provision.plan.draft import Draft
-from meshlab.provision.situation import insisted
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos import disks
 from meshlab.provision.systems.talos.calls import LOOK_S, Answer, answers, not_heard
+from meshlab.review.versions.compatibility import numbers
 
 WAIT_S = 10.0
 """How long an unresponsive machine is retried."""

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from meshlab.live.checks import CheckResult
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, Topology
-from meshlab.model.near import near_names
-from meshlab.provision.cluster.approval import approve, consume, split_phrase
-from meshlab.provision.cluster.bound import missing_clients
-from meshlab.provision.cluster.workspace import Workspace
+from meshlab.model.suggestions import near_names
 from meshlab.provision.doctor.checklist import Checklist, check_plan, cluster_exists
 from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.state.approval import approve, consume, split_phrase
+from meshlab.provision.state.bound import missing_clients
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.disks import OccupiedDisk
 

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import json
 
+from meshlab.importers.configs.omni_template import CLASSES
 from meshlab.live import yaml_text
 from meshlab.live.omni import install_disks, labelled
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.exchange.files.omni_template import CLASSES
-from meshlab.model.review.versions.known import numbers
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.aws import terraform
 from meshlab.provision.plan.draft import Mode
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.omni import rendering
 from meshlab.provision.systems.talos.configuration import cluster_settings, node_settings
+from meshlab.review.versions.compatibility import numbers
 
 AWS, OMNI, KUBERNETES = "aws.tf.json", "omni-template.yaml", "kubernetes.yaml"
 _APPLY = "# Before the template: omnictl apply -f FILE. It replaces the labels that these machines have.\n"

@@ -10,11 +10,11 @@ from meshlab.live import yaml_text
 from meshlab.model import Topology
 from meshlab.provision.guard import observed
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run import keepers
+from meshlab.provision.run import lease_backends
 from meshlab.provision.systems.aws.access.policy import lease_statement, split_policy
-from meshlab.provision.systems.aws.planned import policy as iam
+from meshlab.provision.systems.aws.steps import policy as iam
 from meshlab.provision.systems.operations import operation_for
-from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Right, on_kubernetes
 
 IAM, RBAC, VAULT = "iam.json", "rbac.yaml", "vault.hcl"
 NAME = "meshlab"
@@ -27,7 +27,7 @@ _PLANNING = on_kubernetes("list", "nodes") | on_kubernetes("list", "persistentvo
 def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
     """Return the policies that a plan needs, by file name. A long IAM policy continues in ``iam-2.json``."""
     needed, document = rights(plan, topology), iam(plan, region)
-    if keepers.asks_the_account(plan, topology):
+    if lease_backends.asks_the_account(plan, topology):
         document["Statement"].append(lease_statement(plan.cluster, region).to_dict())
     objects = rbac(needed)
     # No Namespace is among the objects: `kubectl delete -f` of this file would take all that is in it.
@@ -51,7 +51,7 @@ def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
 def rights(plan: Plan, topology: Topology) -> set[Right]:
     """Gives all that making and running a plan takes: its steps, the guard's look at the voters, the turn."""
     of_steps = {right for step in plan for right in operation_for(step).rights()}
-    return of_steps | observed.rights(plan, topology) | keepers.RIGHTS | _PLANNING
+    return of_steps | observed.rights(plan, topology) | lease_backends.RIGHTS | _PLANNING
 
 
 def rbac(needed: Collection[Right]) -> list[dict[str, Any]]:

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from meshlab.model import Topology
 from meshlab.provision.guard.course import founded, given_up
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.outcome import StepFailed

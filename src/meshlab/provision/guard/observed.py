@@ -9,17 +9,17 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from meshlab.live.no_way import NoWay
+from meshlab.live.errors import NoWay
 from meshlab.live.target import Target
 from meshlab.model import RaftGroup, Topology
 from meshlab.model.snapshot import Outcome, Record
-from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members, Membership, raft_groups
 from meshlab.provision.guard.rule import Verdict
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Right, on_kubernetes
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.calls import peer_hosts
 
@@ -140,8 +140,8 @@ class Observed:
         """Lists Vault's pods. One lost answer must not hide a sealed one: a server that is there is asked again."""
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.kubernetes_snapshot import list_kind
-        from meshlab.provision.cluster.strongbox import StrongboxError
         from meshlab.provision.manifests.vault import NAMESPACE
+        from meshlab.provision.state.secret_store import StrongboxError
 
         denied = "the quorum guard was denied access to Vault"
         try:

@@ -111,7 +111,7 @@ def _said(case: Case, lost: Collection[str]) -> str:
 
 
 def _consequences(membership: Membership, down: set[str]) -> str:
-    from meshlab.model.plain_text import listed
+    from meshlab.model.sanitize import listed
     from meshlab.simulate import standing
 
     topology = membership.topology

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.maintenance.back import machine_recovered, record_workloads
 from meshlab.provision.maintenance.reboot import reboot_step
+from meshlab.provision.maintenance.rejoin_waits import machine_recovered, record_workloads
 from meshlab.provision.maintenance.retire import CALL
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
 
 WAY_TO_THE_TIME = "Check that the spec's `time-servers` are applied and reachable on UDP 123."
 

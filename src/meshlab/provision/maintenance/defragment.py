@@ -6,15 +6,15 @@ from collections.abc import Mapping
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
+from meshlab.provision.observed_state import Situation, of_each
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation, of_each
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.talos.planned import VOTERS
-from meshlab.provision.systems.talos.upkeep.space import FULL, Room, room
+from meshlab.provision.systems.talos.maintenance.space import FULL, Room, room
+from meshlab.provision.systems.talos.steps import VOTERS
 
 DEFAULT_QUOTA = 2.0 * 2**30
 CALL = Takes(3.0, 0.6, 0.3)

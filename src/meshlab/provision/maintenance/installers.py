@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 
 from meshlab.live.talos.extensions import read_extensions
 from meshlab.model import InputError, Machine, Topology
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
+from meshlab.provision.observed_state import of_each
 from meshlab.provision.plan.draft import CannotPlan, Mode
-from meshlab.provision.situation import of_each
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.omni.upgrading import NOT_FROM_FACTORY
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors

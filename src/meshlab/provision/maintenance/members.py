@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.maintenance.back import (
+from meshlab.provision.maintenance.rejoin_waits import (
     control_plane_back,
     machine_ready,
     pods_back,
@@ -19,14 +19,14 @@ from meshlab.provision.maintenance.back import (
 )
 from meshlab.provision.maintenance.retire import CALL
 from meshlab.provision.maintenance.room import insist_on_nothing_to_lose
-from meshlab.provision.maintenance.saving import save_etcd
+from meshlab.provision.maintenance.snapshots import save_etcd
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
 from meshlab.provision.systems.talos.calls import Roll, Stranger, answers
-from meshlab.provision.systems.talos.planned import REBOOT, VOTERS
+from meshlab.provision.systems.talos.steps import REBOOT, VOTERS
 
 _STRANGER = "etcd/stranger-"
 

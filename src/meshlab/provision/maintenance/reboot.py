@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
-from meshlab.provision.maintenance.back import (
+from meshlab.provision.maintenance.rejoin_waits import (
     control_plane_back,
     machine_ready,
     machine_recovered,
@@ -15,12 +15,12 @@ from meshlab.provision.maintenance.back import (
     record_workloads,
     workloads_recovered,
 )
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
-from meshlab.provision.systems.talos.planned import REBOOT
+from meshlab.provision.systems.talos.steps import REBOOT
 
 
 def plan_reboot(

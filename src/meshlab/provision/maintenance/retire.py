@@ -6,16 +6,16 @@ from collections.abc import Collection, Iterable, Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
-from meshlab.provision.maintenance.back import record_workloads, workloads_recovered
+from meshlab.provision.maintenance.rejoin_waits import record_workloads, workloads_recovered
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
 from meshlab.provision.systems.aws.addresses import leaves_name_step, own_name
-from meshlab.provision.systems.aws.planned import remove_instance
-from meshlab.provision.systems.talos.planned import RESET, VOTERS
+from meshlab.provision.systems.aws.steps import remove_instance
+from meshlab.provision.systems.talos.steps import RESET, VOTERS
 
 DRAIN = Takes(60.0, 0.7, 6.0)
 CALL = Takes(1.0, 0.5, 0.3)

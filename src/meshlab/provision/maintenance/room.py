@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.maintenance.back import machine_recovered, record_workloads
-from meshlab.provision.maintenance.saving import save_etcd
+from meshlab.provision.maintenance.rejoin_waits import machine_recovered, record_workloads
+from meshlab.provision.maintenance.snapshots import save_etcd
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
-from meshlab.provision.systems.talos.planned import REBOOT
-from meshlab.provision.systems.talos.upkeep.troubles import FULL, OF_THE_SYSTEM
+from meshlab.provision.systems.talos.maintenance.node_health import FULL, OF_THE_SYSTEM
+from meshlab.provision.systems.talos.steps import REBOOT
 
 OF_A_WORKLOAD = (
     "the workload will crash when it cannot write. Prune its data with its own tools or use a larger disk; never"

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from meshlab.model import LiveError, Machine, Topology
-from meshlab.model.review.versions.known import numbers
-from meshlab.provision.situation import insisted, of_each
+from meshlab.provision.observed_state import insisted, of_each
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.reading import read_kinds
 from meshlab.provision.systems.kubernetes.upgrading import own_pods
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
+from meshlab.review.versions.compatibility import numbers
 
 
 @dataclass(frozen=True)

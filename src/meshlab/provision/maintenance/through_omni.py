@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from meshlab.model import Machine, State
-from meshlab.provision.maintenance.back import chain_settings, record_workloads, workloads_recovered
+from meshlab.provision.maintenance.rejoin_waits import chain_settings, record_workloads, workloads_recovered
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.systems.chains.planned import SERVES
 from meshlab.provision.systems.chains.pods import names
-from meshlab.provision.systems.kubernetes.planned import API, apply
-from meshlab.provision.systems.talos.planned import VOTERS as ETCD_VOTERS
+from meshlab.provision.systems.chains.steps import SERVES
+from meshlab.provision.systems.kubernetes.steps import API, apply
 from meshlab.provision.systems.talos.rebooting import installs_beside
-from meshlab.provision.systems.vault.planned import VOTERS as VAULT_VOTERS
+from meshlab.provision.systems.talos.steps import VOTERS as ETCD_VOTERS
+from meshlab.provision.systems.vault.steps import VOTERS as VAULT_VOTERS
 
 CALL = Takes(1.0, 0.5, 0.3)
 MACHINE_S, EMBEDDED_S = 360.0, 8.0

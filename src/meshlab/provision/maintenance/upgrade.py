@@ -7,18 +7,18 @@ from typing import Literal, get_args
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.maintenance.back import (
-    control_plane_back,
-    machine_ready,
-    pods_back,
-    record_workloads,
-    workloads_recovered,
-)
 from meshlab.provision.maintenance.installers import (
     explicit_images,
     extension_caution,
     read_installations,
     refuse_lost_extensions,
+)
+from meshlab.provision.maintenance.rejoin_waits import (
+    control_plane_back,
+    machine_ready,
+    pods_back,
+    record_workloads,
+    workloads_recovered,
 )
 from meshlab.provision.maintenance.running import Running, running
 from meshlab.provision.maintenance.through_omni import upgrade_kubernetes, upgrade_talos
@@ -28,16 +28,16 @@ from meshlab.provision.maintenance.upgrade_path import (
     refuse_path,
     refuse_unmanaged,
 )
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
 from meshlab.provision.systems.kubernetes.upgrading import PLACES
 from meshlab.provision.systems.talos.images import INSTALLER
 from meshlab.provision.systems.talos.installer import Installation
-from meshlab.provision.systems.talos.planned import REBOOT
+from meshlab.provision.systems.talos.steps import REBOOT
 
 Software = Literal["talos", "kubernetes"]
 SOFTWARE: tuple[Software, ...] = get_args(Software)

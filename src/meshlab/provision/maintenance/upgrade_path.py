@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from meshlab.live.talos.accepted.minors import MINORS, mismatch, unmanaged
-from meshlab.model.review.versions.known import numbers
+from meshlab.live.talos.config_schema.minors import MINORS, mismatch, unmanaged
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.review.versions.compatibility import numbers
 
 
 def refuse_path(software: str, runs: Mapping[str, str], wanted: str) -> None:

@@ -9,7 +9,7 @@ from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology, Workload
 from meshlab.model.observed import without_observed_hardware
 from meshlab.provision.plan.durations import Takes
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.plan.step import Step
 
 MIB = 2**20

@@ -14,8 +14,8 @@ from typing import Any, Literal
 
 from meshlab.model import InputError, MeshlabError, State, Topology
 from meshlab.model.formats import VERSIONS, check_document, marker
-from meshlab.model.reading import read_json
-from meshlab.provision.plan.edit import Edit
+from meshlab.model.parsing import read_json
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.plan.step import Effect, Step
 
 Purpose = Literal["bring-up", "destroy", "maintenance", "recovery"]

@@ -17,23 +17,23 @@ from dataclasses import dataclass, replace
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
-from meshlab.provision.cluster.approval import Approval, NotApproved, consume, phrase
-from meshlab.provision.cluster.bound import require_clients
-from meshlab.provision.cluster.durable import make_folder, sync
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.lease import Busy, runner_alive, runner_hangs
-from meshlab.provision.cluster.records import Kind, Outcome, Record
-from meshlab.provision.cluster.seal import seal, verify
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.stuck import protect_this_process
-from meshlab.provision.cluster.workspace import ClientsRequired, RunDirectory, Workspace
 from meshlab.provision.guard.observed import live_guard
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.histories import executed
-from meshlab.provision.run.standing import Standing, stands
+from meshlab.provision.run.status import Standing, stands
 from meshlab.provision.run.stops import Stops, check_stop, next_steps, update_stops
 from meshlab.provision.run.threaded import RunnerThread, mark_in_process
+from meshlab.provision.state.approval import Approval, NotApproved, consume, phrase
+from meshlab.provision.state.bound import require_clients
+from meshlab.provision.state.durable import make_folder, sync
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.lease import Busy, runner_alive, runner_hangs
+from meshlab.provision.state.records import Kind, Outcome, Record
+from meshlab.provision.state.seal import seal, verify
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.stuck import protect_this_process
+from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
 
 RUNNER = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
 POLL_S = 0.1

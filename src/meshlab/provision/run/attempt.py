@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import TypeVar
 
 from meshlab.model.errors import LiveError
-from meshlab.provision.cluster.journal import Fenced, Journal, JournalError
-from meshlab.provision.cluster.records import SETTLED, Kind, Record, open_intent
-from meshlab.provision.cluster.strongbox import StrongboxError
 from meshlab.provision.guard.gate import Gate, StepRefused
 from meshlab.provision.ownership import check_step
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.resolve import resolve
 from meshlab.provision.run.tokens import client_token
+from meshlab.provision.state.journal import Fenced, Journal, JournalError
+from meshlab.provision.state.records import SETTLED, Kind, Record, open_intent
+from meshlab.provision.state.secret_store import StrongboxError
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.operations import operation_for

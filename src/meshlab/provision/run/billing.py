@@ -7,10 +7,10 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from meshlab.planning.tables import prices
-from meshlab.provision.cluster.records import SETTLED, Kind, Record, open_intent
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import money
 from meshlab.provision.plan.step import Cost, Step
+from meshlab.provision.state.records import SETTLED, Kind, Record, open_intent
 
 _HOURS_PER_MONTH = Cost(per_hour=1.0).monthly
 DESTROY_POLICY_HINT = "A destroy needs its own IAM policy, which `meshlab plan --destroy --policy` prints."

@@ -8,17 +8,17 @@ from dataclasses import dataclass
 
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, LiveError, MeshlabError, Topology
-from meshlab.provision.cluster.approval import approve, consume, phrase
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.guard.observed import live_guard
 from meshlab.provision.guard.rule import Refused, Verdict
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import Attached, attach, open_runs, start_or_attach
-from meshlab.provision.run.standing import SETTLED_WORDS, Standing, stands
+from meshlab.provision.run.progress import PhaseTelling, Telling
+from meshlab.provision.run.status import SETTLED_WORDS, Standing, stands
 from meshlab.provision.run.stops import check_stop
-from meshlab.provision.run.telling import PhaseTelling, Telling
+from meshlab.provision.state.approval import approve, consume, phrase
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.workspace import Workspace
 
 Say = Callable[[str], None]
 

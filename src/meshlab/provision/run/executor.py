@@ -11,14 +11,14 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 
 from meshlab.live import permission
 from meshlab.model import MeshlabError, Topology
-from meshlab.provision.cluster.journal import Fenced, Journal, JournalError
-from meshlab.provision.cluster.records import Kind, Outcome
 from meshlab.provision.guard.gate import Gate, StepRefused
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attempt import Attempt, Boundary, ClaimsFailed
 from meshlab.provision.run.stops import Stops
+from meshlab.provision.state.journal import Fenced, Journal, JournalError
+from meshlab.provision.state.records import Kind, Outcome
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.operations import operation_for

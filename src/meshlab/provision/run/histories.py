@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from meshlab.model import Event, Interval, Lane, State, Timeline, Topology
 from meshlab.model.timeline import NOT_THERE_YET
-from meshlab.provision.cluster.records import SETTLED, Kind, Record
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.records import SETTLED, Kind, Record
 from meshlab.provision.systems.effects import effects_on
 
 Span = tuple[Step, float, float]

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.cluster.workspace import Workspace
-from meshlab.provision.run.keepers import to_ask
+from meshlab.provision.run.lease_backends import to_ask
 from meshlab.provision.run.turn import followed, other_at_work
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import opened
 
 

@@ -13,16 +13,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import FrameType
 
-from meshlab.garbage import look_seldom
+from meshlab.gc_tuning import look_seldom
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, MeshlabError, Topology
-from meshlab.provision.cluster.connections import Connections
-from meshlab.provision.cluster.journal import Fenced, Journal, JournalDamaged
-from meshlab.provision.cluster.lease import Busy, Lease
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.cluster.seal import seal
-from meshlab.provision.cluster.strongbox import Strongbox, StrongboxError
-from meshlab.provision.cluster.workspace import ClientsRequired, RunDirectory, Workspace
 from meshlab.provision.compare import only_checks
 from meshlab.provision.guard.observed import guard_of
 from meshlab.provision.ownership import check_plan
@@ -30,7 +23,7 @@ from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attempt import Attempt, Boundary
 from meshlab.provision.run.executor import Executor, nowhere
-from meshlab.provision.run.keepers import (
+from meshlab.provision.run.lease_backends import (
     InAccount,
     InCluster,
     Keeper,
@@ -38,9 +31,16 @@ from meshlab.provision.run.keepers import (
     reaches_a_cloud,
     works_on_aws,
 )
-from meshlab.provision.run.standing import for_others
+from meshlab.provision.run.status import for_others
 from meshlab.provision.run.stops import Stops
 from meshlab.provision.run.turn import Turn
+from meshlab.provision.state.connections import Connections
+from meshlab.provision.state.journal import Fenced, Journal, JournalDamaged
+from meshlab.provision.state.lease import Busy, Lease
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.seal import seal
+from meshlab.provision.state.secret_store import Strongbox, StrongboxError
+from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
 from meshlab.provision.systems.aws.account import (
     PREFLIGHT,
     Location,

@@ -8,12 +8,12 @@ from collections.abc import Callable, Collection
 from dataclasses import asdict, dataclass
 
 from meshlab.model import InputError
-from meshlab.model.near import near_names
-from meshlab.model.reading import read_json
-from meshlab.provision.cluster.durable import replace_durably
-from meshlab.provision.cluster.workspace import RunDirectory
+from meshlab.model.parsing import read_json
+from meshlab.model.suggestions import near_names
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.durable import replace_durably
+from meshlab.provision.state.workspace import RunDirectory
 
 FORMAT = 1
 _DESTRUCTIVE = frozenset(

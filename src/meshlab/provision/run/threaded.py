@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError
-from meshlab.provision.cluster.durable import replace_durably
-from meshlab.provision.cluster.workspace import RunDirectory
+from meshlab.provision.state.durable import replace_durably
+from meshlab.provision.state.workspace import RunDirectory
 
 POLL_S = 0.1
 

@@ -19,10 +19,10 @@ from datetime import UTC, datetime
 from typing import Any, Literal
 
 from meshlab.model import LiveError, MeshlabError
-from meshlab.provision.cluster.journal import Fenced
-from meshlab.provision.cluster.lease import Busy
-from meshlab.provision.cluster.workspace import Workspace
-from meshlab.provision.run.keepers import PLAN, Forbidden, Keeper
+from meshlab.provision.run.lease_backends import PLAN, Forbidden, Keeper
+from meshlab.provision.state.journal import Fenced
+from meshlab.provision.state.lease import Busy
+from meshlab.provision.state.workspace import Workspace
 
 LEASE_S = 15.0
 Found = Literal["ours", "another's", "unknown"]

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from meshlab.live.target import Target
 from meshlab.once import Once
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.ownership import Ownership
-from meshlab.provision.cluster.strongbox import Strongbox
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.ownership import Ownership
+from meshlab.provision.state.secret_store import Strongbox
 from meshlab.provision.systems.outcome import Absent, Found, NothingToAsk, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
-    from meshlab.provision.cluster.connections import Connections
+    from meshlab.provision.state.connections import Connections
 
 T = TypeVar("T")
 

@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed, Unreachable
-from meshlab.provision.systems.rights import Right
+from meshlab.provision.systems.permissions import Right
 
 _MAX_NAMED = 8
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from meshlab.model import LiveError
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 
 Result = dict[str, Any]
 """What an operation leaves for others: identifiers and addresses, plain JSON, never a secret."""

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from meshlab.live.target import Target
-from meshlab.provision.cluster.connections import Connections
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.state.connections import Connections
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import Context
 
 

@@ -7,7 +7,7 @@ from meshlab.provision.systems.chains.system import SYSTEM as chains
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.kubernetes.system import SYSTEM as kubernetes
 from meshlab.provision.systems.omni.system import SYSTEM as omni
-from meshlab.provision.systems.strongbox.system import SYSTEM as strongbox
+from meshlab.provision.systems.secret_store.system import SYSTEM as strongbox
 from meshlab.provision.systems.talos.system import SYSTEM as talos
 from meshlab.provision.systems.vault.system import SYSTEM as vault
 

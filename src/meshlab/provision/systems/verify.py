@@ -14,7 +14,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Check, Claim, Operation, Subject, System
 from meshlab.provision.systems.kubernetes import probing
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
-from meshlab.provision.systems.rights import Right
+from meshlab.provision.systems.permissions import Right
 from meshlab.provision.systems.table import SYSTEMS
 
 STEP = "verify/claims"

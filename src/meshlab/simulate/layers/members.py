@@ -11,7 +11,7 @@ from meshlab.simulate.tracks import Track, unless
 
 if TYPE_CHECKING:
     from meshlab.parameters import Parameters
-    from meshlab.simulate.raft.timed.world import World
+    from meshlab.simulate.raft.timed.environment import World
 
 
 def unless_removed(votes: Track[bool], group: str, machine: str, faults: Faults) -> Track[bool]:

@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from meshlab.model.meeting import never_meet
+from meshlab.model.reachability import never_meet
 from meshlab.model.serving import WIREGUARD_OVERHEAD, exceeds_mtu
 from meshlab.model.states import State
 from meshlab.model.timeline import Event

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, Lane
 from meshlab.model.units import duration
-from meshlab.simulate.groups.etcd import EtcdGroup, stands_still
-from meshlab.simulate.groups.hashicorp import HashicorpGroup
 from meshlab.simulate.layers.faults import Faults
 from meshlab.simulate.layers.members import with_dead_voters
 from meshlab.simulate.layers.overlay import Overlay
 from meshlab.simulate.layers.processes import paused
-from meshlab.simulate.raft.timed.world import Election, Reign, World
+from meshlab.simulate.raft.timed.environment import Election, Reign, World
+from meshlab.simulate.raft_groups.etcd import EtcdGroup, stands_still
+from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
 from meshlab.simulate.tracks import Track, moments
 
 if TYPE_CHECKING:

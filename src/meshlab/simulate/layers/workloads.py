@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from meshlab.model.meeting import stranded
+from meshlab.model.reachability import stranded
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, Lane
 from meshlab.model.units import duration

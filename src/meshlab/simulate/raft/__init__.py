@@ -5,5 +5,5 @@ clock, does no I/O and draws nothing by itself. `docs/conformance.md` says how i
 that etcd-io/raft publishes.
 
 `timed.TimedGroup` puts clocks, disks and links around members, and `quiet` skips what is always the same. etcd's
-group (`raft_etcd`) is a `TimedGroup`. Vault's groups run on `meshlab.simulate.groups.hashicorp`.
+group (`raft_etcd`) is a `TimedGroup`. Vault's groups run on `meshlab.simulate.raft_groups.hashicorp`.
 """

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
 from meshlab.model.scope import Scope
 from meshlab.model.serving import NO_SERVICES
 from meshlab.model.timeline import Timeline

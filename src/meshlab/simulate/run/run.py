@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from meshlab.garbage import look_seldom
+from meshlab.gc_tuning import look_seldom
 from meshlab.model.errors import InputError
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.scope import scope_of

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.near import near_names
+from meshlab.model.suggestions import near_names
 from meshlab.model.topology import Topology
 from meshlab.model.units import duration
 from meshlab.simulate.scenario.kinds.interface import KUBELET

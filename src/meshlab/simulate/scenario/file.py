@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
-from meshlab.model.near import near_names
-from meshlab.model.reading import YAML, parse_yaml, read_text
+from meshlab.model.parsing import YAML, parse_yaml, read_text
 from meshlab.model.spec.bundled import data_file, file_or_bundled
+from meshlab.model.suggestions import near_names
 from meshlab.model.units import UnitError, duration, parse
 from meshlab.simulate.scenario.checks import Finding, faults_findings, initial_findings
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -19,7 +19,7 @@ from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
 from meshlab.simulate.scenario.selectors import InvalidSelector, NoMatch, is_selector, select
 
 if TYPE_CHECKING:
-    from meshlab.model.spec.places import Places
+    from meshlab.model.spec.source_map import Places
     from meshlab.model.topology import Topology
 
 _KEYS = ("name", "horizon", "faults", "leaders", "meshlab")
@@ -69,7 +69,7 @@ def load_scenario(path: str | Path, topology: Topology) -> Scenario:
 
 def parse_scenario(text: str, topology: Topology, file: str = "<scenario>") -> Scenario:
     """Parse a scenario from YAML text. `file` is the name used in error messages."""
-    from meshlab.model.spec.places import Places
+    from meshlab.model.spec.source_map import Places
 
     root = parse_yaml(text, file)
     if not isinstance(root, dict):

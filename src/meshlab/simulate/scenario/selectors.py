@@ -21,8 +21,8 @@ from meshlab.model.components import (
     Zone,
 )
 from meshlab.model.errors import MeshlabError
-from meshlab.model.near import near_names
 from meshlab.model.profiles import CHAINS
+from meshlab.model.suggestions import near_names
 from meshlab.model.topology import Topology
 
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from meshlab.emulate.kubernetes.real.server import ApiServerProcess, EtcdAccess
-from meshlab.emulate.kubernetes.real.static_pod import StaticPod
 from meshlab.emulate.kubernetes.server.apiserver import ServingTls
+from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess, EtcdAccess
+from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
 from meshlab.emulate.network.ports import free_port
 from meshlab.live.talos import pki
 from meshlab.validation.api import clients as api_clients
 from meshlab.validation.api import server as api_server
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 
 
 class ApiProcesses:

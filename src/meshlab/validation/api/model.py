@@ -25,7 +25,7 @@ from meshlab.simulate.streams import Streams
 from meshlab.simulate.tracks import Track
 from meshlab.validation.api.trials import ApiTrial
 from meshlab.validation.etcd.machine import Machine
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 
 if TYPE_CHECKING:
     import numpy as np

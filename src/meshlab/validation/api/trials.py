@@ -16,7 +16,7 @@ from pathlib import Path
 from meshlab.validation.api.group import ApiProcesses
 from meshlab.validation.etcd import writers
 from meshlab.validation.etcd.trials import GIVE_UP_ELECTIONS, agreed, new_term
-from meshlab.validation.setting import CannotValidate, Setting
+from meshlab.validation.experiment import CannotValidate, Setting
 
 READY_S = 120.0
 CALM_S = 1.0

@@ -13,12 +13,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.groups.commit_latency import Costs, SharedMachine, put_latencies
+from meshlab.simulate.raft_groups.commit_latency import Costs, SharedMachine, put_latencies
 from meshlab.validation.etcd import machine as probes
 from meshlab.validation.etcd import processor_use
 from meshlab.validation.etcd.group import EtcdProcesses
 from meshlab.validation.etcd.machine import PACE_S, Machine, ProcessorUse
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 
 if TYPE_CHECKING:
     import numpy as np

@@ -19,7 +19,7 @@ from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.model.errors import LiveError
 from meshlab.validation.etcd import disk_stall
 from meshlab.validation.etcd.calls import EtcdCaller, Standing
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 
 NETWORK = "10.154"
 CLIENT_PORT, PEER_PORT = 2379, 2380

@@ -15,7 +15,7 @@ from typing import Any
 
 from meshlab.validation.etcd import writers
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.setting import CannotValidate, Setting
+from meshlab.validation.experiment import CannotValidate, Setting
 
 RECORD_BYTES = 256
 WRITES = 300

@@ -13,12 +13,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.groups.etcd import EtcdGroup, stands_still
-from meshlab.simulate.raft.timed.world import Election, World
+from meshlab.simulate.raft.timed.environment import Election, World
+from meshlab.simulate.raft_groups.etcd import EtcdGroup, stands_still
 from meshlab.simulate.tracks import Track
 from meshlab.validation.etcd.machine import Machine
 from meshlab.validation.etcd.writers import PAUSE_S
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 
 if TYPE_CHECKING:
     import numpy as np

@@ -16,7 +16,7 @@ from meshlab.validation.etcd.machine import PACE_S, ProcessorUse
 
 if TYPE_CHECKING:
     from meshlab.validation.etcd.group import EtcdProcesses
-    from meshlab.validation.setting import Setting
+    from meshlab.validation.experiment import Setting
 
 CALLS = 640
 MANY_CALLS = 4000

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from meshlab.validation.etcd import disk_stall, writers
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.setting import CannotValidate, Setting
+from meshlab.validation.experiment import CannotValidate, Setting
 
 STALL_S = 0.01
 """From the signal that stalls a disk to the put that meets it."""

@@ -18,8 +18,8 @@ from meshlab.simulate.layers.overlay import Overlay, build_overlay
 from meshlab.simulate.layers.underlay import build_underlay
 from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
 from meshlab.simulate.streams import Streams
+from meshlab.validation.experiment import Setting
 from meshlab.validation.mesh.trials import LAST_S, SPREAD_S, MeshTrial
-from meshlab.validation.setting import Setting
 
 if TYPE_CHECKING:
     import numpy as np

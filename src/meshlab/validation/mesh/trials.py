@@ -18,8 +18,8 @@ from pathlib import Path
 from meshlab.emulate.processes.processes import Child, ProcessTable
 from meshlab.parameters import Parameters
 from meshlab.simulate.layers.peers import stated
+from meshlab.validation.experiment import CannotValidate, Setting
 from meshlab.validation.mesh.wireguard_binary import wireguard_pairs
-from meshlab.validation.setting import CannotValidate, Setting
 
 PAIRS = 60
 """So many pairs at the same time: a tenth of a processor."""

@@ -9,7 +9,7 @@ from hashlib import blake2b
 from pathlib import Path
 
 from meshlab.model.user_cache import user_cache
-from meshlab.validation.setting import CannotValidate
+from meshlab.validation.experiment import CannotValidate
 
 SOURCE = Path(__file__).parent / "wireguard"
 NAME = "meshlab-wireguard-pairs"

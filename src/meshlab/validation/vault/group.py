@@ -18,7 +18,7 @@ from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.model.errors import LiveError
 from meshlab.validation.etcd.group import NETWORK, free_block
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 
 if TYPE_CHECKING:
     import aiohttp

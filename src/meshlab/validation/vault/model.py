@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from meshlab.parameters import Parameters
-from meshlab.simulate.groups.hashicorp import HashicorpGroup
-from meshlab.simulate.raft.timed.world import World
+from meshlab.simulate.raft.timed.environment import World
+from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
 from meshlab.simulate.tracks import Track
 from meshlab.validation.etcd.machine import Machine
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 from meshlab.validation.vault.trials import LOST_AFTER_S, VaultTrial
 
 if TYPE_CHECKING:

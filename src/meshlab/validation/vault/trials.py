@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshlab.validation.setting import Setting
+from meshlab.validation.experiment import Setting
 from meshlab.validation.vault.group import ACTIVE, VaultProcesses
 
 GROUPS = 4

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.record import ABOUT, TIMELINE
 from meshlab.model import MeshlabError, Timeline, Topology
-from meshlab.views.marks import picture_html, png, status_html
-from meshlab.views.panels.parts.blows import Blow, blows
-from meshlab.views.panels.parts.gate import NotYet, approved_beforehand
-from meshlab.views.panels.parts.panel import Panel, in_turn, put
+from meshlab.views.panels.components.blows import Blow, blows
+from meshlab.views.panels.components.gate import NotYet, approved_beforehand
+from meshlab.views.panels.components.panel import Panel, in_turn, put
+from meshlab.views.state_badges import picture_html, png, status_html
 
 if TYPE_CHECKING:
     import ipywidgets as widgets

@@ -14,25 +14,24 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import MeshlabError, State, Topology
-from meshlab.provision.cluster.approval import approve, phrase, split_phrase
-from meshlab.provision.cluster.records import Outcome, Record
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import summary
 from meshlab.provision.run import others
 from meshlab.provision.run.attach import RUNNER, Attached, attach, start_or_attach
-from meshlab.provision.run.standing import Standing
+from meshlab.provision.run.progress import status_label
+from meshlab.provision.run.status import Standing
 from meshlab.provision.run.stops import is_irreversible
-from meshlab.provision.run.telling import status_label
-from meshlab.views.marks import sharp_html
-from meshlab.views.panels.parts.destination import aws_account, destination_html
-from meshlab.views.panels.parts.gate import NotYet, approved_beforehand
-from meshlab.views.panels.parts.later import Later
-from meshlab.views.panels.parts.lit import in_words, lit
-from meshlab.views.panels.parts.panel import ADVICE, Panel, in_turn, put
-from meshlab.views.panels.parts.run_words import (
+from meshlab.provision.state.approval import approve, phrase, split_phrase
+from meshlab.provision.state.records import Outcome, Record
+from meshlab.provision.state.workspace import Workspace
+from meshlab.views.panels.components.background import Later
+from meshlab.views.panels.components.destination import aws_account, destination_html
+from meshlab.views.panels.components.gate import NotYet, approved_beforehand
+from meshlab.views.panels.components.lit import in_words, lit
+from meshlab.views.panels.components.panel import ADVICE, Panel, in_turn, put
+from meshlab.views.panels.components.run_words import (
     FAILURES,
     OVER,
     STANDS,
@@ -41,8 +40,9 @@ from meshlab.views.panels.parts.run_words import (
     since_then,
     status_lines,
 )
-from meshlab.views.panels.parts.step_preview import Consequences, preview_html
-from meshlab.views.panels.parts.steps import StepList, counted, steps_html
+from meshlab.views.panels.components.step_preview import Consequences, preview_html
+from meshlab.views.panels.components.steps import StepList, counted, steps_html
+from meshlab.views.state_badges import sharp_html
 
 if TYPE_CHECKING:
     import ipywidgets as widgets

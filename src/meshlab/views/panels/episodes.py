@@ -6,10 +6,10 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.incident.episodes.selection import select
-from meshlab.incident.report.files.content import episode_line
-from meshlab.incident.report.files.summary import Summary
+from meshlab.incident.report.from_logs.content import episode_line
+from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.views.diagnosis import diagnosis_html
-from meshlab.views.panels.parts.panel import Panel, in_turn, put
+from meshlab.views.panels.components.panel import Panel, in_turn, put
 
 if TYPE_CHECKING:
     import ipywidgets as widgets

@@ -13,12 +13,12 @@ from meshlab.model import Link, Machine, RaftGroup, Site, State, Topology, Zone
 from meshlab.model.components import LoadBalancer
 from meshlab.model.failover import failover_assumptions
 from meshlab.reporting.html import html_table
-from meshlab.simulate.run.standing import standing_with_stopped, unknown_services, workload_states
-from meshlab.views.marks import MARKS, cell, png, sharp_html
-from meshlab.views.panels.parts.heap import set_aside
-from meshlab.views.panels.parts.later import Later
-from meshlab.views.panels.parts.panel import STALE, Panel, in_turn
+from meshlab.simulate.run.steady_state import standing_with_stopped, unknown_services, workload_states
+from meshlab.views.panels.components.background import Later
+from meshlab.views.panels.components.heap import set_aside
+from meshlab.views.panels.components.panel import STALE, Panel, in_turn
 from meshlab.views.shortlist import most_affected, omitted
+from meshlab.views.state_badges import MARKS, cell, png, sharp_html
 
 if TYPE_CHECKING:
     import ipywidgets as widgets

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import duration
 from meshlab.reporting.html import html_table
-from meshlab.views.marks import MARKS, cell, picture_html, png, sharp_html
-from meshlab.views.panels.parts.lanes import Lanes
-from meshlab.views.panels.parts.later import Later
-from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
+from meshlab.views.panels.components.background import Later
+from meshlab.views.panels.components.lanes import Lanes
+from meshlab.views.panels.components.panel import STALE, Panel, in_turn, put
+from meshlab.views.state_badges import MARKS, cell, picture_html, png, sharp_html
 
 if TYPE_CHECKING:
     import ipywidgets as widgets

@@ -11,8 +11,8 @@ from meshlab.incident.report.blocks import Page
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import EVERY_LINE, lines
 from meshlab.reporting.blocks import Section
-from meshlab.views.lines.closer import closer, script
-from meshlab.views.panels.parts.panel import Panel
+from meshlab.views.log_viewer.closer import closer, script
+from meshlab.views.panels.components.panel import Panel
 
 if TYPE_CHECKING:
     import ipywidgets as widgets

@@ -12,10 +12,10 @@ from meshlab.model import Topology
 from meshlab.model.units import duration
 from meshlab.reporting.html import html_table
 from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
-from meshlab.views.marks import png, sharp_html, status_html
-from meshlab.views.panels.parts.later import Later
-from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
+from meshlab.views.panels.components.background import Later
+from meshlab.views.panels.components.panel import STALE, Panel, in_turn, put
 from meshlab.views.shortlist import most_affected, omitted, simulated_harm
+from meshlab.views.state_badges import png, sharp_html, status_html
 
 if TYPE_CHECKING:
     import ipywidgets as widgets

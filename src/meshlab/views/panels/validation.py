@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 from meshlab.reporting.html import html_table
 from meshlab.validation.stored import cell_name
 from meshlab.validation.tables import TITLES
-from meshlab.views.marks import sharp_html, status_html
-from meshlab.views.panels.parts.later import Later
-from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
+from meshlab.views.panels.components.background import Later
+from meshlab.views.panels.components.panel import STALE, Panel, in_turn, put
 from meshlab.views.plots.curves import LONG_MS, plot_curves
+from meshlab.views.state_badges import sharp_html, status_html
 
 if TYPE_CHECKING:
     import ipywidgets as widgets

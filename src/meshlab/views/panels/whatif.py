@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Topology
-from meshlab.planning.report.words import span
+from meshlab.planning.report.formatting import span
+from meshlab.planning.sampling import WORLDS
 from meshlab.planning.whatif import Change, Quick, QuickAnswer, changed, farthest
-from meshlab.planning.worlds import WORLDS
 from meshlab.views.bar import bar_html
 from meshlab.views.links import link_html
-from meshlab.views.marks import status_html
-from meshlab.views.panels.parts.heap import set_aside
-from meshlab.views.panels.parts.panel import Panel, in_turn
+from meshlab.views.panels.components.heap import set_aside
+from meshlab.views.panels.components.panel import Panel, in_turn
+from meshlab.views.state_badges import status_html
 from meshlab.views.whatif_tables import answer_html, words
 
 if TYPE_CHECKING:

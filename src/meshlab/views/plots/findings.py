@@ -7,10 +7,10 @@ from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.report.files.lanes import Axis
-from meshlab.incident.report.files.summary import brief, seconds
+from meshlab.incident.report.from_logs.lanes import Axis
+from meshlab.incident.report.from_logs.summary import brief, seconds
 from meshlab.model import State
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 from meshlab.model.units import duration
 from meshlab.views.plots.lanes import STEPS
 from meshlab.views.plots.time_axis import canvas

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from html import escape
 
-from meshlab.incident.report.files.lanes import Axis, Lane, Mark
-from meshlab.model.plain_text import plain
+from meshlab.incident.report.from_logs.lanes import Axis, Lane, Mark
+from meshlab.model.sanitize import plain
 from meshlab.model.units import duration
 from meshlab.views.style import STATES
 

@@ -6,13 +6,13 @@ from pathlib import Path
 
 from meshlab.incident.rank.scenario import modelled
 from meshlab.incident.record import Incident
-from meshlab.incident.report.files.page import log_report
-from meshlab.incident.report.files.simulated import NotSimulated, Simulated, episode_of, worst_states
-from meshlab.incident.report.files.summary import Summary
+from meshlab.incident.report.from_logs.page import log_report
+from meshlab.incident.report.from_logs.simulated import NotSimulated, Simulated, episode_of, worst_states
+from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
-from meshlab.views.lines.closer import closer, script
+from meshlab.views.log_viewer.closer import closer, script
 from meshlab.views.plots.lanes import lanes_drawn
 
 
@@ -32,7 +32,7 @@ def render_log_report(
         "lines": closer(records) if records else "",
     }
     if modelled(incident):
-        from meshlab.views.marks import png
+        from meshlab.views.state_badges import png
         from meshlab.views.topology.plot import plot_topology
 
         states = worst_states(episode_of(incident, known))

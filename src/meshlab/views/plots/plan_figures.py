@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, cast
 
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.words import (
+from meshlab.planning.report.formatting import (
     DAYS,
     MOST_YEARS,
     counted,
@@ -20,8 +20,8 @@ from meshlab.planning.report.words import (
     years_between,
 )
 from meshlab.views import style
-from meshlab.views.marks import png
 from meshlab.views.shortlist import most_affected
+from meshlab.views.state_badges import png
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

@@ -87,8 +87,8 @@ def write_plans(
     progress: Progress | None = None,
 ) -> tuple[WrittenPlan, ...]:
     """Writes one plan to several files, its pictures drawn once; else as `write_plan`."""
-    from meshlab.views.marks import png
     from meshlab.views.plots.plan_figures import DPI, drawings
+    from meshlab.views.state_badges import png
 
     for path in paths:
         check_output(path)

@@ -8,14 +8,14 @@ from io import BytesIO
 from pathlib import Path
 
 from meshlab.incident.report.document import Report
+from meshlab.incident.report.formatting import through_the_cluster
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.sections import AUTOMATIC
-from meshlab.incident.report.words import through_the_cluster
 from meshlab.incident.store.store import FILE
 from meshlab.model import State, Timeline
-from meshlab.views.lines.closer import closer, script
+from meshlab.views.log_viewer.closer import closer, script
 from meshlab.views.plots.outages import plot_comparison
 from meshlab.views.plots.timeline import default_lanes, plot_timeline
 

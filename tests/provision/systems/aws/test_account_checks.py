@@ -7,19 +7,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_rights import grouped, in_region, organisation, whole, without
-from test_steps_aws import Account, instant, opened_account
 
-from awslab import Loop
+from fakes.awslab import Loop
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.wire import AwsFault
 from meshlab.live.checks import CheckResult
 from meshlab.model import Topology
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.draft import Draft
+from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.access.policy import lease_statement
-from meshlab.provision.systems.aws.planned import policy
 from meshlab.provision.systems.aws.preflight import aws_checks
+from meshlab.provision.systems.aws.steps import policy
+from support.provision.aws_account import Account, instant, opened_account
+from support.provision.aws_designs import grouped, in_region, organisation, whole, without
 
 __all__ = ["instant"]
 SIMULATE = {"Sid": "Simulate", "Effect": "Allow", "Action": "iam:SimulatePrincipalPolicy", "Resource": "*"}

@@ -6,21 +6,21 @@ import shutil
 from dataclasses import replace
 
 import pytest
-from test_same_account import run
-from test_scaling_groups import grouped
-from test_steps_aws import Account, instant
 
+from fakes.ownership_checks import assert_refused, naming_operations
 from meshlab.live.aws import keys
 from meshlab.live.aws.network import create_vpc
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy, plan_adoption
-from meshlab.provision.cluster.records import Kind, Outcome
 from meshlab.provision.ownership import NotOwned, find_unowned
 from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.state.records import Kind, Outcome
 from meshlab.provision.systems.aws import addresses
 from meshlab.provision.systems.aws.access.sealing import access_steps
 from meshlab.provision.systems.aws.calls import AwsOperation, resource_tags
-from ownership_checks import assert_refused, naming_operations
+from support.provision.aws_account import Account, instant
+from support.provision.aws_designs import grouped
+from support.provision.aws_runs import run
 
 __all__ = ["instant"]
 

@@ -9,59 +9,30 @@ import os
 import random
 import sys
 from collections import Counter
-from dataclasses import replace
 from pathlib import Path
 from zlib import crc32
 
 import pytest
-from test_rights import grouped, whole
-from test_steps_aws import Account, account, steps
 
-import fake_world
-from meshlab.emulate.network.weather import Weather
-from meshlab.live.aws import keys, names, scaling
-from meshlab.live.aws.sweep import find_by_tag
+from fakes import fake_world
+from meshlab.emulate.network.api_faults import Weather
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
-from meshlab.provision.cluster.approval import approve, phrase
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.run.attach import start_or_attach
-from meshlab.provision.systems.aws.calls import TAG
-from own_time import PATIENCE_S, until
+from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import Outcome
+from support.clock import until
+from support.provision.aws_account import Account, account, steps
+from support.provision.aws_crash_checks import WHOLE, counted
+from support.provision.aws_designs import grouped, whole
 
 __all__ = ["account"]
 
-RUNNER = (sys.executable, str(Path(fake_world.__file__).with_name("fake_runner.py")))
+RUNNER = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
 BOUNDARIES = ("before-intent", "after-intent", "after-effect", "before-result", "after-result")
-WHOLE = {
-    "vpc": 1,
-    "subnet": 3,
-    "internet-gateway": 1,
-    "route-table": 1,
-    "security-group": 1,
-    "launch-template": 1,
-    "instance": 3,
-    "elastic-ip": 3,
-    "key": 2,
-    "zone": 1,
-    "group": 3,
-}
-
-
-def counted(account: Account) -> Counter[str]:
-    """Gives how many there are of each kind; a key that was given up is none."""
-    ours = {TAG: "hybrid"}
-    with account.looking() as aws:
-        serving = [key for key in keys.keys_tagged(aws, ours) if key.state == "Enabled"]
-        others = {
-            "key": serving,
-            "zone": names.private_zones(aws),
-            "group": scaling.groups_tagged(aws, TAG, "hybrid"),
-        }
-        return Counter({k: len(others[k] if k in others else find_by_tag(aws, k, ours)) for k in WHOLE})
 
 
 def kills() -> list[tuple[Purpose, str, str]]:
@@ -88,14 +59,6 @@ def carried(account: Account, cluster: Topology, plan: Plan) -> Outcome:
         outcome = attached.wait()
     assert outcome is Outcome.DONE, attached.text
     return outcome
-
-
-@pytest.fixture
-def patient(account: Account) -> Account:
-    """An account whose runners try again for as long as a busy machine may need."""
-    account.target = replace(account.target, patience=replace(account.target.patience, retries=PATIENCE_S))
-    account.allow_stale_reads()
-    return account
 
 
 @pytest.mark.long

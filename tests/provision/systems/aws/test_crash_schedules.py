@@ -8,51 +8,23 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Callable
 from random import Random
 
 import pytest
-from test_crash_matrix import WHOLE, counted, patient
-from test_rights import grouped, whole
-from test_steps_aws import Account, account
 
-from meshlab.emulate.network.weather import Weather
+from meshlab.emulate.network.api_faults import Weather
 from meshlab.model import Topology
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.plan.plan import Plan, Purpose
-from meshlab.provision.run.executor import Executor
+from meshlab.provision.plan.plan import Purpose
+from meshlab.provision.state.records import Outcome
+from support.provision.aws_account import Account, account
+from support.provision.aws_crash_checks import WHOLE, counted, patient
+from support.provision.aws_crash_runs import carried, killed_after
+from support.provision.aws_designs import grouped, whole
 
 __all__ = ["account", "patient"]
 
 SEEDS = range(1000) if os.environ.get("MESHLAB_CRASHES") == "all" else range(1)
 MOST_ROUNDS = 4
-
-
-class Killed(BaseException):
-    """The process is gone: nothing catches it, and whoever asks after it gets the same."""
-
-
-def killed_after(chances: int) -> Callable[..., None]:
-    """Gives what a runner asks before each request and at each boundary; it dies there after so many times."""
-    left = [chances]
-
-    def ask(*_: str) -> None:
-        left[0] -= 1
-        if left[0] < 0:
-            raise Killed
-
-    return ask
-
-
-def carried(account: Account, plan: Plan, ask: Callable[..., None]) -> Outcome | None:
-    """Carries a plan as one runner does; None where it died."""
-    with account.at_work() as (journal, context):
-        if journal.run(plan.run) is None:
-            journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
-        try:
-            return Executor(plan, context, journal, boundary=ask, permit=ask).run()
-        except Killed:
-            return None
 
 
 def interfere(account: Account, chance: Random) -> None:

@@ -5,18 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from test_rights import whole
-from test_steps_aws import Account, account
 
 from meshlab.live.aws import keys
 from meshlab.live.aws.objects import Key
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy
-from meshlab.provision.cluster.copies import Copies
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.run.brief import cautions
+from meshlab.provision.state.copies import Copies
+from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.access.keys import DISK_KEY
 from meshlab.provision.systems.aws.calls import TAG
+from support.provision.aws_account import Account, account
+from support.provision.aws_designs import whole
 
 __all__ = ["account"]
 

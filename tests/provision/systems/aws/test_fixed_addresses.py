@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from test_steps_aws import Account, account
 
 from meshlab.live.aws import compute, names, network
 from meshlab.live.aws.session import AwsSession
@@ -15,16 +14,17 @@ from meshlab.model import InputError, Topology
 from meshlab.model.components import LoadBalancer
 from meshlab.model.spec import data_file, parse
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.draft import Draft, Mode
 from meshlab.provision.plan.plan import Action
+from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws import preflight
 from meshlab.provision.systems.aws.addresses import ENDPOINT, ElasticAddress, leaves_name_step
-from meshlab.provision.systems.aws.planned import policy
+from meshlab.provision.systems.aws.steps import policy
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Result
-from message_values import values
-from own_time import until
+from support.clock import until
+from support.message_values import values
+from support.provision.aws_account import Account, account
 
 __all__ = ["account"]
 NAME = "kubernetes.hybrid.internal"

@@ -7,18 +7,18 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_rights import grouped, whole
-from test_steps_aws import opened_account
 
-from awslab import Loop
+from fakes.awslab import Loop
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import INSTANT
 from meshlab.live.aws import keys, parameters
 from meshlab.model import Topology
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.run.executor import Executor
 from meshlab.provision.run.stops import Stops
-from own_time import PATIENCE_S
+from meshlab.provision.state.records import Outcome
+from support.clock import PATIENCE_S
+from support.provision.aws_account import opened_account
+from support.provision.aws_designs import grouped, whole
 
 CREATED = {
     "CreateVpc": (1, "InvalidVpcID.NotFound"),

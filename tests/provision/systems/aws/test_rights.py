@@ -12,20 +12,20 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_steps_aws import Account, account, steps
-from test_what_leaves import kept_in
 
-import needs
-from awslab import Lab, Loop, refused
+from fakes.awslab import Lab, Loop, refused
 from meshlab.emulate.aws.iam.policies import Request, allows
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.export.policies import policies
 from meshlab.provision.plan.plan import Plan, Purpose
-from meshlab.provision.systems.aws.planned import OPERATIONS, policy
-from own_time import PATIENCE_S
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.systems.aws.steps import OPERATIONS, policy
+from support import needs
+from support.clock import PATIENCE_S
+from support.provision.aws_account import Account, account, steps
+from support.provision.aws_designs import grouped, in_region, organisation, whole, without
 
 __all__ = ["account"]
 REGION = "us-east-1"
@@ -40,27 +40,9 @@ NOT_IN_ONE_GO = {
 """Rights to look at what is there already."""
 
 
-def whole(cluster: Topology) -> Topology:
-    """Gives the cluster with all that a spec can ask of AWS."""
-    return kept_in(
-        cluster.with_component(
-            replace(cluster.workload("vault-server"), seal="awskms", image="openbao/openbao:2.6.2")
-        )
-    )
-
-
-def grouped(cluster: Topology) -> Topology:
-    """Return the cluster with its Auto Scaling groups provisioned."""
-    return cluster.with_component(replace(cluster["control-plane"], provision=True))
-
-
 def policy_of(purpose: Purpose) -> dict[str, Any]:
     made = steps(whole(reference()), Target.live(), purpose)
     return policy(Plan("test", purpose, "hybrid", "live", "direct", made), REGION)
-
-
-def without(document: dict[str, Any], name: str) -> dict[str, Any]:
-    return {**document, "Statement": [one for one in document["Statement"] if one["Sid"] != name]}
 
 
 def under_their_policies(
@@ -185,18 +167,6 @@ def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
         # The emulated cloud asks for more than AWS here.
         assert apart <= {("ec2:CreateRoute", "internet-gateway", "no.resource.types")}
         assert len(requests) > 40
-
-
-def organisation(action: str, **condition: Any) -> list[dict[str, Any]]:
-    """Gives service control policies that deny one thing."""
-    return [
-        {"Effect": "Allow", "Action": "*", "Resource": "*"},
-        {"Effect": "Deny", "Action": action, "Resource": "*", **condition},
-    ]
-
-
-def in_region(name: str) -> dict[str, Any]:
-    return {"StringEquals": {"aws:RequestedRegion": name}}
 
 
 def test_what_an_organisation_forbids_elsewhere_stops_nothing_whatever_the_simulator_says(

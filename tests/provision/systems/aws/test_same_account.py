@@ -2,36 +2,26 @@
 
 from __future__ import annotations
 
-import threading
 from dataclasses import replace
 from typing import Any
 
 import pytest
-from test_steps_aws import Account, instant
 
 from meshlab.emulate.aws.log import ACCOUNT
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy
-from meshlab.provision.cluster.lease import Lease
-from meshlab.provision.cluster.records import Kind, Outcome
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import _lay_out
-from meshlab.provision.run.runner import carry
+from meshlab.provision.state.lease import Lease
+from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.account import PREFLIGHT, recorded_locations
+from support.provision.aws_account import Account, instant
+from support.provision.aws_runs import run
 
 __all__ = ["instant"]
 OTHER = "111111111111"
 OLD_PREFLIGHT = {"account": OTHER, "image": "ami-1", "image_name": "talos-v1.13.9-eu-west-1-amd64"}
-
-
-def run(account: Account, plan: Plan, cluster: Topology) -> Outcome:
-    with account.at_work() as (journal, _):
-        journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
-    _lay_out(account.workspace.run(plan.run), plan, cluster, account.target)
-    return carry(account.workspace.run(plan.run), threading.Event())
 
 
 def test_a_destroy_elsewhere_is_neither_planned_nor_run(instant: Account, cluster: Topology) -> None:

@@ -7,41 +7,30 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
-from test_crash_schedules import carried, killed_after
-from test_rights import grouped
-from test_steps_aws import Account, instant
 
 from meshlab.live.aws import compute, scaling
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.model.review.quorum import asg_around_etcd
 from meshlab.model.spec import dump, parse
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.cluster.records import Kind, Outcome
 from meshlab.provision.export.aws import terraform
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.state.records import Kind, Outcome
 from meshlab.provision.systems.aws import claims
-from meshlab.provision.systems.aws.calls import MACHINE, TAG
-from meshlab.provision.systems.aws.planned import remove_instance
 from meshlab.provision.systems.aws.scaling import AutoScalingGroup
+from meshlab.provision.systems.aws.steps import remove_instance
 from meshlab.provision.systems.outcome import StepFailed
-from own_time import until
+from meshlab.review.quorum import asg_around_etcd
+from support.clock import until
+from support.provision.aws_account import Account, instant
+from support.provision.aws_crash_runs import carried, killed_after
+from support.provision.aws_designs import grouped
+from support.provision.aws_scaling_groups import applied, instances, members
 
 __all__ = ["instant"]
 GROUP, STEP = "hybrid/master-1", "aws/group/master-1"
-
-
-def members(account: Account) -> dict[str, list[str]]:
-    with account.looking() as aws:
-        groups = scaling.groups_tagged(aws, TAG, "hybrid")
-    assert not any(group.active for group in groups)
-    return {group.id: list(group.members) for group in groups}
-
-
-def instances(account: Account) -> dict[str, list[str]]:
-    return {f"hybrid/{one.tags[MACHINE]}": [one.id] for one in account.ours("instance")}
 
 
 def terminate(account: Account, instance: str) -> None:
@@ -49,12 +38,6 @@ def terminate(account: Account, instance: str) -> None:
         compute.set_termination_protection(aws, instance, False)
         compute.terminate(aws, instance)
     until(lambda: account.cloud.instances.state(instance) == "terminated", "the instance to terminate")
-
-
-def applied(account: Account, cluster: Topology, serial: int) -> set[str]:
-    plan = account.compared(account.plan(cluster, serial=serial))
-    assert account.carry(plan) is Outcome.DONE, account.said
-    return {step.id for step in plan.changes}
 
 
 def verified(account: Account, cluster: Topology) -> bool:

@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_steps_aws import Account, instant, steps
 
+from fakes.omni_site import Joined, joined
+from fakes.talos_site import call
 from meshlab import cli
 from meshlab.api.provisioning.options import request_from
 from meshlab.api.provisioning.runs import Run
@@ -23,18 +24,17 @@ from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, Topology
 from meshlab.provision.bringup import destroy
-from meshlab.provision.cluster.lease import Lease
-from meshlab.provision.cluster.records import Kind, Outcome
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.notices import left_out
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.request import Asked
 from meshlab.provision.run.attach import Attached
 from meshlab.provision.run.drive import watch
+from meshlab.provision.state.lease import Lease
+from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.views.panels.parts.run_words import status_lines
-from omni_site import Joined, joined
-from talos_site import call
+from meshlab.views.panels.components.run_words import status_lines
+from support.provision.aws_account import Account, instant, steps
 
 __all__ = ["instant"]
 MASTER = 0.192 * 730 + 0.005 * 730 + 100 * 0.08

@@ -9,21 +9,21 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_rights import grouped
-from test_scaling_groups import applied, instances, members
-from test_steps_aws import Account, account, instant, steps
-from test_what_leaves import kept_in
 
-from awslab import Lab, Loop, refused
+from fakes.awslab import Lab, Loop, refused
 from meshlab.emulate.aws.rules.keys import OF_AWS
+from meshlab.importers import import_design
 from meshlab.live.target import Target
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
-from meshlab.model.exchange import import_design
 from meshlab.provision.bringup import plan_adoption
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.export.files import AWS, OMNI, exported
 from meshlab.provision.plan.draft import Mode
-from opentofu import Tofu, needs_provider, needs_tofu
+from meshlab.provision.state.records import Outcome
+from support.opentofu import Tofu, needs_provider, needs_tofu
+from support.provision.aws_account import Account, account, instant, steps
+from support.provision.aws_designs import grouped
+from support.provision.aws_records import kept_in
+from support.provision.aws_scaling_groups import applied, instances, members
 
 __all__ = ["account", "instant"]
 pytestmark = [pytest.mark.vendor, needs_tofu, needs_provider]

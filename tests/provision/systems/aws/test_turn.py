@@ -13,10 +13,8 @@ from subprocess import PIPE
 from types import SimpleNamespace
 
 import pytest
-from test_steps_aws import Account, account
 
-from api_servers import Servers
-from fake_world import World, small_plan
+from fakes.fake_world import World, small_plan
 from meshlab.live.aws import parameters
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
@@ -24,19 +22,21 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError, Topology
 from meshlab.model.spec import dump
-from meshlab.provision.cluster.approval import approve, phrase
-from meshlab.provision.cluster.connections import KUBECONFIG
-from meshlab.provision.cluster.journal import Fenced
-from meshlab.provision.cluster.lease import Busy
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.export.policies import IAM, policies
 from meshlab.provision.run.attach import start_or_attach
-from meshlab.provision.run.keepers import InAccount, InCluster, Keeper
+from meshlab.provision.run.lease_backends import InAccount, InCluster, Keeper
 from meshlab.provision.run.turn import PLAN, Turn, followed, other_at_work
+from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.state.connections import KUBECONFIG
+from meshlab.provision.state.journal import Fenced
+from meshlab.provision.state.lease import Busy
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import opened
-from own_time import PATIENCE_S
-from whole_road import start
+from support.api_servers import Servers
+from support.clock import PATIENCE_S
+from support.e2e_cluster import start
+from support.provision.aws_account import Account, account
 
 __all__ = ["account"]
 At = Callable[..., Turn]

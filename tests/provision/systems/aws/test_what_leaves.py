@@ -6,30 +6,21 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from test_steps_aws import Account, account, steps
 
+from meshlab.importers import import_design
 from meshlab.live.aws.network import keep_in
 from meshlab.live.aws.objects import GroupRule
 from meshlab.live.target import Target
-from meshlab.model import EgressRule, Firewall, Topology
-from meshlab.model.exchange import import_design
+from meshlab.model import Firewall, Topology
 from meshlab.model.spec import dump, parse
-from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.export.files import AWS, OMNI, exported
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.state.records import Outcome
+from support.provision.aws_account import Account, account, steps
+from support.provision.aws_records import NEEDED, kept_in
 
 __all__ = ["account"]
 GROUP = "aws/security-group"
-NEEDED = (
-    EgressRule("tcp", (443, 443), ("0.0.0.0/0",), "images"),
-    EgressRule("udp", (51820, 51820), ("0.0.0.0/0",)),
-    EgressRule("tcp", (2379, 2380), ("control-plane-firewall",)),
-)
-
-
-def kept_in(cluster: Topology, rules: tuple[EgressRule, ...] = NEEDED) -> Topology:
-    (wall,) = cluster.of(Firewall)
-    return cluster.with_component(replace(wall, egress=rules))
 
 
 def goes_out(account: Account) -> set[tuple[str, int, tuple[str, ...]]]:

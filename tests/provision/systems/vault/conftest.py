@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from test_executor import context
 
-from fake_world import quick_target
+from fakes.fake_world import quick_target
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.vault import keys
-from vault_site import SERVERS, VaultSite, vault_site
+from support.provision.operation_context import context
+from support.vault_servers import SERVERS, VaultSite, vault_site
 
 
 @pytest.fixture(scope="session", params=SERVERS)

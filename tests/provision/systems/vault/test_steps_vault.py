@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 
 import pytest
-from test_executor import context
 
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.secret import Secret
@@ -18,7 +17,8 @@ from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Unreachable
 from meshlab.provision.systems.vault.operations import offer
-from vault_site import program
+from support.provision.operation_context import context
+from support.vault_servers import program
 
 
 @pytest.mark.parametrize("status", [429, 500, 503])

@@ -8,7 +8,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Found
-from vault_site import until
+from support.vault_servers import until
 
 
 def test_it_is_removed_only_after_the_time_that_the_spec_says(on_vault: Context) -> None:

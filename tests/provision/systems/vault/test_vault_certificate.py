@@ -22,7 +22,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.secrets import VAULT_AUTHORITY, VAULT_CERTIFICATE, pair_of
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
-from vault_site import VaultSite
+from support.vault_servers import VaultSite
 
 PODS = ("vault-0", "vault-1", "vault-2")
 

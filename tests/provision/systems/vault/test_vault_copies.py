@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -15,75 +15,18 @@ from meshlab.live.target import Target
 from meshlab.live.vault.archive import NotASnapshot, examined
 from meshlab.model import InputError
 from meshlab.model.spec import reference
-from meshlab.provision import situation
-from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision import observed_state
 from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.plan.step import Step
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.operations import operation_for
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.upkeep.recovering import copies
+from meshlab.provision.systems.talos.maintenance.recovering import copies
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.copying import FOR_A_MOMENT
 from meshlab.provision.systems.vault.operations import active
-from vault_site import VaultSite, until
-
-T = TypeVar("T")
-PODS = ["vault-0", "vault-1", "vault-2"]
-
-
-def patient(act: Callable[[], T]) -> T:
-    """Does something on the server that leads; one that has just begun to, or no longer does, is asked again."""
-    answers: list[T] = []
-
-    def answered() -> bool:
-        try:
-            answers.append(act())
-        except StepFailed as error:
-            assert error.reaction != "stop" or "Upgrading" in str(error), error  # a new engine of version 2
-        return bool(answers)
-
-    until(answered)
-    return answers[0]
-
-
-def do(here: Context, operation: str, **settings: Any) -> dict[str, Any]:
-    step = Step(
-        id="a",
-        system="vault",
-        title="This",
-        why="",
-        operation=operation,
-        settings={"pods": PODS, **settings},
-    )
-    return patient(lambda: operation_for(step).perform(here.within(token=operation)))
-
-
-def write(here: Context, value: str) -> None:
-    def put() -> None:
-        with active(here, PODS) as client:
-            if "kv/" not in client.engines():
-                client.enable_engine("kv", "kv", version="2")
-            client.write("kv/data/chains/night", {"data": {"value": value}})
-
-    patient(put)
-
-
-def read(here: Context) -> str:
-    def get() -> str:
-        with active(here, PODS) as client:
-            return str(client.read("kv/data/chains/night")["data"]["value"])
-
-    return patient(get)
-
-
-def whole(here: Context, site: VaultSite) -> None:
-    """Unseals every server with what is in the strongbox, and waits until all are up to date."""
-    for pod in PODS:
-        do(here, "vault.unseal", pods=[pod])
-    site.whole(keys.good(here.strongbox).root_token)
+from support.provision.vault_data import PODS, do, patient, read, whole, write
+from support.vault_servers import VaultSite, until
 
 
 def test_a_copy_of_an_earlier_meshlab_is_known_by_the_root_tokens_cubbyhole(on_vault: Context) -> None:
@@ -119,8 +62,8 @@ def test_a_plan_says_what_is_lost_and_refuses_a_copy_that_nobody_could_open(
         with opened(target, cluster) as own:
             yield on_vault.within(journal=own.journal)
 
-    monkeypatch.setattr(situation, "opened", with_these_servers)
-    monkeypatch.setattr(situation.Situation, "mode", lambda *_: "direct")
+    monkeypatch.setattr(observed_state, "opened", with_these_servers)
+    monkeypatch.setattr(observed_state.Situation, "mode", lambda *_: "direct")
     write(on_vault, "one")
     with active(on_vault, PODS) as client:
         client.enable_engine("kv", "old", version="1")

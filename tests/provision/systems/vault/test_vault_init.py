@@ -13,10 +13,10 @@ from meshlab.live.target import Target
 from meshlab.live.vault import Health
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.lease import Lease
-from meshlab.provision.cluster.records import Kind
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.lease import Lease
+from meshlab.provision.state.records import Kind
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed, Unclear

@@ -15,8 +15,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from test_executor import context
-from test_vault_copies import PODS, do, patient, read, whole, write
 
 from meshlab.emulate.pods.commands import keeper_of
 from meshlab.live.secret import Secret
@@ -24,14 +22,16 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file, parse
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.connections import VAULT_AUTHORITY
 from meshlab.provision.manifests.keeper import AUDIT_FILE, Keeper
+from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault.operations import active
-from own_time import until
-from vault_site import VaultSite, program
+from support.clock import until
+from support.provision.operation_context import context
+from support.provision.vault_data import PODS, do, patient, read, whole, write
+from support.vault_servers import VaultSite, program
 
 SCRIPT = data_file("vault-keeper.sh")
 DAY_S = 86400

@@ -8,19 +8,19 @@ from types import SimpleNamespace
 
 import pytest
 
+from fakes.ownership_checks import assert_refused, naming_operations, plan_of
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.connections import VAULT_AUTHORITY
-from meshlab.provision.cluster.records import Kind
 from meshlab.provision.ownership import check_plan
+from meshlab.provision.state.connections import VAULT_AUTHORITY
+from meshlab.provision.state.records import Kind
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 from meshlab.provision.systems.vault.operations import active
-from ownership_checks import assert_refused, naming_operations, plan_of
-from vault_site import VaultSite
+from support.vault_servers import VaultSite
 
 pytestmark = pytest.mark.long
 POLICY = {"policy": 'path "theirs/*" { capabilities = ["read"] }'}

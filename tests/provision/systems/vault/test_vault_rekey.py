@@ -6,28 +6,28 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_executor import context
 
-from fake_world import quick_target
+from fakes.fake_world import quick_target
 from meshlab.commands.bringup.asked import Asked
 from meshlab.live.secret import Secret
 from meshlab.live.vault import VaultClient
 from meshlab.live.vault.rekeying import Rekeying
 from meshlab.model import InputError
 from meshlab.model.spec import reference
-from meshlab.provision.cluster.lease import Lease
-from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.run.attempt import Attempt
 from meshlab.provision.run.executor import nowhere
+from meshlab.provision.state.lease import Lease
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.keys import ROOT_REVOKED
-from vault_site import VaultSite, until
+from support.provision.operation_context import context
+from support.vault_servers import VaultSite, until
 
 
 class Killed(BaseException):

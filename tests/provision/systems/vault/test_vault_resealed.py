@@ -15,18 +15,25 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import dump, load
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.maintenance.rotation.seal import plan_reseal
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import active
-from vault_site import IMAGES, program
-from whole_road import MOMENTS, WHOLE_MATRIX, carried_through_kills, moved_reference, spare_the_waits, start
+from support.e2e_cluster import (
+    MOMENTS,
+    WHOLE_MATRIX,
+    carried_through_kills,
+    moved_reference,
+    spare_the_waits,
+    start,
+)
+from support.vault_servers import IMAGES, program
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytest.mark.vendor]
 PODS = ["vault-0", "vault-1", "vault-2"]

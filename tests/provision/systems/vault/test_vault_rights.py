@@ -10,27 +10,27 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from test_executor import context
 
-from fake_world import quick_target
+from fakes.fake_world import quick_target
 from meshlab.live.secret import Secret
 from meshlab.live.vault import VaultError
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.connections import VAULT_AUTHORITY
 from meshlab.provision.export.policies import vault_paths
 from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
-from meshlab.provision.maintenance.saving import plan_save
+from meshlab.provision.maintenance.snapshots import plan_save
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Found, StepFailed
-from meshlab.provision.systems.rights import Right
+from meshlab.provision.systems.permissions import Right
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import active
-from vault_site import SERVERS, until, vault_site
+from support.provision.operation_context import context
+from support.vault_servers import SERVERS, until, vault_site
 
 PODS = ["vault-0", "vault-1", "vault-2"]
 MADE = ("sys/auth/kubernetes", "sys/auth/keeper", "sys/mounts/kv", "sys/audit/stdout", "sys/audit/file")

@@ -14,9 +14,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from test_executor import context
 
-from fake_world import quick_target
+from fakes.fake_world import quick_target
 from meshlab.emulate.network.ports import free_port
 from meshlab.live.secret import Secret
 from meshlab.live.target import Patience
@@ -27,7 +26,8 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import active
-from vault_site import SERVERS, VaultSite, program, until, vault_site
+from support.provision.operation_context import context
+from support.vault_servers import SERVERS, VaultSite, program, until, vault_site
 
 PODS = ["vault-0", "vault-1", "vault-2"]
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+from fakes.talos_site import shared_bundle
 from meshlab.live.talos.secrets_bundle import turned
-from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found
-from meshlab.provision.systems.vault.planned import sign_in
-from talos_site import shared_bundle
+from meshlab.provision.systems.vault.steps import sign_in
 
 
 def test_vault_is_told_of_another_authority_of_kubernetes(on_vault: Context) -> None:

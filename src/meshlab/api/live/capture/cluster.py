@@ -15,7 +15,7 @@ from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.snapshot import Coverage, Outcome, Snapshot
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, system_of
-from meshlab.provision.cluster.connections import Connections
+from meshlab.provision.state.connections import Connections
 
 _MAX_CALL_S = 30.0
 

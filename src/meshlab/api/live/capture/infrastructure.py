@@ -11,7 +11,7 @@ from meshlab.api.live.addresses import addresses, aws_regions
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.snapshot import Health, Record, system_record
-from meshlab.provision.cluster.connections import Connections
+from meshlab.provision.state.connections import Connections
 
 _FILTER_VALUES = 200
 """EC2's limit for one request."""

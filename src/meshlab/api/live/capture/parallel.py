@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from meshlab.live import permission
 from meshlab.live.clients import SYSTEMS, client_raised, without_userinfo
 from meshlab.model import LiveError, MeshlabError, extras
-from meshlab.model.plain_text import plain
+from meshlab.model.sanitize import plain
 from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
 from meshlab.model.snapshot.kinds import system_of
 

@@ -11,7 +11,7 @@ from meshlab.api.live.capture.parallel import ParallelReads, error_message, fail
 from meshlab.model import LiveError, Machine
 from meshlab.model.snapshot import Health, Record, Snapshot, system_record
 from meshlab.model.snapshot.files.talos import service_record
-from meshlab.provision.cluster.connections import Connections
+from meshlab.provision.state.connections import Connections
 
 SOURCE = "Talos"
 

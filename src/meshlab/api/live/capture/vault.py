@@ -9,7 +9,7 @@ from typing import Any
 from meshlab.api.live.capture.parallel import ParallelReads, failed_read
 from meshlab.model import LiveError
 from meshlab.model.snapshot import Health, Record, Snapshot, system_record
-from meshlab.provision.cluster.connections import Connections
+from meshlab.provision.state.connections import Connections
 
 SOURCE = "Vault"
 

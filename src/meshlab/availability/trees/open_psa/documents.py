@@ -9,8 +9,8 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import XML, Element, near_file, parse_xml, read_bytes
-from meshlab.model.reading.limits import beyond
+from meshlab.model.parsing import XML, Element, near_file, parse_xml, read_bytes
+from meshlab.model.parsing.limits import beyond
 from meshlab.model.units import duration
 
 _DEEPEST_INCLUDE = 50

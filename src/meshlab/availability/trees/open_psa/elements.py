@@ -6,7 +6,7 @@ import math
 import re
 
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.reading import Element
+from meshlab.model.parsing import Element
 
 _IGNORED = {"label", "attributes"}
 _WHOLE = re.compile(r"[+-]?[0-9]{1,18}")

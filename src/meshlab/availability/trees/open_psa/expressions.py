@@ -8,7 +8,7 @@ from meshlab.availability.trees.in_order import Circle, in_order
 from meshlab.availability.trees.open_psa.elements import boolean, number, only, parts, text, whole, wrong
 from meshlab.availability.trees.open_psa.functions import FUNCTIONS
 from meshlab.availability.trees.open_psa.names import Definition, Names
-from meshlab.model.reading import Element
+from meshlab.model.parsing import Element
 
 _PAIRS = {"histogram": ("bin", 0), "switch": ("case", -1)}
 """Elements whose arguments come in pairs: what holds a pair, and where the one stands that has no other."""

@@ -9,7 +9,7 @@ from typing import cast
 from meshlab.availability.trees.fault_tree import Connective, Formula
 from meshlab.availability.trees.open_psa.elements import boolean, parts, whole, wrong
 from meshlab.availability.trees.open_psa.names import Definition
-from meshlab.model.reading import Element
+from meshlab.model.parsing import Element
 
 REFERENCES = {"gate", "basic-event", "house-event", "event"}
 _ARITY = {"not": (1, 1), "xor": (2, 2), "iff": (2, 2), "imply": (2, 2), "constant": (0, 0)}

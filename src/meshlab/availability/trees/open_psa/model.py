@@ -15,7 +15,7 @@ from meshlab.availability.trees.open_psa.expressions import Expressions
 from meshlab.availability.trees.open_psa.formulas import formulas
 from meshlab.availability.trees.open_psa.names import Definition, Names
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.reading import Element
+from meshlab.model.parsing import Element
 
 
 class Model:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from meshlab.availability.trees.open_psa.elements import parts, problem, text
 from meshlab.model.errors import Problem
-from meshlab.model.reading import Element
+from meshlab.model.parsing import Element
 
 _CONTAINERS = {"opsa-mef", "open-psa", "model-data", "define-fault-tree", "define-component"}
 _DEEPEST = 100

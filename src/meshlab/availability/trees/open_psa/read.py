@@ -11,7 +11,7 @@ from meshlab.availability.trees.open_psa.elements import text
 from meshlab.availability.trees.open_psa.formulas import REFERENCES
 from meshlab.availability.trees.open_psa.model import Model
 from meshlab.model.errors import InputError
-from meshlab.model.reading import Element
+from meshlab.model.parsing import Element
 
 HOURS_OF_A_YEAR = 8760.0
 

@@ -9,7 +9,7 @@ from meshlab.emulate.aws.faults import refusal
 from meshlab.emulate.aws.iam.needs import Hidden, needs
 from meshlab.emulate.aws.iam.policies import Request, allows
 from meshlab.emulate.aws.log import ACCOUNT
-from meshlab.emulate.aws.rules.world import World
+from meshlab.emulate.aws.rules.context import World
 from meshlab.emulate.aws.wire import Call
 
 ARN = f"arn:aws:iam::{ACCOUNT}:user/meshlab"

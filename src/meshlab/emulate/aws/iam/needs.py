@@ -14,7 +14,7 @@ from meshlab.emulate.aws import launch, scaling
 from meshlab.emulate.aws.faults import action
 from meshlab.emulate.aws.iam.policies import Request
 from meshlab.emulate.aws.log import ACCOUNT
-from meshlab.emulate.aws.rules.world import World
+from meshlab.emulate.aws.rules.context import World
 from meshlab.emulate.aws.tagging import existing
 from meshlab.emulate.aws.visibility import ids
 from meshlab.emulate.aws.wire import AwsFault, Call

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.emulate.aws.moto.mended import mend
-from meshlab.garbage import look_seldom
+from meshlab.gc_tuning import look_seldom
 
 
 def _backend(service: Any) -> Any:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.emulate.aws.rules.world import World
+from meshlab.emulate.aws.rules.context import World
 from meshlab.emulate.aws.wire import AwsFault, Call
 
 

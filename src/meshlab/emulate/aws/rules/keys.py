@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.emulate.aws.log import ACCOUNT
-from meshlab.emulate.aws.rules.world import Rules, World
+from meshlab.emulate.aws.rules.context import Rules, World
 from meshlab.emulate.aws.wire import AwsFault, Call
 
 OF_AWS = "0ac00000-0000-4000-8000-000000000ac0"

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
-from meshlab.emulate.aws.rules.world import Rules, World
+from meshlab.emulate.aws.rules.context import Rules, World
 from meshlab.emulate.aws.settings import STANDARD_VCPU_QUOTA, USER_DATA_LIMIT
 from meshlab.emulate.aws.wire import AwsFault, Call
 

@@ -7,7 +7,7 @@ from ipaddress import IPv4Network
 from secrets import randbelow
 from typing import Any
 
-from meshlab.emulate.aws.rules.world import Rules, World
+from meshlab.emulate.aws.rules.context import Rules, World
 from meshlab.emulate.aws.wire import AwsFault, Call
 
 _DESCRIPTION = re.compile(r"[a-zA-Z0-9 ._:/()#,@\[\]+=&;{}!$*-]{0,255}")

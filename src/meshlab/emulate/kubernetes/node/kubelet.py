@@ -23,7 +23,7 @@ from meshlab.emulate.kubernetes.node.serving import KubeletTls, Serving
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.network.weather import Weather
+from meshlab.emulate.network.api_faults import Weather
 
 log = logging.getLogger(__name__)
 

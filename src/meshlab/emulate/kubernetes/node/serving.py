@@ -12,8 +12,8 @@ from meshlab.emulate.kubernetes.node import spdy
 from meshlab.emulate.kubernetes.node.runtime import PodRuntime
 from meshlab.emulate.kubernetes.node.streaming import execute, forward
 from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.network.api_faults import Weather
 from meshlab.emulate.network.sockets import dialled, listening
-from meshlab.emulate.network.weather import Weather
 from meshlab.emulate.pods.vault import API_PORT
 from meshlab.emulate.processes.output import Wish
 from meshlab.live.key_pair import load_pair

@@ -12,7 +12,7 @@ import json
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from meshlab.emulate.network.weather import Trouble
+from meshlab.emulate.network.api_faults import Trouble
 from meshlab.emulate.pods.commands import Ran
 
 if TYPE_CHECKING:

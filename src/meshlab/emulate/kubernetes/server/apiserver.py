@@ -20,8 +20,8 @@ from meshlab.emulate.kubernetes.storage.admission import Admission
 from meshlab.emulate.kubernetes.storage.registry import Registry
 from meshlab.emulate.kubernetes.storage.store import Storage
 from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.network.api_faults import Trouble, Weather
 from meshlab.emulate.network.sockets import listening
-from meshlab.emulate.network.weather import Trouble, Weather
 from meshlab.live.key_pair import load_pair
 from meshlab.live.listener import abort
 

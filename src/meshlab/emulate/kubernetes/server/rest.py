@@ -29,7 +29,7 @@ from meshlab.emulate.kubernetes.storage.admission import may_delete_namespace
 from meshlab.emulate.kubernetes.storage.events import as_core_event, as_new_event
 from meshlab.emulate.kubernetes.storage.registry import Registry, Writing, Written
 from meshlab.emulate.kubernetes.storage.store import StorageUnavailable
-from meshlab.emulate.network.weather import Weather
+from meshlab.emulate.network.api_faults import Weather
 
 if TYPE_CHECKING:
     from aiohttp import web

@@ -13,7 +13,7 @@ from meshlab.emulate.kubernetes.server import tables
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo
 from meshlab.emulate.kubernetes.storage.registry import Registry
 from meshlab.emulate.kubernetes.storage.watchcache import Event
-from meshlab.emulate.network.weather import Trouble, Weather
+from meshlab.emulate.network.api_faults import Trouble, Weather
 
 if TYPE_CHECKING:
     from aiohttp import web

@@ -15,7 +15,7 @@ from meshlab.live.talos.secrets_bundle import TURNS, turned
 
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
     from meshlab.live.talos.secrets_bundle import Authority, SecretsBundle
 
 pb: Any = omni_specs_pb2

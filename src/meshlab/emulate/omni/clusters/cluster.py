@@ -12,12 +12,12 @@ from meshlab.emulate.omni.clusters.authorities import Authorities
 from meshlab.emulate.omni.clusters.etcd_audit import EtcdAudit
 from meshlab.emulate.omni.clusters.programs import Programs
 from meshlab.emulate.omni.clusters.rollout import Rollout
-from meshlab.emulate.omni.kubernetes_door import Behind
+from meshlab.emulate.omni.kubernetes_proxy import Behind
 from meshlab.emulate.omni.machines import HOLDER, Machines
 from meshlab.emulate.talos.request import Request
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
-from meshlab.live.talos.accepted.validation import ConfigError
+from meshlab.live.talos.config_schema.validation import ConfigError
 from meshlab.live.talos.machine_config import machine_config
 from meshlab.live.talos.patch import patched
 from meshlab.live.talos.secrets_bundle import SecretsBundle
@@ -26,7 +26,7 @@ from meshlab.live.talos.settings import ClusterSettings, NodeSettings
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
     from meshlab.emulate.omni.clusters.nodes import Nodes
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
     from meshlab.live.talos.resources import ResourceType
 
 pb: Any = omni_specs_pb2

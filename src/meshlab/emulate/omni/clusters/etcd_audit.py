@@ -14,7 +14,7 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.talos.etcd import EtcdNotHere
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 
 class EtcdAudit:

@@ -13,7 +13,7 @@ from urllib.parse import quote
 from meshlab.emulate.kubernetes.node.mirror import mirrored
 
 if TYPE_CHECKING:
-    from meshlab.emulate.omni.kubernetes_door import KubernetesDoor
+    from meshlab.emulate.omni.kubernetes_proxy import KubernetesDoor
 
 AGAIN_S = 0.5
 

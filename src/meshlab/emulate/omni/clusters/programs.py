@@ -17,7 +17,7 @@ from meshlab.live.talos.resources import STATIC_POD_STATUS
 
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 pb: Any = omni_specs_pb2
 OWNER = "KubernetesUpgradeStatusController"

@@ -15,17 +15,17 @@ from typing import TYPE_CHECKING, Any
 from meshlab.emulate.omni.clusters.nodes import Nodes, NotDone
 from meshlab.emulate.processes.tasks import end
 from meshlab.emulate.talos.api import roles
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.server import Call
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.emulate.talos.api.upgrade import PLAIN, schematic_of
 from meshlab.live._generated import lifecycle_pb2, machine_pb2, omni_specs_pb2
 from meshlab.live.omni import resources as types
-from meshlab.live.talos.accepted.minors import minor
+from meshlab.live.talos.config_schema.minors import minor
 
 if TYPE_CHECKING:
     from meshlab.emulate.cosi.store import ResourceStore
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 pb: Any = omni_specs_pb2
 life: Any = lifecycle_pb2

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.processes import log_file
 from meshlab.emulate.talos.api.config_calls import ConfigCalls
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.etcd_calls import EtcdCalls
-from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.api.file_calls import FileCalls
 from meshlab.emulate.talos.api.process_calls import KUBERNETES, ProcessCalls
 from meshlab.emulate.talos.api.tls import Caller
@@ -24,7 +24,7 @@ from meshlab.live._generated import common_pb2, machine_pb2, storage_pb2, time_p
 from meshlab.live.talos.resources import VOLUME_STATUS
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 pb: Any = machine_pb2
 common: Any = common_pb2

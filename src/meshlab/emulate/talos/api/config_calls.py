@@ -12,18 +12,18 @@ from typing import TYPE_CHECKING, Any
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api import maintenance
 from meshlab.emulate.talos.api import roles as talos_roles
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.emulate.talos.log import actor_id
 from meshlab.emulate.talos.request import Request
 from meshlab.live import yaml_text
 from meshlab.live._generated import common_pb2, machine_pb2
-from meshlab.live.talos.accepted.minors import minor
-from meshlab.live.talos.accepted.validation import ConfigError
+from meshlab.live.talos.config_schema.minors import minor
+from meshlab.live.talos.config_schema.validation import ConfigError
 from meshlab.live.talos.config_view import ConfigView
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 pb: Any = machine_pb2
 common: Any = common_pb2

@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.emulate.talos.etcd import cluster_url
 from meshlab.live._generated import common_pb2, machine_pb2
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Etcd, Host
+    from meshlab.emulate.talos.environment import Etcd, Host
 
 pb: Any = machine_pb2
 common: Any = common_pb2

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.kubernetes.objects.selectors import labels_of
 from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS, NAMESPACE
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.emulate.talos.etcd import EtcdNotHere
 from meshlab.live._generated import cluster_pb2
@@ -17,7 +17,7 @@ from meshlab.live.kubernetes import is_ready
 from meshlab.live.talos import resources as types
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 pb: Any = cluster_pb2
 POLL_S = 0.5

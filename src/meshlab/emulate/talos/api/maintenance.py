@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 
 SERVICES = ("machine.MachineService", "storage.StorageService", "cosi.resource.State")
 FOR_ADMINISTRATORS = ("Version", "Upgrade", "Reset", "MetaWrite", "MetaDelete")

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.network.addresses import cluster_address, loopback
 from meshlab.emulate.network.ports import RESERVATION_PORT
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.live._generated import machine_pb2
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host, Running
+    from meshlab.emulate.talos.environment import Host, Running
 
 pb: Any = machine_pb2
 

@@ -16,15 +16,15 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api import maintenance
 from meshlab.emulate.talos.api import roles as talos_roles
-from meshlab.emulate.talos.api.faults import Fault, from_exception, in_weather
+from meshlab.emulate.talos.api.errors import Fault, from_exception, in_weather
 from meshlab.emulate.talos.api.tls import Caller, TlsFront
 from meshlab.live import rpc
-from meshlab.live.talos.accepted.minors import minor
 from meshlab.live.talos.channel import TALOS_PORT
+from meshlab.live.talos.config_schema.minors import minor
 from meshlab.live.talos.pki import CertificateAndKey
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 FAN_OUT_PACKAGES = ("machine.MachineService", "cluster.", "inspect.", "storage.", "time.")
 

@@ -18,7 +18,7 @@ from meshlab.live._generated import (
 )
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 
 def _service(module: Any, name: str) -> Any:

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.cosi.store import matches, pb, watch_events
 from meshlab.emulate.talos.api import roles as talos_roles
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.tls import Caller
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 
 class StateCalls:

@@ -6,16 +6,16 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any
 
-from meshlab.emulate.published import missing
-from meshlab.emulate.talos.api.faults import Fault
+from meshlab.emulate.image_catalog import missing
+from meshlab.emulate.talos.api.errors import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.live._generated import lifecycle_pb2
-from meshlab.live.talos.accepted.minors import UnknownTalos, minor
+from meshlab.live.talos.config_schema.minors import UnknownTalos, minor
 from meshlab.live.talos.extensions import EMPTY_SCHEMATIC
 from meshlab.live.talos.extensions import schematic_of as schematic_of
 
 if TYPE_CHECKING:
-    from meshlab.emulate.talos.site import Host
+    from meshlab.emulate.talos.environment import Host
 
 pb: Any = lifecycle_pb2
 

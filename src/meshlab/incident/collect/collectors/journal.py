@@ -21,7 +21,7 @@ def journal(sources: Sources) -> Iterable[Holder]:
 
 
 def _journal(path: Path, since: float) -> Iterator[bytes]:
-    from meshlab.provision.cluster.journal import Journal
+    from meshlab.provision.state.journal import Journal
 
     with Journal(path, read_only=True) as journal:
         for record in journal.records():

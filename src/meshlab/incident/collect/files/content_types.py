@@ -6,8 +6,8 @@ import codecs
 import re
 from collections.abc import Iterable, Iterator
 
-from meshlab.model.reading.archives.members import BY_HAND
-from meshlab.model.reading.streams import Stream
+from meshlab.model.parsing.archives.members import BY_HAND
+from meshlab.model.parsing.streams import Stream
 
 HEAD = 4096
 """Bytes that are looked at."""

@@ -18,8 +18,8 @@ from meshlab.incident.collect.files.store import Store
 from meshlab.incident.collect.files.unfolded import File, Unpacker
 from meshlab.incident.collect.files.walk import InputFile, named
 from meshlab.model import InputError
-from meshlab.model.reading import Limits, file_parts
-from meshlab.model.reading.streams import Damaged, Stream
+from meshlab.model.parsing import Limits, file_parts
+from meshlab.model.parsing.streams import Damaged, Stream
 
 EVIDENCE = Limits(size=20 * 2.0**30, depth=2, values=100_000, time=600)
 """Of all evidence together: bytes of text, archives within each other, files, seconds of waiting for a pipe."""

@@ -22,7 +22,7 @@ from meshlab.incident.collect.files.names import Names, safe
 from meshlab.incident.collect.files.source import LimitExceeded, NotRead, Source
 from meshlab.model import InputError
 from meshlab.model.formats import check_document
-from meshlab.model.reading import STDIN, Limits, read_json
+from meshlab.model.parsing import STDIN, Limits, read_json
 from meshlab.model.units import size as told
 
 FORMAT = "meshlab-sources-1"

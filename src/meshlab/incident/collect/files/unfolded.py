@@ -11,11 +11,11 @@ from meshlab.incident.collect.files.content_types import HEAD, past_zeros
 from meshlab.incident.collect.files.names import safe
 from meshlab.incident.collect.files.source import LimitExceeded, NotRead
 from meshlab.incident.collect.files.store import Store
-from meshlab.model.reading.archives.compression import PACKINGS, Compression
-from meshlab.model.reading.archives.members import BY_HAND, Members
-from meshlab.model.reading.archives.tars import is_tar, tar_members
-from meshlab.model.reading.archives.zips import BEGINNINGS, zip_members
-from meshlab.model.reading.streams import Damaged, Stream
+from meshlab.model.parsing.archives.compression import PACKINGS, Compression
+from meshlab.model.parsing.archives.members import BY_HAND, Members
+from meshlab.model.parsing.archives.tars import is_tar, tar_members
+from meshlab.model.parsing.archives.zips import BEGINNINGS, zip_members
+from meshlab.model.parsing.streams import Damaged, Stream
 
 MOST_GROWTH = 1_000
 """How much more than its packed size may come out of an archive, once it is more than `SMALL`.

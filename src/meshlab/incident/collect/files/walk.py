@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from meshlab.incident.collect.files.places import node_prefix
 from meshlab.incident.collect.files.store import LOGS, OWN_FILES, SOURCES, WATCH, is_ours
-from meshlab.model.reading import STDIN, near_file
-from meshlab.model.reading.archives.members import LINK
+from meshlab.model.parsing import STDIN, near_file
+from meshlab.model.parsing.archives.members import LINK
 
 _OWN = "is an incident folder: pass it separately to read its files"
 

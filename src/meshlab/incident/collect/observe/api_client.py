@@ -19,8 +19,8 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.collect.observe.probes import NoPath, Silent
+from meshlab.live.errors import NoWay
 from meshlab.live.kubeconfig import Kubeconfig
-from meshlab.live.no_way import NoWay
 from meshlab.live.secret import Secret
 from meshlab.model import InputError
 

@@ -14,16 +14,16 @@ from meshlab.incident.collect.observe import live_probes as live
 from meshlab.incident.collect.observe.api_client import PATIENCE_S, ApiProbeClient
 from meshlab.incident.collect.observe.live_probes import PodLine, TalosLine
 from meshlab.incident.collect.observe.probes import CallProbe, NoPath, Probe, Silent
+from meshlab.live.access.ways import Ways
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.omni.reach import management_call
-from meshlab.live.reach.ways import Ways
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, Topology
-from meshlab.provision.cluster.connections import KUBECONFIG, TALOSCONFIG
-from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.manifests import chains as manifests_chains
 from meshlab.provision.manifests import vault as manifests_vault
+from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
+from meshlab.provision.state.secret_store import Strongbox
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient

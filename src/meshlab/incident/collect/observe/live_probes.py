@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.collect.observe.api_client import ApiProbeClient, Reply
 from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
-from meshlab.live.no_way import NoWay
+from meshlab.live.errors import NoWay
 from meshlab.model.profiles import PROFILES
 
 if TYPE_CHECKING:

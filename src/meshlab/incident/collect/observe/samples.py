@@ -13,7 +13,7 @@ from typing import IO, Any, Literal, get_args
 
 from meshlab.model import InputError
 from meshlab.model.formats import check_document
-from meshlab.model.reading import json_lines
+from meshlab.model.parsing import json_lines
 
 Outcome = Literal["answered", "refused", "silent", "no-path"]
 """How a question ended.

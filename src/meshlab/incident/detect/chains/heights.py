@@ -9,9 +9,9 @@ from itertools import groupby, pairwise
 
 from meshlab.incident.detect.bursts import RowBurst, finding, overlapping
 from meshlab.incident.detect.chains.nodes import Node, called, component, machine, nodes
+from meshlab.incident.detect.formatting import at
 from meshlab.incident.detect.interface import Evidence, Finding
 from meshlab.incident.detect.values import whole
-from meshlab.incident.detect.words import at
 from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 
 from meshlab.incident.detect.bursts import bursts, finding
 from meshlab.incident.detect.chains.nodes import Node, called, component, node_bursts, nodes
+from meshlab.incident.detect.formatting import times
 from meshlab.incident.detect.interface import Evidence, Finding, as_said, distinct, gap, moment, span
 from meshlab.incident.detect.values import number, whole
-from meshlab.incident.detect.words import times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 

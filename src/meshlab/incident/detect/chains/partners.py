@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 
 from meshlab.incident.detect.bursts import bursts, finding
 from meshlab.incident.detect.chains.nodes import SLOT_S, called, component, nodes, program
+from meshlab.incident.detect.formatting import at, times
 from meshlab.incident.detect.interface import Evidence, Finding
 from meshlab.incident.detect.values import values, whole
-from meshlab.incident.detect.words import at, times
 from meshlab.incident.store.rows import Row
 
 AGAIN_S = 700.0

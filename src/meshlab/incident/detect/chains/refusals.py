@@ -10,9 +10,9 @@ from typing import NamedTuple
 from meshlab.incident.detect.bursts import RowBurst, finding, grouped, split
 from meshlab.incident.detect.chains.nodes import SLOT_S, Node, called, component, nodes, program
 from meshlab.incident.detect.chains.rewinds import long
+from meshlab.incident.detect.formatting import at, day, joined, times
 from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places, span
 from meshlab.incident.detect.values import values, whole
-from meshlab.incident.detect.words import at, day, joined, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 

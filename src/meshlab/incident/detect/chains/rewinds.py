@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from meshlab.incident.detect.chains.nodes import Node, called, component, nodes
+from meshlab.incident.detect.formatting import at
 from meshlab.incident.detect.interface import Evidence, Finding, as_said, moment, places
 from meshlab.incident.detect.values import number, whole
-from meshlab.incident.detect.words import at
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 from meshlab.model.units import duration

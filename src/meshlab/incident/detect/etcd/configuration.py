@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
+from meshlab.incident.detect.formatting import counted
 from meshlab.incident.detect.interface import Evidence
-from meshlab.incident.detect.words import counted
 from meshlab.incident.store.rows import Row
 from meshlab.incident.store.topology import ORIGIN
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from meshlab.incident.detect.bursts import bursts, finding, split, subject
 from meshlab.incident.detect.etcd.leaders import terms
+from meshlab.incident.detect.formatting import counted, times
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, distinct, lasted
-from meshlab.incident.detect.words import counted, times
 from meshlab.model.units import duration
 
 FOLLOWS_S = 10.0

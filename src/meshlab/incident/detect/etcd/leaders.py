@@ -13,9 +13,9 @@ from itertools import pairwise
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import bursts, concurrent, finding, merged, overlapping, subject
+from meshlab.incident.detect.formatting import at, between, counted, first, joined
 from meshlab.incident.detect.interface import Evidence, Finding, gap, moment
 from meshlab.incident.detect.values import values
-from meshlab.incident.detect.words import at, between, counted, first, joined
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 

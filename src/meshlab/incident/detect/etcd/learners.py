@@ -8,9 +8,9 @@ from dataclasses import replace
 
 from meshlab.incident.detect.bursts import RowBurst, bursts, finding, subject
 from meshlab.incident.detect.etcd.configuration import configurations, spare
+from meshlab.incident.detect.formatting import at, counted, joined
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, as_said, places, span
 from meshlab.incident.detect.values import number
-from meshlab.incident.detect.words import at, counted, joined
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 from meshlab.model.units import duration

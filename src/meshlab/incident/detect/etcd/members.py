@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 
 from meshlab.incident.detect.bursts import bursts, finding, grouped, split, subject
 from meshlab.incident.detect.etcd.configuration import configurations, is_early, margin
+from meshlab.incident.detect.formatting import first, joined, times
 from meshlab.incident.detect.interface import Evidence, Finding, as_said, moment, places, span
 from meshlab.incident.detect.values import values
-from meshlab.incident.detect.words import first, joined, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from meshlab.incident.detect.bursts import bursts, concurrent, finding, merged, subject
 from meshlab.incident.detect.etcd.configuration import margin, voters
 from meshlab.incident.detect.etcd.leaders import terms
+from meshlab.incident.detect.formatting import at, joined
 from meshlab.incident.detect.interface import Evidence, Finding, as_said, places
-from meshlab.incident.detect.words import at, joined
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 

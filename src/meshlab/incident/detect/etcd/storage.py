@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import RowBurst, bursts, finding, split, subject
+from meshlab.incident.detect.formatting import joined
 from meshlab.incident.detect.interface import Evidence, Finding, distinct
 from meshlab.incident.detect.values import values
-from meshlab.incident.detect.words import joined
 from meshlab.incident.store.rows import Row, ordered
 from meshlab.model.units import UnitError, parse
 

@@ -8,8 +8,8 @@ from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import finding, split, subject
 from meshlab.incident.detect.etcd.configuration import margin, voters
 from meshlab.incident.detect.etcd.leaders import terms
+from meshlab.incident.detect.formatting import joined
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, distinct, span
-from meshlab.incident.detect.words import joined
 from meshlab.incident.parse.names import is_address
 from meshlab.incident.store.rows import Row
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from meshlab.incident.detect.bursts import bursts, finding, grouped, split, subject
+from meshlab.incident.detect.formatting import first
 from meshlab.incident.detect.interface import Evidence, Finding, distinct, gap, places, span
 from meshlab.incident.detect.values import values
-from meshlab.incident.detect.words import first
 from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
 

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from meshlab.incident.detect.bursts import grouped
+from meshlab.incident.detect.formatting import first, short
 from meshlab.incident.detect.interface import Evidence, Finding, distinct, moment, places, span
-from meshlab.incident.detect.words import first, short
 from meshlab.incident.store.rows import Row
 from meshlab.model import Topology
 

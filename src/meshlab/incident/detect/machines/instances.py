@@ -8,9 +8,9 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.incident.detect.bursts import bursts, finding, grouped, split, subject
+from meshlab.incident.detect.formatting import at, first, times
 from meshlab.incident.detect.interface import Evidence, Finding, distinct, gap, moment, places, span
 from meshlab.incident.detect.values import values
-from meshlab.incident.detect.words import at, first, times
 from meshlab.incident.store.rows import Row, ordered
 from meshlab.model.states import State
 

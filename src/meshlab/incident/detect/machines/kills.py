@@ -9,9 +9,9 @@ from itertools import pairwise
 
 from meshlab.incident.detect.bursts import bursts, finding, grouped, split
 from meshlab.incident.detect.chains.nodes import Node, chain, chain_of, component, machine
+from meshlab.incident.detect.formatting import joined, times
 from meshlab.incident.detect.interface import Evidence, Finding, distinct, gap, moment, places, span
 from meshlab.incident.detect.values import number
-from meshlab.incident.detect.words import joined, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 from meshlab.model.units import duration, size

@@ -6,9 +6,9 @@ import math
 from collections.abc import Iterator
 
 from meshlab.incident.detect.bursts import bursts, finding, subject
+from meshlab.incident.detect.formatting import first, short, times
 from meshlab.incident.detect.interface import Evidence, Finding, as_said, distinct, places
 from meshlab.incident.detect.values import number, values
-from meshlab.incident.detect.words import first, short, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration, size
 

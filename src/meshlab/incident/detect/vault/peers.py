@@ -19,9 +19,9 @@ from meshlab.incident.detect.bursts import (
     split,
     subject,
 )
+from meshlab.incident.detect.formatting import at, first, times
 from meshlab.incident.detect.interface import Evidence, Finding, distinct
 from meshlab.incident.detect.vault.pods import called, peer, said
-from meshlab.incident.detect.words import at, first, times
 from meshlab.incident.parse.parsers.interface import objects
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State

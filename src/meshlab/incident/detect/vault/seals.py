@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from meshlab.incident.detect.bursts import RESTART_S, bursts, finding, subject
+from meshlab.incident.detect.formatting import at, first
 from meshlab.incident.detect.interface import Evidence, Finding, as_said, distinct, gap, places
 from meshlab.incident.detect.vault.pods import called
-from meshlab.incident.detect.words import at, first
 from meshlab.incident.store.rows import ordered
 
 _JOINS = re.compile(r"\bjoin\b")

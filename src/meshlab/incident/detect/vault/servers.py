@@ -8,10 +8,10 @@ from dataclasses import replace
 from functools import partial
 
 from meshlab.incident.detect.bursts import bursts, finding
+from meshlab.incident.detect.formatting import times
 from meshlab.incident.detect.interface import Evidence, Finding, distinct, moment, places, span
 from meshlab.incident.detect.values import values
 from meshlab.incident.detect.vault.pods import called, peer, said
-from meshlab.incident.detect.words import times
 from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration, size
 

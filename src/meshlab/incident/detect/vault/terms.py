@@ -12,9 +12,9 @@ from dataclasses import replace
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import overlapping
+from meshlab.incident.detect.formatting import between
 from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places
 from meshlab.incident.detect.vault.pods import called, peer, said
-from meshlab.incident.detect.words import between
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 from meshlab.model.units import duration

@@ -13,8 +13,8 @@ from typing import Any
 
 import orjson
 
+from meshlab.incident.parse.parsers.classifier import FAILURES
 from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, objects, within
-from meshlab.incident.parse.parsers.words import FAILURES
 from meshlab.incident.parse.timestamps import Stamp, full
 
 _INSTANCE = re.compile(r"i-[0-9a-f]{8}(?:[0-9a-f]{9})?(?![\w-])")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
+from meshlab.incident.parse.parsers.classifier import FAILURES
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES
-from meshlab.incident.parse.parsers.words import FAILURES
 
 _ERROR = re.compile(
     r"(?:(?P<last>panic|fatal error|[Ff]atal|FATAL|CRIT(?:ICAL)?)|(?P<warns>WARN(?:ING)?)|ERRO?R?|[Ee]rror)"

@@ -13,9 +13,9 @@ from typing import Any
 
 import orjson
 
+from meshlab.incident.parse.parsers.classifier import FAILURES, Words, level_of
 from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Family, Item, LogRecord, json_object
 from meshlab.incident.parse.parsers.shapes import Shape
-from meshlab.incident.parse.parsers.words import FAILURES, Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, full, in_year, time_of_day, yearless
 
 _WORDS = Words("kubernetes.runtime")

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from meshlab.incident.parse.parsers.classifier import FAILURES, NO_MEANING, Meaning, Words, level_of
 from meshlab.incident.parse.parsers.interface import (
     NAMES,
     Family,
@@ -19,7 +20,6 @@ from meshlab.incident.parse.parsers.interface import (
 )
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.parsers.words import FAILURES, NO_MEANING, Meaning, Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, full, slashed, span, unit
 from meshlab.model.snapshot import Health, system_record
 

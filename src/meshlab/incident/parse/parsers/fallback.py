@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
+from meshlab.incident.parse.parsers.classifier import FAILURES, level_of
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.parsers.words import FAILURES, level_of
 from meshlab.incident.parse.timestamps import full
 
 MAX_TEXT = 8_000

@@ -13,10 +13,10 @@ from typing import Any
 
 import orjson
 
+from meshlab.incident.parse.parsers.classifier import FAILURES, Words, level_of
 from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, json_object, within
 from meshlab.incident.parse.parsers.sidero.machine import CHANGING, in_words
 from meshlab.incident.parse.parsers.sidero.resources import listed, resource
-from meshlab.incident.parse.parsers.words import FAILURES, Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, full, time_of_day
 
 _WORDS = Words("omni.server")

@@ -1,6 +1,6 @@
 """What meshlab itself writes: the journal of its runs, the events of Talos machines, the observer's samples.
 
-Each is written by `provision/cluster/journal.py` and `evidence/collectors/`, `evidence/collectors/machines.py` and
+Each is written by `provision/state/journal.py` and `evidence/collectors/`, `evidence/collectors/machines.py` and
 `observe/samples.py`. Its times are those of the machine on which it ran.
 """
 

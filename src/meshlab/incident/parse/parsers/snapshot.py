@@ -8,7 +8,7 @@ from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import events, objects
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import Stamp
-from meshlab.model.reading.shapes import number, texts
+from meshlab.model.parsing.coercion import number, texts
 from meshlab.model.snapshot import Detail, Record
 from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from meshlab.incident.parse.parsers.classifier import FAILURES, Words, level_of
 from meshlab.incident.parse.parsers.host.reader import said_by
 from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Family, Item, LogRecord
 from meshlab.incident.parse.parsers.shapes import Shape
@@ -20,7 +21,6 @@ from meshlab.incident.parse.parsers.sidero.machine import CHANGING, SERVICE_LOG,
 from meshlab.incident.parse.parsers.sidero.resources import resource
 from meshlab.incident.parse.parsers.sidero.talosctl import form, row
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.parsers.words import FAILURES, Words, level_of
 from meshlab.incident.parse.timestamps import (
     Stamp,
     full,

@@ -11,6 +11,14 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from meshlab.incident.parse.parsers.classifier import (
+    FAILURES,
+    NO_MEANING,
+    Meaning,
+    Words,
+    integer_or_text,
+    level_of,
+)
 from meshlab.incident.parse.parsers.interface import (
     NAMES,
     Family,
@@ -21,14 +29,6 @@ from meshlab.incident.parse.parsers.interface import (
 )
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.parsers.words import (
-    FAILURES,
-    NO_MEANING,
-    Meaning,
-    Words,
-    integer_or_text,
-    level_of,
-)
 from meshlab.incident.parse.timestamps import Stamp, full, rfc3339, slashed, span
 from meshlab.model.snapshot import Health, Record, system_record
 

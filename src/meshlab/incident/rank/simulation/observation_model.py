@@ -8,7 +8,7 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, State, Topology
-from meshlab.model.reading.table import read_table
+from meshlab.model.parsing.table import read_table
 from meshlab.model.spec import data_file
 from meshlab.simulate.run.parts import parts_of
 

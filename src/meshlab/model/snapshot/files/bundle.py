@@ -14,9 +14,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import Map, parse_yaml_documents
-from meshlab.model.reading.problems import without_values
-from meshlab.model.reading.shapes import dig, mappings, text, texts
+from meshlab.model.parsing import Map, parse_yaml_documents
+from meshlab.model.parsing.coercion import dig, mappings, text, texts
+from meshlab.model.parsing.problems import without_values
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.export import Export
 from meshlab.model.snapshot.files.talos import document_record, service_record

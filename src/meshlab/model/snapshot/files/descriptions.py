@@ -10,7 +10,7 @@ from email.utils import parsedate_to_datetime
 from itertools import pairwise
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import JSON
+from meshlab.model.parsing import JSON
 from meshlab.model.snapshot.files.export import Export
 from meshlab.model.snapshot.files.tables import (
     Object,

@@ -8,9 +8,9 @@ from itertools import pairwise
 from typing import Any
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import JSON, Map, parse_json, parse_yaml, plain
-from meshlab.model.reading.problems import without_values
-from meshlab.model.reading.shapes import dig, mappings, text
+from meshlab.model.parsing import JSON, Map, parse_json, parse_yaml, plain
+from meshlab.model.parsing.coercion import dig, mappings, text
+from meshlab.model.parsing.problems import without_values
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, Listing, kind_of_file, kind_of_resource
 from meshlab.model.snapshot.files.objects import DISCARDED_KINDS, kind_by_shape, object_record

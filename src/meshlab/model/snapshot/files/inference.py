@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import PurePath
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading.shapes import text
+from meshlab.model.parsing.coercion import text
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.export import BUNDLE_PODS, Export, Listing, kind_of_file
 from meshlab.model.snapshot.files.tables import event_name

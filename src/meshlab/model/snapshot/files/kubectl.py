@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import JSON
+from meshlab.model.parsing import JSON
 from meshlab.model.snapshot.coverage import Coverage, Outcome
 from meshlab.model.snapshot.files.descriptions import DESCRIPTION_START, read_descriptions
 from meshlab.model.snapshot.files.documents import HELM_HINT, JSON_START, read_documents

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from meshlab.model.reading.shapes import dig, mapping, mappings, text
+from meshlab.model.parsing.coercion import dig, mapping, mappings, text
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Record, kubernetes_record
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import JSON, beyond, text_of
-from meshlab.model.reading.limits import told
-from meshlab.model.reading.streams import Stream
+from meshlab.model.parsing import JSON, beyond, text_of
+from meshlab.model.parsing.limits import told
+from meshlab.model.parsing.streams import Stream
 from meshlab.model.snapshot import storage
 from meshlab.model.snapshot.files.bundle import Bundle
 from meshlab.model.snapshot.files.export import EXPORT_HINT, Export, kind_of_file

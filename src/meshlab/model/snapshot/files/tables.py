@@ -10,8 +10,8 @@ from typing import Any
 
 from meshlab.model.errors import InputError
 from meshlab.model.masking.text import mask_text
-from meshlab.model.reading import JSON
-from meshlab.model.reading.shapes import mapping, text
+from meshlab.model.parsing import JSON
+from meshlab.model.parsing.coercion import mapping, text
 from meshlab.model.snapshot.files.export import Export, Listing, kind_of_resource
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Detail, Record, kubernetes_record

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.model.reading.shapes import dig, mapping, mappings, text, texts
+from meshlab.model.parsing.coercion import dig, mapping, mappings, text, texts
 from meshlab.model.snapshot.health import Health, unix_time
 from meshlab.model.snapshot.records import Record, system_record
 

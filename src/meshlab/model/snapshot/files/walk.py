@@ -9,13 +9,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from meshlab.model.errors import InputError
-from meshlab.model.reading import JSON, beyond, file_parts
-from meshlab.model.reading.archives.compression import PACKINGS
-from meshlab.model.reading.archives.members import BY_HAND, Member, Members
-from meshlab.model.reading.archives.tars import BLOCK, is_tar, tar_members
-from meshlab.model.reading.archives.zips import BEGINNINGS, zip_members
-from meshlab.model.reading.limits import told
-from meshlab.model.reading.streams import Damaged, Stream
+from meshlab.model.parsing import JSON, beyond, file_parts
+from meshlab.model.parsing.archives.compression import PACKINGS
+from meshlab.model.parsing.archives.members import BY_HAND, Member, Members
+from meshlab.model.parsing.archives.tars import BLOCK, is_tar, tar_members
+from meshlab.model.parsing.archives.zips import BEGINNINGS, zip_members
+from meshlab.model.parsing.limits import told
+from meshlab.model.parsing.streams import Damaged, Stream
 
 AGE_HEADER = b"age-encryption.org/"
 """Talos 1.14 encrypts support bundles with age by default."""

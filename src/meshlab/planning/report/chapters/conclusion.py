@@ -10,7 +10,7 @@ from meshlab.planning.capacity import Fit
 from meshlab.planning.capacity.said import lacking
 from meshlab.planning.explore import Exploration
 from meshlab.planning.explore.phrases import phrase
-from meshlab.planning.report import words
+from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters import demand, money, redundancy
 from meshlab.planning.report.chapters.searched import searched_basis
@@ -127,8 +127,10 @@ def less_downtime(found: Exploration, s: Sources) -> Line:
         return ("no change in downtime",)
     saved = buys.saved_in_all
     low, high = sorted((abs(saved.low), abs(saved.high)))
-    amount = f"{words.minutes(abs(saved.mid))} min ({words.minutes(low)} to {words.minutes(high)})"
-    names = [words.service(name) for name, one in buys.saved.items() if abs(one.mid) >= 0.05]
+    amount = (
+        f"{formatting.minutes(abs(saved.mid))} min ({formatting.minutes(low)} to {formatting.minutes(high)})"
+    )
+    names = [formatting.service(name) for name, one in buys.saved.items() if abs(one.mid) >= 0.05]
     whose = f", summed over {', '.join(names)}" if len(names) > 1 else f" for {names[0]}" if names else ""
     return (Number(amount, basis), f" {'less' if saved.mid > 0 else 'more'} downtime per year{whose}")
 
@@ -144,7 +146,7 @@ def _beside(a: Answers, s: Sources) -> Iterator[Proposal]:
         beside = money.with_source(basis, s.asked(f"design {name}", "included for comparison"))
         more = other.total.monthly.mid - a.total.monthly.mid
         gain = (
-            f"{words.minutes(abs(saved))} min {'less' if saved > 0 else 'more'} downtime per year, summed over "
+            f"{formatting.minutes(abs(saved))} min {'less' if saved > 0 else 'more'} downtime per year, summed over "
             "services"
         )
         if abs(saved) < 0.01:
@@ -158,12 +160,15 @@ def _running_out(a: Answers, s: Sources) -> Iterator[Proposal]:
         if one.within_horizon > demand.LIKELY and one.fits:
             basis = demand.resource_basis(one, s)
             yield Proposal(
-                (f"Increase {one.subject}'s {one.resource} within ", Number(words.years(out.p10), basis)),
+                (
+                    f"Increase {one.subject}'s {one.resource} within ",
+                    Number(formatting.years(out.p10), basis),
+                ),
                 (
                     f"If it runs out, {one.consequence}. The probability within ",
-                    Number(words.span(a.horizon), basis),
+                    Number(formatting.span(a.horizon), basis),
                     " is ",
-                    Number(words.share(one.within_horizon), basis),
+                    Number(formatting.share(one.within_horizon), basis),
                 ),
                 (NOT_PRICED,),
             )

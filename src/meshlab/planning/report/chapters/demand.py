@@ -12,7 +12,7 @@ from meshlab.planning.capacity import Fit, Resource, nodes
 from meshlab.planning.capacity.fits import amount, shown
 from meshlab.planning.cost.borrowed import bill_notes
 from meshlab.planning.inputs import input_notes
-from meshlab.planning.report import words
+from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import (
@@ -48,7 +48,7 @@ def latency(a: Answers, s: Sources) -> Section:
         rows.append(
             (
                 (one.request,),
-                *((Number(words.milliseconds(q.value), basis),) for q in (one.p50, one.p95, one.p99)),
+                *((Number(formatting.milliseconds(q.value), basis),) for q in (one.p50, one.p95, one.p99)),
                 (one.dominant,),
                 (Number(f"{hop.of_mean:.0%}".replace("%", " %"), basis) if hop else trouble,),
                 (most,),
@@ -67,7 +67,7 @@ def latency(a: Answers, s: Sources) -> Section:
         lines: tuple[tuple[Line, ...], ...] = tuple(
             (
                 (one.leader,),
-                *((Number(words.milliseconds(value), basis),) for value in (one.p50, one.p95, one.p99)),
+                *((Number(formatting.milliseconds(value), basis),) for value in (one.p50, one.p95, one.p99)),
                 (one.dominant,),
             )
             for one in found
@@ -75,7 +75,7 @@ def latency(a: Answers, s: Sources) -> Section:
         beat = s.topology.raft_group(group).heartbeat
         caption: Line = (
             f"Commit latency of {group}, by leader; its heartbeat is ",
-            Number(words.milliseconds(beat), basis),
+            Number(formatting.milliseconds(beat), basis),
         )
         blocks.append(Table(caption, ("leader", "p50", "p95", "p99", "dominated by"), lines))
     return Section("Latency", tuple(blocks))
@@ -122,10 +122,11 @@ def room(a: Answers, s: Sources) -> Section:
                 (one.resource,),
                 (
                     Number(
-                        f"{words.used(one.unit, one.used.mid)} of {words.used(one.unit, one.limit)}", basis
+                        f"{formatting.used(one.unit, one.used.mid)} of {formatting.used(one.unit, one.limit)}",
+                        basis,
                     ),
                 ),
-                (Number(words.years_between(out.p10, out.p50, out.p90), basis),),
+                (Number(formatting.years_between(out.p10, out.p50, out.p90), basis),),
                 numbered(within(one), basis),
                 (one.rests_on,),
                 (one.consequence,),
@@ -213,7 +214,7 @@ def within(one: Resource) -> str:
     if not one.fits:
         return f"✖ does not fit: {one.reason}"
     mark = "●" if one.within_horizon <= LIKELY else "▲" if one.within_horizon <= 0.5 else "✖"
-    return f"{mark} {words.share(one.within_horizon)}"
+    return f"{mark} {formatting.share(one.within_horizon)}"
 
 
 def fit_basis(machine: str, s: Sources) -> Basis:
@@ -246,7 +247,7 @@ def resource_basis(one: Resource, s: Sources) -> Basis:
     left = one.source
     for key in rows:
         left = left.replace(s.cited[key].text, "")
-    limit = words.used(one.unit, one.limit)
+    limit = formatting.used(one.unit, one.limit)
     if left.strip("; "):
         where = s.stated(f"limit of {one.subject}, {one.resource}", limit, left.strip("; "))
     else:
@@ -268,7 +269,7 @@ def recovery(a: Answers, s: Sources) -> Section | None:
                 numbered(one.after, basis),
                 (Number(f"{mid} ({low} to {high})", basis),),
                 (one.way,),
-                (Number(words.share(one.never), basis),),
+                (Number(formatting.share(one.never), basis),),
             )
         )
     table = Table(

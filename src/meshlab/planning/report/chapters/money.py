@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshlab.planning.capacity import room
-from meshlab.planning.report import words
+from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.demand import resource_basis
 from meshlab.planning.report.chapters.sources import Sources
@@ -24,13 +24,13 @@ def cost(a: Answers, s: Sources) -> Section:
         unknown = bool(item.missing)
         rows.append(
             (
-                numbered(words.cost_item(item.item), basis),
+                numbered(formatting.cost_item(item.item), basis),
                 (Number(f"{item.count:,.4g} {item.unit}".removesuffix("piece").strip(), basis),),
-                (item.source,) if unknown else (Number(words.money(item.monthly.mid), basis),),
+                (item.source,) if unknown else (Number(formatting.money(item.monthly.mid), basis),),
                 ("",) if unknown else (Number(_between(item), basis),),
                 ("",)
                 if unknown or not a.total.monthly.mid
-                else (Number(words.share(item.monthly.mid / a.total.monthly.mid), basis),),
+                else (Number(formatting.share(item.monthly.mid / a.total.monthly.mid), basis),),
             )
         )
     basis = total_basis(a, s)
@@ -38,7 +38,10 @@ def cost(a: Answers, s: Sources) -> Section:
         (
             ("total",),
             ("",),
-            (*(("at least ",) if a.total.missing else ()), Number(words.money(a.total.monthly.mid), basis)),
+            (
+                *(("at least ",) if a.total.missing else ()),
+                Number(formatting.money(a.total.monthly.mid), basis),
+            ),
             (Number(_between(a.total), basis),),
             ("",),
         )
@@ -52,7 +55,7 @@ def cost(a: Answers, s: Sources) -> Section:
 
 
 def _between(item: CostItem) -> str:
-    low, high = words.money(item.monthly.low), words.money(item.monthly.high)
+    low, high = formatting.money(item.monthly.low), formatting.money(item.monthly.high)
     return low if low == high else f"{low} to {high}"
 
 
@@ -76,7 +79,7 @@ def changes(a: Answers, s: Sources) -> Section | None:
     rows: list[tuple[Line, ...]] = []
     for service, one in a.services.items():
         cells: list[Line] = [
-            (f"{words.service(service)}, downtime per year",),
+            (f"{formatting.service(service)}, downtime per year",),
             (Number(downtime(one), basis_of(one, s)),),
         ]
         for name, other in a.changed.items():
@@ -89,7 +92,7 @@ def changes(a: Answers, s: Sources) -> Section | None:
     rows.append(
         (
             ("USD per month (p05 to p95)",),
-            *((Number(words.least(d.total), with_source(priced, key)),) for d, key in columns),
+            *((Number(formatting.least(d.total), with_source(priced, key)),) for d, key in columns),
         )
     )
     rows.append((("first to run out",), *(_first(d, s, key) for d, key in columns)))
@@ -118,7 +121,7 @@ def _first(a: Answers, s: Sources, key: str | None) -> Line:
         return ("nothing",)
     out = a.runouts[0]
     basis = with_source(resource_basis(out.resource, s), key)
-    return (f"{out.resource.subject}, {out.resource.resource}: ", Number(words.years(out.p50), basis))
+    return (f"{out.resource.subject}, {out.resource.resource}: ", Number(formatting.years(out.p50), basis))
 
 
 def _short(a: Answers) -> Line:

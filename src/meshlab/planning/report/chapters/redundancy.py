@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.planning.report import words
+from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Basis, Block, Section, Sentence, Table, numbered
@@ -14,15 +14,15 @@ _MARKS = {False: "✖ no", None: "▲ unknown", True: "● yes"}
 def basis(a: Answers, s: Sources) -> Basis:
     """Cite the inputs of the N+1 answer."""
     counts = (
-        words.counted(len(a.topology.all_workloads), "workload"),
-        words.counted(len(a.topology.machines), "node"),
+        formatting.counted(len(a.topology.all_workloads), "workload"),
+        formatting.counted(len(a.topology.machines), "node"),
     )
     growth = ", ".join(a.sizing.headroom.basis if a.sizing else ()) or "none"
     return s.basis(
         "n-plus-one",
         s.stated("requests and node sizes", " on ".join(counts)),
         s.asked("growth data", growth),
-        s.asked("horizon", words.span(a.horizon)),
+        s.asked("horizon", formatting.span(a.horizon)),
     )
 
 

@@ -13,10 +13,10 @@ from meshlab.parameters import Parameters
 from meshlab.planning import tables
 from meshlab.planning.provenance import pieces
 from meshlab.planning.report.document import Basis, Source
-from meshlab.planning.report.words import YEAR, quantity
+from meshlab.planning.report.formatting import YEAR, quantity
 
 if TYPE_CHECKING:
-    from meshlab.model.review import Finding
+    from meshlab.review import Finding
 
 
 class Sources:

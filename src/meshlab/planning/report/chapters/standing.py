@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.availability import availability_notes
 from meshlab.availability.exact.exact import MINUTES_PER_YEAR
-from meshlab.planning.report import words
+from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import (
@@ -43,7 +43,7 @@ def downtime(one: ServiceAvailability) -> str:
     if one.unknown:
         return "unknown"
     low, high = (bound * MINUTES_PER_YEAR for bound in one.interval)
-    return ("at least " if one.unrated else "") + words.minutes_between(
+    return ("at least " if one.unrated else "") + formatting.minutes_between(
         low, one.downtime_minutes_per_year, high
     )
 
@@ -57,11 +57,11 @@ def availability(a: Answers, s: Sources) -> Section:
         basis = basis_of(one, s)
         rows.append(
             (
-                (words.service(name),),
-                (Number(words.availability(one.unavailability), basis),),
+                (formatting.service(name),),
+                (Number(formatting.availability(one.unavailability), basis),),
                 (Number(f"{one.nines:.1f}", basis),),
                 (Number(downtime(one), basis),),
-                (Number(words.a_year(one.outages_per_year), basis),),
+                (Number(formatting.a_year(one.outages_per_year), basis),),
                 (parts(one.cut_sets[0].events) if one.cut_sets else "nothing",),
             )
         )
@@ -74,10 +74,10 @@ def availability(a: Answers, s: Sources) -> Section:
         for rank, cut in enumerate(one.cut_sets[:_SHOWN]):
             cuts.append(
                 (
-                    (", ".join(words.service(each.service) for each in same) if rank == 0 else "",),
+                    (", ".join(formatting.service(each.service) for each in same) if rank == 0 else "",),
                     (parts(cut.events),),
-                    (Number(words.share(cut.probability / one.unavailability), basis),),
-                    (Number(words.minutes(cut.probability * MINUTES_PER_YEAR) + " min", basis),),
+                    (Number(formatting.share(cut.probability / one.unavailability), basis),),
+                    (Number(formatting.minutes(cut.probability * MINUTES_PER_YEAR) + " min", basis),),
                     (Number(f"{one.cut_set_count:,}", basis) if rank == 0 else "",),
                 )
             )
@@ -108,7 +108,7 @@ def margin(a: Answers, s: Sources) -> Section:
         now = advice.now
         basis = margin_basis(advice.group, [b.component for b in now.breakers], s)
         enders = ", ".join(b.component for b in now.breakers) or "none"
-        rate = sum(b.reliability.rate for b in now.breakers) * words.YEAR
+        rate = sum(b.reliability.rate for b in now.breakers) * formatting.YEAR
         rows.append(
             (
                 (advice.group,),
@@ -153,6 +153,9 @@ def review(a: Answers, s: Sources) -> Section:
         return Section("Design review", (Sentence(("The review has no findings.",)),))
     graver = [f for f in a.findings if f.severity != "info"]
     counted = s.basis("review", *(s.evidence(f) for f in graver[:1]))
-    caption: Line = (*numbered(words.counted(len(a.findings), "finding"), counted), ", most severe first")
+    caption: Line = (
+        *numbered(formatting.counted(len(a.findings), "finding"), counted),
+        ", most severe first",
+    )
     table = Table(caption, ("severity", "rule", "finding", "fix"), tuple(rows))
     return Section("Design review", (table,))

@@ -8,7 +8,7 @@ from meshlab.planning.capacity.said import lacking
 from meshlab.planning.explore import Exploration
 from meshlab.planning.explore.phrases import phrase
 from meshlab.planning.explore.words import rejected_by
-from meshlab.planning.report import words
+from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters import demand, money, redundancy, standing
 from meshlab.planning.report.chapters.conclusion import dollars, less_downtime
@@ -59,7 +59,7 @@ def available(a: Answers, s: Sources) -> Row | None:
         return None
     ranked = sorted(a.services.values(), key=lambda one: -one.unavailability)
     worst = ranked[0]
-    if never := [words.service(one.service) for one in ranked if one.unavailability == 1]:
+    if never := [formatting.service(one.service) for one in ranked if one.unavailability == 1]:
         said = f"Unavailable even with all components up: {', '.join(never)}; see the design review"
         return (("Is it available?",), (BAD,), (said,))
     if worst.unknown:
@@ -69,7 +69,7 @@ def available(a: Answers, s: Sources) -> Row | None:
             ("Unknown: the spec has no failure rates (`fails`, `repair`)",),
         )
     line: Line = (
-        f"{words.service(worst.service)} has the most downtime: ",
+        f"{formatting.service(worst.service)} has the most downtime: ",
         Number(standing.downtime(worst), standing.basis_of(worst, s)),
         f" per year, mainly from failures of {standing.parts(worst.cut_sets[0].events)}"
         if worst.cut_sets
@@ -103,7 +103,7 @@ def fast(a: Answers, s: Sources) -> Row | None:
     basis = demand.request_basis(slow, a, s)
     line = (
         f"The slowest in-cluster request is {slow.request}: p99 ",
-        Number(words.milliseconds(slow.p99.value), basis),
+        Number(formatting.milliseconds(slow.p99.value), basis),
         f", dominated by the hop “{slow.dominant}”",
     )
     mark = GOOD
@@ -116,9 +116,9 @@ def fast(a: Answers, s: Sources) -> Row | None:
             line = (
                 *line,
                 f"; {group} commits in ",
-                Number(words.milliseconds(worst), commit),
+                Number(formatting.milliseconds(worst), commit),
                 " (p99), against a heartbeat interval of ",
-                Number(words.milliseconds(beat), commit),
+                Number(formatting.milliseconds(beat), commit),
             )
     if any(link.gaps for link in a.topology.links):
         mark, line = LOOK, (*line, ". The network links are assumed; set their measured latency in the spec")
@@ -156,14 +156,17 @@ def lasting(a: Answers, s: Sources) -> Row | None:
         return None
     out = a.runouts[0]
     basis = demand.resource_basis(out.resource, s)
-    horizon = s.basis("asked", s.asked("horizon", words.span(a.horizon)))
+    horizon = s.basis("asked", s.asked("horizon", formatting.span(a.horizon)))
     line: Line = (
         f"{out.resource.subject}'s {out.resource.resource} runs out first; time left: ",
-        Number(f"{words.years(out.p50)} (p10 {words.years(out.p10)}, p90 {words.years(out.p90)})", basis),
+        Number(
+            f"{formatting.years(out.p50)} (p10 {formatting.years(out.p10)}, p90 {formatting.years(out.p90)})",
+            basis,
+        ),
         ". The risk of running out within ",
-        Number(words.span(a.horizon), horizon),
+        Number(formatting.span(a.horizon), horizon),
         " is ",
-        Number(words.share(out.resource.within_horizon), basis),
+        Number(formatting.share(out.resource.within_horizon), basis),
         f" (growth data: {out.resource.rests_on})",
     )
     if a.growth != 1:
@@ -179,7 +182,7 @@ def lasting(a: Answers, s: Sources) -> Row | None:
         line = (
             *line,
             f"; the highest risk is {likely.resource.subject}'s {likely.resource.resource}, ",
-            Number(words.share(worst), demand.resource_basis(likely.resource, s)),
+            Number(formatting.share(worst), demand.resource_basis(likely.resource, s)),
             f" (growth data: {likely.resource.rests_on})",
         )
     mark = GOOD if worst <= demand.LIKELY else LOOK if worst <= 0.5 else BAD
@@ -205,7 +208,7 @@ def lasting(a: Answers, s: Sources) -> Row | None:
 def priced(a: Answers, s: Sources) -> Row:
     basis = money.total_basis(a, s)
     least = ("at least ",) if a.total.missing else ()
-    line: Line = (*least, Number(f"{words.money_between(a.total.monthly)} USD", basis), " per month")
+    line: Line = (*least, Number(f"{formatting.money_between(a.total.monthly)} USD", basis), " per month")
     if a.total.missing and not a.total.monthly.high:
         line = ("Unknown: no item has a price",)
     biggest = sorted(a.bill, key=lambda item: (-item.monthly.mid, item.item))[:2]
@@ -218,7 +221,7 @@ def priced(a: Answers, s: Sources) -> Row:
             joint,
             *numbered(item.item, own),
             " (",
-            Number(words.money(item.monthly.mid), own),
+            Number(formatting.money(item.monthly.mid), own),
             ")",
         )
     unknown = [item for item in a.bill if item.missing]
@@ -238,7 +241,7 @@ def safe(a: Answers, s: Sources) -> Row | None:
         pieces += ["; " if pieces else "", f"{one.group} "]
         pieces += _kept(one.now.margin, len(one.now.group.voters), basis)
         if one.now.breakers and one.now.margin > 0:
-            rate = sum(b.reliability.rate for b in one.now.breakers) * words.YEAR
+            rate = sum(b.reliability.rate for b in one.now.breakers) * formatting.YEAR
             pieces += [
                 f", but loses quorum if {' or '.join(b.component for b in one.now.breakers)} fails (",
                 Number(f"{rate:.2g} times per year", basis),
@@ -285,7 +288,7 @@ def which(a: Answers, found: Exploration, s: Sources) -> Row:
         line = (*line, ": ", *less_downtime(found, s), ", for ", *cost, ", because ")
         line = (*line, *numbered(advice.why, basis))
     if found.today.design.topology != a.topology:
-        own = f"{words.money(found.today.measures.cost_mid)} USD per month"
+        own = f"{formatting.money(found.today.measures.cost_mid)} USD per month"
         line = (*line, ". The search started from a different design, which costs ", Number(own, basis))
     return (("Which design?",), (mark,), line)
 
@@ -302,8 +305,8 @@ def sound(a: Answers, s: Sources) -> Row | None:
         ". ",
         *numbered(first.fix.split(". ")[0].rstrip("."), basis),
         ". Total: ",
-        Number(f"{words.counted(grave, 'error')} and {words.counted(warned, 'warning')}", basis),
+        Number(f"{formatting.counted(grave, 'error')} and {formatting.counted(warned, 'warning')}", basis),
     )
-    mark = f"✖ {words.counted(grave, 'error')}" if grave else LOOK if warned else "● nothing"
+    mark = f"✖ {formatting.counted(grave, 'error')}" if grave else LOOK if warned else "● nothing"
     verdict = numbered(mark, basis)
     return (("What to change first?",), verdict, line)

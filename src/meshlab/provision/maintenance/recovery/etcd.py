@@ -11,19 +11,19 @@ from pathlib import Path
 from meshlab.live.talos.etcd_database import Examined, NotEtcd
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
-from meshlab.provision.cluster.copies import Copies
-from meshlab.provision.maintenance.back import pods_back
+from meshlab.provision.maintenance.rejoin_waits import pods_back
+from meshlab.provision.observed_state import Situation, of_each
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation, of_each
+from meshlab.provision.state.copies import Copies
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.planned import API, NODES_READY
+from meshlab.provision.systems.kubernetes.steps import API, NODES_READY
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
-from meshlab.provision.systems.talos.planned import REBOOT, VOTERS
-from meshlab.provision.systems.talos.upkeep.recovering import copies, pieces_of
+from meshlab.provision.systems.talos.maintenance.recovering import copies, pieces_of
+from meshlab.provision.systems.talos.steps import REBOOT, VOTERS
 
 SAVE = Takes(30.0, 0.6, 0.5)
 FOUND = Takes(40.0, 0.4, 3.0)

@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.manifests import vault
+from meshlab.provision.observed_state import Situation, VaultPod
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation, VaultPod
-from meshlab.provision.systems.kubernetes.planned import APPLY, PODS
-from meshlab.provision.systems.vault.planned import CALL, UNSEAL, VOTERS, vault_steps
+from meshlab.provision.systems.kubernetes.steps import APPLY, PODS
+from meshlab.provision.systems.vault.steps import CALL, UNSEAL, VOTERS, vault_steps
 
 
 def plan_vault_recovery(topology: Topology, target: Target) -> Plan:

@@ -10,20 +10,20 @@ from pathlib import Path
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision.maintenance.saving import insist_on_token, save_vault
+from meshlab.provision.maintenance.snapshots import insist_on_token, save_vault
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.planned import PODS
-from meshlab.provision.systems.talos.upkeep.recovering import copies, pieces_of
+from meshlab.provision.systems.kubernetes.steps import PODS
+from meshlab.provision.systems.talos.maintenance.recovering import copies, pieces_of
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.changed import changed_since
 from meshlab.provision.systems.vault.operations import active, vault_errors
-from meshlab.provision.systems.vault.planned import CALL, VOTERS, unseal_again
+from meshlab.provision.systems.vault.steps import CALL, VOTERS, unseal_again
 
 RESTORE = Takes(20.0, 0.6, 3.0)
 

@@ -14,23 +14,23 @@ from meshlab.live.talos.pki import prints
 from meshlab.live.talos.secrets_bundle import TURNS, Authority, SecretsBundle, Turn, turn_of
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.manifests import vault
+from meshlab.provision.observed_state import Situation, of_each
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation, of_each
+from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.planned import PODS
 from meshlab.provision.systems.kubernetes.renewing import told_to_pods
+from meshlab.provision.systems.kubernetes.steps import PODS
 from meshlab.provision.systems.omni.rotating import last_request
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.strongbox.succession import PARTS, authorities_in
+from meshlab.provision.systems.secret_store.succession import PARTS, authorities_in
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 from meshlab.provision.systems.vault.keys import INIT_REPLY, has_token
-from meshlab.provision.systems.vault.planned import CALL, VOTERS, sign_in, unseal_again
+from meshlab.provision.systems.vault.steps import CALL, VOTERS, sign_in, unseal_again
 
 Of = Literal["talos", "kubernetes"]
 OF: Mapping[Of, Authority] = {"talos": "os", "kubernetes": "kubernetes"}

@@ -6,15 +6,15 @@ from functools import partial
 
 from meshlab.live.target import Target
 from meshlab.model import State, Topology
+from meshlab.provision.observed_state import Situation, insisted
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation, insisted
 from meshlab.provision.systems.chains.engine import mark, uid_of
-from meshlab.provision.systems.chains.planned import SERVES, secret_steps
 from meshlab.provision.systems.chains.pods import names
+from meshlab.provision.systems.chains.steps import SERVES, secret_steps
 from meshlab.provision.systems.kubernetes.secrets import JWT
 
 BOX = Takes(0.1, 0.3, 0.1)

@@ -8,23 +8,23 @@ from typing import TYPE_CHECKING
 
 from meshlab.live.target import Target
 from meshlab.model import State, Topology, Workload
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.maintenance.saving import insist_on_token, save_vault
+from meshlab.provision.maintenance.snapshots import insist_on_token, save_vault
 from meshlab.provision.manifests import vault
+from meshlab.provision.observed_state import Situation, insisted
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
 from meshlab.provision.run.attach import attach
-from meshlab.provision.situation import Situation, insisted
+from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.access.sealing import access_removal, access_steps
-from meshlab.provision.systems.kubernetes.planned import APPLY
+from meshlab.provision.systems.kubernetes.steps import APPLY
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import health
-from meshlab.provision.systems.vault.planned import CALL, configured, lacks_kms, pod_set
 from meshlab.provision.systems.vault.resealing import seal_of
+from meshlab.provision.systems.vault.steps import CALL, configured, lacks_kms, pod_set
 
 if TYPE_CHECKING:
     from meshlab.live.vault import Seal

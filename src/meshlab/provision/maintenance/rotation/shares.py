@@ -6,13 +6,13 @@ import re
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision.maintenance.saving import insist_on_token
+from meshlab.provision.maintenance.snapshots import insist_on_token
+from meshlab.provision.observed_state import Situation
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
-from meshlab.provision.systems.vault.planned import VOTERS, unseal_again
+from meshlab.provision.systems.vault.steps import VOTERS, unseal_again
 
 REKEY = Takes(3.0, 0.5, 0.5)
 MOST = 255

@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.records import SETTLED, Kind
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import SETTLED, Kind
 from meshlab.provision.systems.aws.calls import aws_errors
 from meshlab.provision.systems.context import Context
 

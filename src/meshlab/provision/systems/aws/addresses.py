@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.model import Machine
 from meshlab.model.components import LoadBalancer
-from meshlab.model.review.endpoint.host import address, host, machine_at
 from meshlab.planning.tables import prices
-from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.plan.step import Cost
+from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.aws.calls import CALL, AwsOperation, aws_errors
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.review.endpoint.host import address, host, machine_at
 
 if TYPE_CHECKING:
     from meshlab.live.aws.names import PrivateZone

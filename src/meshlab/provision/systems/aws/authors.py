@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime
 
-from meshlab.provision.cluster.records import SETTLED
+from meshlab.provision.state.records import SETTLED
 from meshlab.provision.systems.context import Context
 
 

@@ -9,15 +9,15 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.live import permission
-from meshlab.provision.cluster.journal import Fenced, Journal
-from meshlab.provision.cluster.ownership import LiveResource, Ownership
-from meshlab.provision.cluster.records import SETTLED, Kind, Record, open_intent
 from meshlab.provision.plan.durations import Takes
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.journal import Fenced, Journal
+from meshlab.provision.state.ownership import LiveResource, Ownership
+from meshlab.provision.state.records import SETTLED, Kind, Record, open_intent
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting, require_owned
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Reaction, Result, StepFailed, Unclear
-from meshlab.provision.systems.rights import Right
+from meshlab.provision.systems.permissions import Right
 
 if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession

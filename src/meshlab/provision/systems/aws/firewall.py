@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from meshlab.model import EgressRule, Firewall, FirewallRule, Topology
-from meshlab.model.review.interface import stated
 from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.review.interface import stated
 
 _ANYWHERE = ("0.0.0.0/0", "::/0")
 NEVER_PUBLIC = {6443: "the Kubernetes API", 50000: "the Talos API"}

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.cluster.connections import JOIN_CONFIG
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.connections import JOIN_CONFIG
 from meshlab.provision.systems.aws.access.keys import DISK_KEY
 from meshlab.provision.systems.aws.addresses import zones_of
 from meshlab.provision.systems.aws.calls import (

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.cluster.ownership import LiveResource
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 

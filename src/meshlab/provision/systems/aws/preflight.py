@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.checks import CheckResult
-from meshlab.provision.cluster.records import SETTLED
 from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.state.records import SETTLED
 from meshlab.provision.systems.aws.access.permissions import ATTACH_POLICY, check_permissions
 from meshlab.provision.systems.aws.access.policy import lease_statement, statements
 from meshlab.provision.systems.aws.account import require_same_account

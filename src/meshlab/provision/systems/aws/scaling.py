@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.aws import scaling
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.model import MachineGroup, Topology
-from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.ownership import LiveResource
-from meshlab.provision.cluster.records import SETTLED
-from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.ownership import LiveResource
+from meshlab.provision.state.records import SETTLED
+from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.calls import (
     CALL,
     MACHINE,

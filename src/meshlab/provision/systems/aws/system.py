@@ -6,7 +6,7 @@ from typing import Any
 
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems.aws import claims
-from meshlab.provision.systems.aws.planned import OPERATIONS, aws_gone, aws_removal, aws_steps
+from meshlab.provision.systems.aws.steps import OPERATIONS, aws_gone, aws_removal, aws_steps
 from meshlab.provision.systems.interface import System
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from meshlab.model import Topology
 from meshlab.model.components import MachineGroup
-from meshlab.model.review.interface import names
 from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.review.interface import names
 
 
 def insist_on_what_is_made(draft: Draft) -> None:

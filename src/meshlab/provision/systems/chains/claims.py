@@ -12,7 +12,7 @@ from meshlab.provision.systems.chains.pods import SEEING_TROUBLE, trouble
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Claim, Subject
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
-from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Right, on_kubernetes
 
 
 def chain_nodes(context: Context, subject: Subject) -> Iterator[Claim]:

@@ -6,15 +6,15 @@ import hashlib
 import secrets
 
 from meshlab.live.secret import Secret
-from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.manifests.chains import NAMESPACE
+from meshlab.provision.state.secret_store import Strongbox
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.secrets import JWT
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.rights import Right, on_kubernetes
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.permissions import Right, on_kubernetes
+from meshlab.provision.systems.talos.cluster_operations import patiently
 
 
 def mark(box: Strongbox) -> str:

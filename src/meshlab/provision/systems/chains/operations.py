@@ -9,7 +9,7 @@ from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods
 from meshlab.provision.systems.outcome import Absent, Found, Probe
-from meshlab.provision.systems.rights import Right
+from meshlab.provision.systems.permissions import Right
 
 
 class ChainServes(WaitsOnPods, Waiting):

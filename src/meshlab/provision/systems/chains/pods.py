@@ -9,7 +9,7 @@ from meshlab.model import Workload
 from meshlab.provision.manifests.chains import NAMESPACE
 from meshlab.provision.systems.kubernetes.calls import is_true
 from meshlab.provision.systems.kubernetes.waits import phase, unplaced
-from meshlab.provision.systems.rights import on_kubernetes
+from meshlab.provision.systems.permissions import on_kubernetes
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi

@@ -6,8 +6,8 @@ from typing import Any
 
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems.chains import claims, engine, operations
-from meshlab.provision.systems.chains.planned import chain_steps
 from meshlab.provision.systems.chains.pods import names
+from meshlab.provision.systems.chains.steps import chain_steps
 from meshlab.provision.systems.interface import System
 
 

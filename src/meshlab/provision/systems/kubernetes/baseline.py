@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
-from meshlab.model.reading.shapes import dig
+from meshlab.model.parsing.coercion import dig
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.model.snapshot.health import replica_counts
 from meshlab.provision.systems.kubernetes.reading import is_static

@@ -12,7 +12,7 @@ from meshlab.provision.systems.interface import Claim, Subject, versions_claim
 from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors, rolled_out
 from meshlab.provision.systems.kubernetes.failures import SYSTEM, containers, describe, reading_pods
 from meshlab.provision.systems.kubernetes.waits import phase, unplaced
-from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Right, on_kubernetes
 
 _LEADERS = ("kube-scheduler", "kube-controller-manager")
 _NAMED = 10

@@ -11,8 +11,8 @@ from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.reading import MIRROR as MIRROR
 from meshlab.provision.systems.kubernetes.reading import is_static, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.rights import Right, on_kubernetes
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.permissions import Right, on_kubernetes
+from meshlab.provision.systems.talos.cluster_operations import patiently
 
 
 class Drain(Operation):

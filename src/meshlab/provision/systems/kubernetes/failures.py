@@ -14,7 +14,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.redaction import redacted
 from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
-from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Right, on_kubernetes
 
 Pod = Mapping[str, Any]
 SYSTEM = "kube-system"

@@ -13,11 +13,11 @@ from meshlab.live.registry_auth import RegistryLogin, read_logins
 from meshlab.live.target import Target
 from meshlab.model import Machine
 from meshlab.model.errors import InputError
-from meshlab.model.review.upgrade.bundled import own_etcd
-from meshlab.model.review.versions.known import numbers, written
 from meshlab.provision.manifests import chains, probe
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems.context import Context
+from meshlab.review.upgrade.bundled import own_etcd
+from meshlab.review.versions.compatibility import numbers, written
 
 OFFLINE = "MESHLAB_OFFLINE"
 _ARCHITECTURE = "kubernetes.io/arch"

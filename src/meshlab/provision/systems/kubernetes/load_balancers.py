@@ -8,7 +8,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Right, on_kubernetes
 
 
 class LoadBalancers(Operation):
@@ -42,7 +42,7 @@ class LoadBalancers(Operation):
     @staticmethod
     def _services(context: Context) -> list[dict[str, Any]]:
         from meshlab.live.kubernetes import KubernetesError
-        from meshlab.provision.cluster.connections import KUBECONFIG
+        from meshlab.provision.state.connections import KUBECONFIG
 
         if KUBECONFIG not in context.strongbox:
             return []

@@ -9,16 +9,16 @@ from typing import Any
 
 from meshlab.live.secret import Secret
 from meshlab.model.units import quantity
-from meshlab.provision.cluster.ownership import LiveResource
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.ownership import apply_owned, existing_object
 from meshlab.provision.systems.kubernetes.rolling import left_behind, rolls, taken_up
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.rights import Right, on_kubernetes, on_object, resource_of
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.permissions import Right, on_kubernetes, on_object, resource_of
+from meshlab.provision.systems.talos.cluster_operations import patiently
 
 _CONTENT = ("data", "stringData")
 _FREE = re.compile(r"^(data|stringData)\.|\.(env\[\d+\]\.value|args\[\d+\]|command\[\d+\])$")

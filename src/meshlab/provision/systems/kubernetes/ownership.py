@@ -7,8 +7,8 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import LiveError
-from meshlab.provision.cluster.connections import KUBECONFIG
-from meshlab.provision.cluster.ownership import OWNER_ANNOTATION, LiveResource
+from meshlab.provision.state.connections import KUBECONFIG
+from meshlab.provision.state.ownership import OWNER_ANNOTATION, LiveResource
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed

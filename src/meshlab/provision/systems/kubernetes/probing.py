@@ -16,8 +16,8 @@ from meshlab.provision.systems.kubernetes.failures import Pod, reading_pods, wai
 from meshlab.provision.systems.kubernetes.redaction import redacted
 from meshlab.provision.systems.kubernetes.waits import phase, unplaced
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
-from meshlab.provision.systems.rights import Right, into_pods, on_kubernetes
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.permissions import Right, into_pods, on_kubernetes
+from meshlab.provision.systems.talos.cluster_operations import patiently
 
 SCHEDULED = "a probe pod is scheduled in every site"
 RESOLVES = "probe pods resolve a Service name"

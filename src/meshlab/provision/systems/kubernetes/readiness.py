@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import asdict
 
 from meshlab.live.talos.resources import MACHINE_STATUS
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.baseline import KINDS, Baseline, boot_id
 from meshlab.provision.systems.kubernetes.reading import node_of, read_kinds, rights_to_read
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.rights import Right
+from meshlab.provision.systems.permissions import Right
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 
 SKIP_LABEL = "meshlab/skip-workload-wait"

@@ -7,7 +7,7 @@ from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.rights import Right, resource_of
+from meshlab.provision.systems.permissions import Right, resource_of
 
 MIRROR = "kubernetes.io/config.mirror"
 """The annotation of a static pod's copy in the API."""

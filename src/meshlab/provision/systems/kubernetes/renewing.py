@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.provision.cluster.connections import TALOS_SECRETS
+from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors, rolled_out
 from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.rights import Right, on_kubernetes, resource_of
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.permissions import Right, on_kubernetes, resource_of
+from meshlab.provision.systems.talos.cluster_operations import patiently
 
 NAMESPACE = "kube-system"
 _KINDS = ("DaemonSet", "Deployment")

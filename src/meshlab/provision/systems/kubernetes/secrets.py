@@ -9,16 +9,16 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.secret import Secret
-from meshlab.provision.cluster.connections import VAULT_AUTHORITY
-from meshlab.provision.cluster.ownership import LiveResource
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.connections import VAULT_AUTHORITY
+from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.objects import APPLYING, differences
 from meshlab.provision.systems.kubernetes.ownership import apply_owned, existing_object
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.rights import Right, on_object
+from meshlab.provision.systems.permissions import Right, on_object
 
 if TYPE_CHECKING:
     from meshlab.live.talos.pki import CertificateAndKey

@@ -15,7 +15,7 @@ from meshlab.provision.systems.kubernetes import (
     upgrading,
     waits,
 )
-from meshlab.provision.systems.kubernetes.planned import kubernetes_removal, kubernetes_steps
+from meshlab.provision.systems.kubernetes.steps import kubernetes_removal, kubernetes_steps
 
 
 def _claimed(draft: Draft) -> dict[str, str]:

@@ -15,9 +15,9 @@ from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_error
 from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods, wait_for_pods
 from meshlab.provision.systems.kubernetes.waits import static_pod_log, static_pods
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Right, on_kubernetes
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.talos.cluster_operations import patiently
 from meshlab.provision.systems.talos.images import ImageVersion, retagged
 from meshlab.provision.systems.talos.rebooting import installs_beside
 

@@ -18,7 +18,7 @@ from meshlab.provision.systems.kubernetes.failures import (
 )
 from meshlab.provision.systems.kubernetes.reading import node_of, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Right, on_kubernetes
 from meshlab.provision.systems.talos.calls import LOOK_S
 
 _API_SERVER = "kube-apiserver"

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from meshlab.live.no_way import NoWay
+from meshlab.live.errors import NoWay
 from meshlab.live.omni.labelled import CLUSTER
 from meshlab.provision.systems.aws.instances import terminated
 from meshlab.provision.systems.context import Context

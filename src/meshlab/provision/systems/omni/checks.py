@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.checks import CheckResult, check_version
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.roles import check_role
-from meshlab.provision.cluster.connections import JOIN_TOKEN
 from meshlab.provision.plan.draft import Draft
+from meshlab.provision.state.connections import JOIN_TOKEN
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_had

@@ -7,10 +7,10 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.cluster.connections import KUBECONFIG, TALOSCONFIG
-from meshlab.provision.cluster.ownership import LiveResource
-from meshlab.provision.cluster.records import Kind
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
+from meshlab.provision.state.ownership import LiveResource
+from meshlab.provision.state.records import Kind
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting, require_owned
 from meshlab.provision.systems.omni import registries

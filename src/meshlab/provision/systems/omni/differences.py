@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
 from meshlab.live.secret import Secret
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 
 if TYPE_CHECKING:
     from meshlab.live.omni.clusters import Change

@@ -13,8 +13,7 @@ from urllib.parse import unquote
 from meshlab.live.checks import CheckResult
 from meshlab.live.omni import install_disks, labelled
 from meshlab.live.omni import resources as types
-from meshlab.model.review.versions.known import numbers
-from meshlab.provision.cluster.ownership import LiveResource
+from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.omni.calls import asking_omni, is_at, known_as, to_be_had, uuid_of
@@ -23,6 +22,7 @@ from meshlab.provision.systems.omni.ownership import classify
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import talos_errors
 from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks
+from meshlab.review.versions.compatibility import numbers
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from meshlab.live.secret import Secret
-from meshlab.provision.cluster.connections import JOIN_CONFIG, JOIN_TOKEN
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.connections import JOIN_CONFIG, JOIN_TOKEN
 from meshlab.provision.systems.aws.instances import living
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live.omni import labelled
 from meshlab.live.omni import resources as types
-from meshlab.provision.cluster.ownership import OWNER_ANNOTATION, LiveResource, Ownership
+from meshlab.provision.state.ownership import OWNER_ANNOTATION, LiveResource, Ownership
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.omni.calls import asking_omni
 from meshlab.provision.systems.omni.rendering import set_of

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
 from meshlab.live.omni import labelled
-from meshlab.live.talos.accepted.minors import minor
+from meshlab.live.talos.config_schema.minors import minor
 from meshlab.live.talos.machine_config import (
     etcd_settings,
     kubespan,

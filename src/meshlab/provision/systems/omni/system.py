@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.omni import checks, clusters, inspection, joining, leaving, rotating, upgrading
-from meshlab.provision.systems.omni.planned import omni_gone, omni_removal, omni_steps
+from meshlab.provision.systems.omni.steps import omni_gone, omni_removal, omni_steps
 
 SYSTEM = System(
     "omni",

@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from meshlab.live.talos.accepted.minors import unmanaged
+from meshlab.live.talos.config_schema.minors import unmanaged
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.omni.calls import asking_omni, is_at
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.talos.cluster_operations import patiently
 
 RUNNING = 4
 """Of ``ClusterMachineStatusSpec.Stage``."""

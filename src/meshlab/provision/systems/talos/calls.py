@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlsplit
 
-from meshlab.live.no_way import NoWay
+from meshlab.live.errors import NoWay
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Reaction, StepFailed, Unreachable
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 
 _SECRET = frozenset(
     {"token", "secret", "key", "secretboxEncryptionSecret", "aescbcEncryptionSecret"}

@@ -8,11 +8,12 @@ from typing import Any
 from meshlab.live.registry_auth import with_registry_auth
 from meshlab.live.secret import Secret
 from meshlab.live.talos.resources import MACHINE_STATUS, VOLUME_STATUS
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed, Unreachable
 from meshlab.provision.systems.talos.calls import LOOK_S, Answer, answers, not_heard, talos_errors
+from meshlab.provision.systems.talos.cluster_operations import patiently
 from meshlab.provision.systems.talos.config_drift import applies_in_place, config_drift
 from meshlab.provision.systems.talos.disks import (
     disks_in_maintenance,
@@ -20,7 +21,6 @@ from meshlab.provision.systems.talos.disks import (
     guard_data_disks,
     guard_disks,
 )
-from meshlab.provision.systems.talos.group import patiently
 from meshlab.provision.systems.talos.identity import fingerprint_of
 from meshlab.provision.systems.talos.versions import kubernetes_upgrades
 

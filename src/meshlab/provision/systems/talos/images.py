@@ -8,7 +8,7 @@ from typing import Any
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_text import with_scalar
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed

@@ -5,16 +5,16 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from meshlab.live.talos.accepted.minors import unmanaged
-from meshlab.model.review.versions.known import numbers
-from meshlab.provision.cluster.records import SETTLED, Kind
+from meshlab.live.talos.config_schema.minors import unmanaged
 from meshlab.provision.plan.step import Step
+from meshlab.provision.state.records import SETTLED, Kind
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.talos.cluster_operations import patiently
 from meshlab.provision.systems.talos.installer import Installation
+from meshlab.review.versions.compatibility import numbers
 
 
 class Reboot(Operation):

@@ -54,7 +54,7 @@ def cluster_settings(draft: Draft) -> dict[str, Any]:
 
 
 def _flannel_policies(versions: Versions) -> bool:
-    from meshlab.live.talos.accepted.minors import POLICIES, minor
+    from meshlab.live.talos.config_schema.minors import POLICIES, minor
 
     if versions.flannel_policies and versions.cni != "flannel":
         raise CannotPlan(f"versions: flannel-policies requires cni: flannel, got {versions.cni}")

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from meshlab.live.checks import CheckResult
 from meshlab.model import Machine, Topology, units
 from meshlab.model.components import stated
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
 from meshlab.provision.plan.draft import MIB, CannotPlan, Draft
 from meshlab.provision.systems.talos.layout import (
     DEFAULT_EBS_SIZE,

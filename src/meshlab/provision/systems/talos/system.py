@@ -4,9 +4,16 @@ from __future__ import annotations
 
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems.interface import System
-from meshlab.provision.systems.talos import claims, configuration, disks, group, images, rebooting
-from meshlab.provision.systems.talos.planned import talos_removal, talos_steps
-from meshlab.provision.systems.talos.upkeep import recovering, space, troubles
+from meshlab.provision.systems.talos import (
+    claims,
+    cluster_operations,
+    configuration,
+    disks,
+    images,
+    rebooting,
+)
+from meshlab.provision.systems.talos.maintenance import node_health, recovering, space
+from meshlab.provision.systems.talos.steps import talos_removal, talos_steps
 
 
 def _claimed(draft: Draft) -> dict[str, str]:
@@ -19,12 +26,12 @@ SYSTEM = System(
     operations=(
         *configuration.OPERATIONS,
         *disks.OPERATIONS,
-        *group.OPERATIONS,
+        *cluster_operations.OPERATIONS,
         *rebooting.OPERATIONS,
         *images.OPERATIONS,
         *recovering.OPERATIONS,
         *space.OPERATIONS,
-        *troubles.OPERATIONS,
+        *node_health.OPERATIONS,
     ),
     bring_up=talos_steps,
     removal=talos_removal,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 
 IMAGES = frozenset(
     (

@@ -9,13 +9,13 @@ from __future__ import annotations
 import ssl
 
 from meshlab.provision.manifests import vault as manifests
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, due, pair_of
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
-from meshlab.provision.systems.rights import Right, into_pods, on_kubernetes
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.permissions import Right, into_pods, on_kubernetes
+from meshlab.provision.systems.talos.cluster_operations import patiently
 from meshlab.provision.systems.vault.operations import WaitsOnVault
 
 CONTAINER = "vault"

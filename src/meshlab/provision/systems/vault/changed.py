@@ -7,7 +7,7 @@ from datetime import datetime
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 
 if TYPE_CHECKING:
     from meshlab.live.vault import VaultClient

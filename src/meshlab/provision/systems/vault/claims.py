@@ -11,7 +11,7 @@ from meshlab.provision.manifests.vault import NAMESPACE as VAULT
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Claim, Subject
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
-from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.permissions import Right, on_kubernetes
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import (
     SEEING_AUDIT,

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.secret import Secret
-from meshlab.provision.cluster.connections import TALOS_SECRETS
-from meshlab.provision.cluster.ownership import LiveResource
-from meshlab.provision.cluster.records import SETTLED, Kind
 from meshlab.provision.manifests import vault as manifests
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.connections import TALOS_SECRETS
+from meshlab.provision.state.ownership import LiveResource
+from meshlab.provision.state.records import SETTLED, Kind
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import (
@@ -19,7 +19,7 @@ from meshlab.provision.systems.outcome import (
     Probe,
     Result,
 )
-from meshlab.provision.systems.rights import Right, on_kubernetes, on_vault
+from meshlab.provision.systems.permissions import Right, on_kubernetes, on_vault
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.keys import ROOT_REVOKED
 from meshlab.provision.systems.vault.operations import SEEING_AUDIT, OnVault, active, vault_errors

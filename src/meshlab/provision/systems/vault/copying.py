@@ -14,9 +14,9 @@ from pathlib import Path
 from meshlab.live.secret import Secret
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.rights import Right, on_vault
-from meshlab.provision.systems.talos.group import patiently
-from meshlab.provision.systems.talos.upkeep.recovering import copies, pieces_of
+from meshlab.provision.systems.permissions import Right, on_vault
+from meshlab.provision.systems.talos.cluster_operations import patiently
+from meshlab.provision.systems.talos.maintenance.recovering import copies, pieces_of
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import OnVault, active, health, vault_errors
 

@@ -6,16 +6,16 @@ import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from meshlab.provision.cluster.connections import VAULT_AUTHORITY
 from meshlab.provision.manifests import vault as manifests
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods
 from meshlab.provision.systems.kubernetes.secrets import pair_of
 from meshlab.provision.systems.outcome import Absent, Found, Probe
-from meshlab.provision.systems.rights import Right, into_pods, on_vault
+from meshlab.provision.systems.permissions import Right, into_pods, on_vault
 from meshlab.provision.systems.vault.certificate import CONTAINER
 from meshlab.provision.systems.vault.configuring import Configure, enabling_auth, of_policy, writing_policy
 

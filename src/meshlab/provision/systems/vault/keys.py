@@ -16,8 +16,8 @@ from meshlab.live.clients import BOUND_VAULT_TOKEN
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model.errors import InputError
-from meshlab.model.reading import read_text
-from meshlab.provision.cluster.strongbox import Strongbox
+from meshlab.model.parsing import read_text
+from meshlab.provision.state.secret_store import Strongbox
 from meshlab.provision.systems.outcome import StepFailed
 
 if TYPE_CHECKING:

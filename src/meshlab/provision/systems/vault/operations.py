@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.live import permission
 from meshlab.live.secret import Secret
-from meshlab.provision.cluster.journal import JournalError
-from meshlab.provision.cluster.records import SETTLED, Kind, open_intent
 from meshlab.provision.manifests import vault as manifests
+from meshlab.provision.state.journal import JournalError
+from meshlab.provision.state.records import SETTLED, Kind, open_intent
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors, unanswered
@@ -26,8 +26,8 @@ from meshlab.provision.systems.outcome import (
     Unclear,
     Unreachable,
 )
-from meshlab.provision.systems.rights import Right, into_pods, on_kubernetes, on_object, on_vault
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.permissions import Right, into_pods, on_kubernetes, on_object, on_vault
+from meshlab.provision.systems.talos.cluster_operations import patiently
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.live.secret import Secret
-from meshlab.provision.cluster.records import SETTLED, Kind
+from meshlab.provision.state.records import SETTLED, Kind
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
-from meshlab.provision.systems.rights import Right, on_vault
+from meshlab.provision.systems.permissions import Right, on_vault
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import OnVault, active, vault_errors
 

@@ -16,8 +16,8 @@ from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.failures import Pod
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.provision.systems.rights import Right, on_kubernetes, on_vault
-from meshlab.provision.systems.talos.group import patiently
+from meshlab.provision.systems.permissions import Right, on_kubernetes, on_vault
+from meshlab.provision.systems.talos.cluster_operations import patiently
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import (
     SEEING_VOTERS,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from meshlab.live.checks import CheckResult
 from meshlab.model import Workload
-from meshlab.model.review.versions.known import image
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems.context import Context
+from meshlab.review.versions.compatibility import image
 
 _FIX = "use a HashiCorp Vault or OpenBao 2.6 image, or set `seal: shamir`"
 

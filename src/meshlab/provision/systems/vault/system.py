@@ -18,7 +18,7 @@ from meshlab.provision.systems.vault import (
     rekeying,
     resealing,
 )
-from meshlab.provision.systems.vault.planned import vault_steps
+from meshlab.provision.systems.vault.steps import vault_steps
 
 
 def _claimed(draft: Draft) -> Any:

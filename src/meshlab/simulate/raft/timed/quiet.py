@@ -15,9 +15,9 @@ from meshlab.simulate.raft.progress import Flow
 from meshlab.simulate.raft.quorum import Verdict
 from meshlab.simulate.raft.settings import Settings
 from meshlab.simulate.raft.state import Role
+from meshlab.simulate.raft.timed.environment import World
 from meshlab.simulate.raft.timed.host import Host
 from meshlab.simulate.raft.timed.story import Story
-from meshlab.simulate.raft.timed.world import World
 
 
 class Group(Protocol):

@@ -7,8 +7,8 @@ import math
 from meshlab.model.units import duration
 from meshlab.simulate.raft.messages import NOBODY
 from meshlab.simulate.raft.state import Role
+from meshlab.simulate.raft.timed.environment import Election, Reign
 from meshlab.simulate.raft.timed.host import Host
-from meshlab.simulate.raft.timed.world import Election, Reign
 
 Seen = tuple[Role, int, int]
 """A member's role, term and leader before something happened to it."""

@@ -35,9 +35,9 @@ from meshlab.simulate.raft.settings import Settings
 from meshlab.simulate.raft.state import ProposalDropped, Role
 from meshlab.simulate.raft.storage import Storage
 from meshlab.simulate.raft.timed import quiet
+from meshlab.simulate.raft.timed.environment import Agenda, Election, Reign, World
 from meshlab.simulate.raft.timed.host import Host
 from meshlab.simulate.raft.timed.story import Seen, Story
-from meshlab.simulate.raft.timed.world import Agenda, Election, Reign, World
 
 if TYPE_CHECKING:
     import numpy as np

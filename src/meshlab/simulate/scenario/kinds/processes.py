@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.model.components import Component, Machine, RaftGroup, Service, Workload
 from meshlab.model.failover import initial_placement
-from meshlab.model.plain_text import listed
+from meshlab.model.sanitize import listed
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Objection, Process
 

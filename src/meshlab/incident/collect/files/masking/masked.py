@@ -12,7 +12,7 @@ from functools import cache
 from typing import Any
 
 from meshlab.model.masking.forms import LINES, MORE, Form, Span, places
-from meshlab.model.reading.streams import matching_lines
+from meshlab.model.parsing.streams import matching_lines
 
 MASK = b"x"
 LONGEST = 2 << 20

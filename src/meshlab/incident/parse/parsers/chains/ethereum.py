@@ -19,8 +19,8 @@ from typing import Any
 
 from meshlab.incident.parse.parsers.chains.limits import limit
 from meshlab.incident.parse.parsers.chains.pairs import entries, number, pairs, plain
+from meshlab.incident.parse.parsers.classifier import Words, level_of
 from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord, by_first_character
-from meshlab.incident.parse.parsers.words import Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, full, span, time_of_day, yearless
 
 MESSAGES = Words("ethereum.clients", plain)

@@ -14,8 +14,8 @@ from typing import Any
 
 from meshlab.incident.parse.parsers.chains.limits import limit
 from meshlab.incident.parse.parsers.chains.pairs import number, plain
+from meshlab.incident.parse.parsers.classifier import Words, level_of
 from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, objects
-from meshlab.incident.parse.parsers.words import Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, time_of_day
 
 _WORDS = Words("tron.node", plain)

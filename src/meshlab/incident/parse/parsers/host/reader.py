@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from meshlab.incident.parse.parsers.classifier import Words, level_of
 from meshlab.incident.parse.parsers.host.shell import typed
 from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord, by_first_character
-from meshlab.incident.parse.parsers.words import Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, full, in_year, span, time_of_day, yearless
 
 _SEVERITIES = ("critical", "critical", "critical", "error", "warning", "notice", "info", "debug")

@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from meshlab.incident.parse.parsers.classifier import FAILURES
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.parsers.kubernetes.fields import about, number, part, when
-from meshlab.incident.parse.parsers.words import FAILURES
 from meshlab.incident.parse.timestamps import Stamp, span
 
 _REASONS = {

@@ -13,6 +13,7 @@ from typing import Any
 
 import orjson
 
+from meshlab.incident.parse.parsers.classifier import FAILURES, NO_MEANING, Meaning, level_of
 from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Item, LogRecord, json_object
 from meshlab.incident.parse.parsers.kubernetes import events
 from meshlab.incident.parse.parsers.kubernetes.drains import drained
@@ -20,7 +21,6 @@ from meshlab.incident.parse.parsers.kubernetes.fields import about
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES, PROGRAMS
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.parsers.sidero.machine import SERVICE_LOG
-from meshlab.incident.parse.parsers.words import FAILURES, NO_MEANING, Meaning, level_of
 from meshlab.incident.parse.timestamps import Stamp, full, slashed, span, time_of_day, yearless
 
 _KLOG = re.compile(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)

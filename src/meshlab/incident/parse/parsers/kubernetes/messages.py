@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.incident.parse.parsers.words import Words
+from meshlab.incident.parse.parsers.classifier import Words
 
 MESSAGES = Words("kubernetes.components")
 """The messages of note, whichever program says them."""

@@ -9,14 +9,14 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from meshlab.incident.parse.parsers.classifier import NO_MEANING
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.parsers.kubernetes import events
 from meshlab.incident.parse.parsers.kubernetes.fields import about, number, part, parts, when
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.parsers.words import NO_MEANING
 from meshlab.incident.parse.timestamps import Stamp
-from meshlab.model.reading import plain
+from meshlab.model.parsing import plain
 from meshlab.model.snapshot import Record, kubernetes_record
 from meshlab.model.snapshot.files.descriptions import described_records
 from meshlab.model.snapshot.files.objects import kind_by_shape

@@ -9,11 +9,11 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from meshlab.incident.parse.parsers.classifier import FAILURES, NO_MEANING
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.kubernetes.fields import about, number
 from meshlab.incident.parse.parsers.kubernetes.objects import node_role, pod_level
 from meshlab.incident.parse.parsers.state import with_state
-from meshlab.incident.parse.parsers.words import FAILURES, NO_MEANING
 from meshlab.incident.parse.timestamps import span
 from meshlab.model.snapshot import Record
 from meshlab.model.snapshot.files.tables import row_record

@@ -9,8 +9,8 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from meshlab.incident.parse.parsers.classifier import Meaning
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.parsers.words import Meaning
 from meshlab.incident.parse.timestamps import Stamp
 
 CHANGING = re.compile(

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.planning.tables import prices
-from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.plan.step import Cost
+from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.aws.calls import CALL, OWNER, TAG, AwsOperation, gone, resource_tags
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Result

@@ -7,9 +7,9 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from meshlab.provision.cluster.ownership import LiveResource
 from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.field_diff import Edit
+from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.aws.access.keys import DAYS, alias_of, key_cost
 from meshlab.provision.systems.aws.calls import CALL, OWNER, REMOVE, TAG, AwsOperation, aws_errors
 from meshlab.provision.systems.context import Context

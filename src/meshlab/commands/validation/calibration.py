@@ -1,0 +1,91 @@
+"""The command that learns from what was measured: calibrate."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from meshlab.commands.output import Json, Spec, answer, ready, say, table, topology_of, write
+from meshlab.model.errors import InputError
+
+if TYPE_CHECKING:
+    from meshlab.parameters import Parameter
+    from meshlab.parameters.calibration.outcome import Evidence
+
+
+def calibrate(
+    spec: Spec,
+    sources: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--from",
+            metavar="PATH",
+            help="an incident or run directory, a JSON timeline, or an etcd /metrics scrape named MACHINE.prom or"
+            " given as MACHINE=FILE (repeatable; two scrapes of a machine count as before and after)",
+        ),
+    ] = None,
+    output: Annotated[
+        Path | None,
+        typer.Option(
+            "--output",
+            "-o",
+            help="FILE.json for the parameters, or FILE.yaml to also write a calibrated spec",
+        ),
+    ] = None,
+    as_json: Json = False,
+) -> None:
+    """Fit model parameters to measurements. Example: `meshlab calibrate cluster.yaml --from incident`"""
+    from meshlab.commands.validation.evidence import gather
+    from meshlab.model.spec import dump
+    from meshlab.parameters import Parameters
+    from meshlab.parameters.calibration.calibrate import calibrate as fit
+    from meshlab.parameters.calibration.calibrate import calibrated
+
+    topology = topology_of(spec)
+    if output is not None and output.suffix not in (".json", ".yaml", ".yml"):
+        raise InputError.single(output, "the output must be a .json or .yaml file", "name it measured.yaml")
+    ready(output)
+    evidence = gather(sources or (), topology)
+    base = Parameters.embedded() if evidence.embedded else Parameters.defaults()
+    found = fit(
+        topology,
+        histories=evidence.histories,
+        scrapes=evidence.scrapes,
+        steps=evidence.steps,
+        parameters=base,
+    )
+    if evidence.embedded:
+        say(f"{evidence.embedded[0]} comes from an emulated cluster: the results do not apply to real ones")
+    if output is not None:
+        parameters = output if output.suffix == ".json" else output.with_suffix(".calibration.json")
+        write(parameters, found.to_json() + "\n")
+        say(f"wrote {parameters}")
+        if output.suffix != ".json":
+            write(output, dump(calibrated(topology, found)))
+            say(f"wrote {output}")
+    rows = [
+        [f.name, f"{f.bounded} {f.interval} {f.unit}", _was(f.replaced), str(f.count), _where(f.evidence)]
+        for f in found.fits
+    ]
+    columns = ["parameter", "fitted (90 %)", "previous", "n", "evidence"]
+    text = table(f"{topology.name}, calibrated", columns, rows) if rows else "no parameters were fitted"
+    for missing in found.not_learnt:
+        text += f"\nnot fitted: {missing.name}: {missing.reason}" + (
+            f" [{missing.place}]" if missing.place else ""
+        )
+    profile = "embedded" if evidence.embedded else "live" if evidence.live else ""
+    answer(found.to_dict() | {"read": evidence.files, "measured_on": profile}, as_json, text)
+
+
+def _was(row: Parameter | None) -> str:
+    from meshlab.planning.provenance import describe
+
+    return "-" if row is None else f"{row.value.quantile(0.5):.4g} {describe(row.source[:3])}".strip()
+
+
+def _where(evidence: tuple[Evidence, ...]) -> str:
+    first = evidence[0]
+    place = f"{first.file}:{first.line}" if first.line else first.file
+    return place + (f" +{len(evidence) - 1}" if len(evidence) > 1 else "")

@@ -1,0 +1,112 @@
+"""The command that holds the simulator against real processes: validate."""
+
+from __future__ import annotations
+
+import json
+import sys
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from meshlab.commands import ctrl_c
+from meshlab.commands.output import Json, Seed, answer, ready, say, table, working, write
+
+if TYPE_CHECKING:
+    from meshlab.validation.experiment import Setting
+
+
+class System(StrEnum):
+    """What can be asked for."""
+
+    etcd = "etcd"
+    vault = "vault"
+    mesh = "mesh"
+    api = "api"
+
+
+def validate(
+    system: Annotated[
+        System, typer.Argument(help="system to compare with its model: etcd, vault, mesh, api")
+    ],
+    members: Annotated[int | None, typer.Option(help="number of Raft voters (default: 3)")] = None,
+    link_delay: Annotated[str, typer.Option(help="one-way delay between members, such as 10ms")] = "0s",
+    jitter: Annotated[str, typer.Option(help="maximum deviation from the link delay")] = "0s",
+    heartbeat: Annotated[str, typer.Option(help="Raft heartbeat interval")] = "",
+    election: Annotated[str, typer.Option(help="Raft election timeout")] = "",
+    fault: Annotated[
+        str,
+        typer.Option(
+            help="fault for etcd: kill, kill-follower, pause, partition, partition-one-way, disk-stall; "
+            "vault: kill, "
+            "kill-before-promotion, full-restart, seal-after-restart; mesh: partition, partition-one-way, restart; "
+            "api: kill, kill-machine"
+        ),
+    ] = "",
+    measure: Annotated[
+        str, typer.Option(help="what to time in etcd: leadership, outage (of writes) or commit")
+    ] = "",
+    clients: Annotated[
+        int | None, typer.Option(help="concurrent writers for --measure commit (default: 1)")
+    ] = None,
+    client_timeout: Annotated[str, typer.Option(help="request timeout (default: 1s; api: 10s)")] = "",
+    poll: Annotated[str, typer.Option(help="time between leader checks (for mesh: probe packets)")] = "",
+    server: Annotated[
+        str,
+        typer.Option(
+            help="server for api: `kube-apiserver` (default if installed) or `stand-in` (emulator); "
+            "vault: `vault` to use"
+            " HashiCorp Vault instead of OpenBao"
+        ),
+    ] = "",
+    cut: Annotated[str, typer.Option(help="duration of the mesh network partition (default: 200s)")] = "",
+    repeats: Annotated[
+        int, typer.Option(help="real faults to inject (with --measure commit: writes; for mesh: peer pairs)")
+    ] = 20,
+    seed: Seed = 1,
+    simulations: Annotated[
+        int, typer.Option(min=100, help="number of faults to simulate (writes with --measure commit)")
+    ] = 4000,
+    output: Annotated[
+        Path | None, typer.Option("--output", "-o", help="directory for the JSON results")
+    ] = None,
+    as_json: Json = False,
+) -> None:
+    """Compare the simulator with real local processes. Example: `meshlab validate etcd --repeats 20`"""
+    from meshlab.validation.cell import real_side, with_simulation
+    from meshlab.validation.requests import setting_of
+    from meshlab.validation.tables import COLUMNS, remarks, rows
+
+    setting = setting_of(
+        system.value,
+        members=members,
+        link_delay=link_delay,
+        jitter=jitter,
+        heartbeat=heartbeat,
+        election=election,
+        fault=fault,
+        measure=measure,
+        clients=clients,
+        client_timeout=client_timeout,
+        poll=poll,
+        cut=cut,
+        server=server,
+        repeats=repeats,
+        seed=seed,
+    )
+    ready(output, folder=True)
+    say(f"{setting.slug}: benchmarking this host, then running {setting.repeats} trials on real processes")
+    document = ctrl_c.run(real_side(setting, progress=sys.stderr.isatty()))
+    if output is not None:  # what was measured is kept whatever becomes of the rest
+        _keep(document, setting, output)
+    with working("simulating the same trials"):
+        document = with_simulation(document, simulations)
+    if output is not None:
+        _keep(document, setting, output)
+    text = "\n".join([table("", COLUMNS, rows(document)), *remarks(document)])
+    answer(document, as_json, text)
+
+
+def _keep(document: dict[str, Any], setting: Setting, folder: Path) -> None:
+    write(folder / f"{setting.slug}.json", json.dumps(document) + "\n")

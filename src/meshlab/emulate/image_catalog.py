@@ -1,0 +1,77 @@
+"""Which images the embedded cluster's registries have of Talos and Kubernetes: those that are known to be published.
+
+`data/versions.csv` has the newest release of each minor that was seen. What came later, and what is in a registry of
+one's own, is there only on a person's word: ``MESHLAB_PUBLISHED``, images with their tags, parted by spaces.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+
+from meshlab.review.versions.compatibility import numbers, span, spans, written
+
+WORD = "MESHLAB_PUBLISHED"
+INSTALLER = "ghcr.io/siderolabs/installer"
+_OF = {
+    "talos": re.compile(
+        r"ghcr\.io/siderolabs/installer|factory\.talos\.dev/([a-z-]+-)?installer(-secureboot)?/[0-9a-f]{64}"
+    ),
+    "kubernetes": re.compile(
+        r"ghcr\.io/siderolabs/kubelet|registry\.k8s\.io/kube-(apiserver|controller-manager|scheduler|proxy)"
+    ),
+}
+"""The vendors' repositories of each software; a release is in all of them."""
+_EXTENSIONS = """
+    amazon-ena amd-ucode amdgpu binfmt-misc bird2 bnx2-bnx2x btrfs chelsio-drivers chelsio-firmware
+    cloudflared crun ctr drbd dvb-cx23885 dvb-m88ds3103 ecr-credential-provider fuse3 gasket-driver glibc
+    gvisor gvisor-debug hailort hello-world-service i915 intel-ice-firmware intel-ucode iscsi-tools
+    kata-containers lldpd mdadm mei mellanox-mstflint metal-agent multipath-tools nebula netbird newt
+    nfs-utils nfsd nfsrahead nonfree-kmod-nvidia-lts nonfree-kmod-nvidia-production nut-client
+    nvidia-container-toolkit-lts nvidia-container-toolkit-production nvidia-fabricmanager-lts
+    nvidia-fabricmanager-production nvidia-gdrdrv-device nvidia-open-gpu-kernel-modules-lts
+    nvidia-open-gpu-kernel-modules-production nvme-cli panfrost qemu-guest-agent qlogic-firmware
+    realtek-firmware revpi-firmware soci-snapshotter spin stargz-snapshotter tailscale tenstorrent
+    thunderbolt trident-iscsi-tools uinput usb-audio-drivers usb-modem-drivers util-linux-tools
+    v4l-uvc-drivers vc4 vmtoolsd-guest-agent wasmedge xdma-driver xe xen-guest-agent youki zerotier zfs
+"""
+EXTENSIONS = tuple(_EXTENSIONS.split())
+"""The official system extensions that every release of Talos 1.12 and 1.13 has, according to talhelper's index."""
+
+
+def releases(software: str) -> list[str]:
+    """Gives the releases of ``talos`` or ``kubernetes``, as ``1.13.9``; the oldest first."""
+    known = {
+        (*row.version, patch)
+        for row in spans()
+        if (row.what, row.needs) == ("published", software)
+        for patch in range(row.highest[2] + 1)
+    }
+    named = (_parts(image) for image in _vouched())
+    known |= {numbers(tag) for repository, tag in named if _OF[software].fullmatch(repository)}
+    return [written(version) for version in sorted(known)]
+
+
+def missing(image: str) -> str:
+    """Says why an image of Talos or Kubernetes cannot be pulled here; nothing where it can."""
+    repository, tag = _parts(image)
+    software = next((name for name, names in _OF.items() if names.fullmatch(repository)), None)
+    if image in _vouched() or (software and tag in (f"v{one}" for one in releases(software))):
+        return ""
+    return f"{image}: not found (if it is published, start the embedded cluster with {WORD}={image})"
+
+
+def discontinued(image: str) -> bool:
+    """Whether the image of a workload is of a release of which its vendor is known to publish none."""
+    repository, tag = _parts(image)
+    row = span("image", repository.removeprefix("docker.io/"))
+    return row is not None and bool(numbers(tag)) and not row.has(numbers(tag))
+
+
+def _vouched() -> list[str]:
+    return os.environ.get(WORD, "").split()
+
+
+def _parts(image: str) -> tuple[str, str]:
+    repository, _, tag = image.partition("@")[0].rpartition(":")
+    return repository, tag

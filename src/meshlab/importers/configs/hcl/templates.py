@@ -1,0 +1,120 @@
+"""Terraform's file, template and encoding functions, which configurations use for node lists and Talos patches."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from meshlab.importers.configs.hcl.syntax import FUNCTIONS, Scope, keyed, parse
+from meshlab.importers.configs.hcl.values import HOLE, PartialText, Unknown, text, too_large, truth
+from meshlab.model.errors import InputError
+from meshlab.model.parsing import Limits, parse_yaml, plain, read_text
+
+_SUFFIXES = {".yaml", ".yml", ".json", ".tftpl", ".tpl", ".tmpl"}
+"""Other files, such as keys and tokens, are never opened."""
+_LIMITS = Limits(size=2.0**18, values=20_000)
+_TAG = re.compile(r"(?<![$%])([$%])\{(~?)((?>[^{}~]|\{[^{}]*+\})*+)(~?)\}")
+_LOOP = re.compile(r"for\s+(?:([\w-]+)\s*,\s*)?([\w-]+)\s+in\b(.*)", re.DOTALL)
+_MAX_OUTPUT = 5_000_000
+
+Token = tuple[str, str]
+"""``$`` and an expression, ``%`` and a directive, or an empty string and literal text."""
+
+
+class Functions:
+    """The functions of one configuration. Files are read relative to `root`; without it none is read."""
+
+    def __init__(self, root: Path | None) -> None:
+        self._root = root
+        self._budget = _MAX_OUTPUT
+        self._read = cache(self._file)
+        self._decode = cache(lambda content: plain(parse_yaml(content, "", _LIMITS)))
+        self._expression = cache(lambda source: parse(f"x = ({source})", "").attributes["x"].value)
+
+    def __call__(self, name: str, arguments: list[Any]) -> Any:
+        """Return a function's result, or NotImplemented if it is not one of these."""
+        try:
+            match name, arguments:
+                case "file", [str(path)]:
+                    return self._read(path)
+                case "templatefile", [str(path), dict(variables)]:
+                    pieces = self._render(_tokens(self._read(path)), {**variables, FUNCTIONS: self})
+                    return PartialText(f"{name}()", "".join(pieces))
+                case "yamlencode" | "jsonencode", [dict() | list() as value] if not too_large(value):
+                    # JSON is valid YAML, but not the text that Terraform writes, so the result stays partial.
+                    return PartialText(f"{name}()", json.dumps(value, default=lambda _: HOLE))
+                case "yamldecode" | "jsondecode", [str(content)]:
+                    return self._decode(content)
+                case "indent", [int(width), str(content)] if 0 <= width * len(content) < _LIMITS.size:
+                    return content.replace("\n", "\n" + " " * width)
+        except (InputError, OSError, ValueError):
+            return Unknown(f"{name}()")
+        return NotImplemented
+
+    def _file(self, name: str) -> str:
+        if self._root is None or Path(name).is_absolute() or Path(name).suffix not in _SUFFIXES:
+            raise ValueError
+        return read_text(self._root / name, _LIMITS).replace("\r\n", "\n")
+
+    def _render(self, tokens: list[Token], scope: Scope) -> Iterator[str]:
+        self._spend(10 + sum(len(source) + 1 for _, source in tokens))
+        remaining = iter(tokens)
+        for kind, source in remaining:
+            if kind == "$":
+                value = text(self._expression(source)(scope))
+                written = value if isinstance(value, str) else getattr(value, "text", HOLE)
+                self._spend(len(written))
+                yield written
+            elif not kind:
+                yield source.replace("$${", "${").replace("%%{", "%{")
+            elif loop := _LOOP.fullmatch(source):
+                body, _ = _branches(remaining)
+                for key, item in _known(keyed(self._expression(loop[3])(scope))):
+                    yield from self._render(body, {**scope, loop[1] or "": key, loop[2]: item})
+            else:
+                then, otherwise = _branches(remaining)
+                met = _known(truth(self._expression(source.removeprefix("if"))(scope)))
+                yield from self._render(then if met else otherwise, scope)
+
+    def _spend(self, characters: int) -> None:
+        self._budget -= characters
+        if self._budget < 0:
+            raise ValueError
+
+
+def _known(value: Any) -> Any:
+    if isinstance(value, Unknown):
+        raise ValueError
+    return value
+
+
+def _tokens(template: str) -> list[Token]:
+    tokens, position = [], 0
+    for tag in _TAG.finditer(template):
+        literal = template[position : tag.start()]
+        if tag[2]:  # a strip marker reaches only into the adjacent line
+            literal = literal.removesuffix("\n").rstrip(" \t")
+        tokens += [("", literal), (tag[1], tag[3].strip())]
+        blank = re.compile(r"[ \t]*\n?").match(template, tag.end())
+        position = blank.end() if tag[4] and blank else tag.end()
+    return [*tokens, ("", template[position:])]
+
+
+def _branches(tokens: Iterator[Token]) -> tuple[list[Token], list[Token]]:
+    """Consume a directive's body; return the tokens before and after its ``else``."""
+    branches: tuple[list[Token], list[Token]] = [], []
+    depth = side = 0
+    for kind, source in tokens:
+        if kind == "%" and source != "else":
+            depth += -1 if source.startswith("end") else 1
+        if depth < 0:
+            return branches
+        if (kind, source, depth) == ("%", "else", 0):
+            side = 1
+        else:
+            branches[side].append((kind, source))
+    raise ValueError

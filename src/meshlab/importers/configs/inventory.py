@@ -1,0 +1,302 @@
+"""Import a CSV inventory with one row for each machine or pool of machines."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from meshlab.importers.configs.normalize import address_of, labels_of, name_of
+from meshlab.importers.configs.places import PROVIDERS, place
+from meshlab.importers.configs.roles import role_by_names, role_named
+from meshlab.importers.partial_spec import Part, Stated, few_enough
+from meshlab.model.components import Disk, Machine
+from meshlab.model.constraints import parse_taint
+from meshlab.model.distribution import Distribution
+from meshlab.model.errors import InputError, Problem
+from meshlab.model.instances import GIB, instance_type
+from meshlab.model.parsing.cells import amount, size_unit
+from meshlab.model.parsing.table import CsvTable, TableRow, parse_table, raise_problems
+from meshlab.model.suggestions import near_names
+
+SLOW_SYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
+SUFFIXES = (".csv", ".tsv")
+_FIELDS = {
+    "name": (
+        "hostname",
+        "name",
+        "nodename",
+        "machinename",
+        "vmname",
+        "servername",
+        "vm",
+        "node",
+        "machine",
+        "server",
+        "host",
+        "pool",
+    ),
+    "role": ("role", "roles", "noderole", "k8srole", "function", "purpose"),
+    "count": ("count", "quantity", "qty", "nodes"),
+    "address": ("ip", "ipaddress", "address", "ipv4", "internalip", "privateip", "lanip"),
+    "cores": ("vcpu", "vcpus", "threads", "cores", "cpucores", "cpucount", "cpus", "cpu"),
+    "memory": ("memory", "ram", "mem", "memorysize", "ramsize"),
+    "host": ("hypervisor", "proxmoxnode", "proxmoxhost", "hostnode", "physicalhost", "host", "node"),
+    "site": ("site", "region", "location", "datacenter", "datacentre", "dc"),
+    "zone": ("zone", "availabilityzone", "az", "rack"),
+    "provider": ("provider", "cloud"),
+    "instance_type": ("instancetype", "servertype", "machinetype", "nodetype", "instance", "flavor", "type"),
+    "monthly_cost": (
+        "monthlycost",
+        "monthlyprice",
+        "costpermonth",
+        "pricepermonth",
+        "costmonth",
+        "pricemonth",
+        "cost",
+        "price",
+    ),
+    "max_pods": ("maxpods",),
+    "labels": ("labels", "nodelabels"),
+    "taints": ("taints",),
+    "medium": ("disktype", "medium", "storagetype"),
+}
+"""The accepted headers of each field, best first."""
+_HEADERS = {header: () for headers in _FIELDS.values() for header in headers}
+_DISK_HEADER = re.compile(r"[a-z]*(?:disks?|drives?|storage|ssds?|nvme|hdds?)\d*(?:size|capacity)?")
+_MEDIUM = re.compile(r"nvme|ssd|hdd|gp[23]|io[12]|st1|sc1", re.IGNORECASE)
+_SIZE = re.compile(r"(?:(\d{1,2}) ?[x×*] ?)?([+-]?\d[\d.,'\s]*)([a-z]*)(?:\s.*)?", re.IGNORECASE)
+_EMPTY = {
+    "",
+    "-",
+    "--",
+    "–",
+    "—",
+    "?",
+    "n/a",
+    "#n/a",
+    "na",
+    "none",
+    "<none>",
+    "null",
+    "nan",
+    "unknown",
+    "tbd",
+}
+
+
+class Inventory:
+    """A list of machines saved from a spreadsheet."""
+
+    name = "a machine inventory (CSV)"
+
+    def recognises(self, file: str, text: str) -> bool:
+        """Return whether the file is named like a table, or starts with a row of known headers."""
+        cells = re.split(r"[,;\t]", text[:1000].partition("\n")[0].lower())
+        return file.lower().endswith(SUFFIXES) or sum(re.sub(r"[\W_]", "", c) in _HEADERS for c in cells) > 1
+
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+        """Return the machines. An empty cell is unknown; unused rows and columns are listed.
+
+        Raises
+        ------
+        InputError
+            No column names the machines, or cells are invalid; each is reported with its line.
+        """
+        return _Reader(parse_table(text, file, _HEADERS)).stated()
+
+
+class _Reader:
+    def __init__(self, table: CsvTable) -> None:
+        self.table, self.file = table, Path(table.file).name
+        self.units = {column: unit.replace(" ", "") for column, unit in table.units.items()}
+        self.problems: list[Problem] = []
+        self.lines: dict[str, int] = {}
+        free = {}
+        for column in table.columns:
+            header = re.sub(r"[\W_]", "", column)
+            if suffix := re.fullmatch(r"(.+?)(?:in)?([kmgt]i?b|bytes|usd|eur|gbp)", header):
+                header, self.units[column] = suffix[1], suffix[2]
+            free[header] = column
+        self.columns: dict[str, str] = {}
+        for field, headers in _FIELDS.items():
+            if header := next((one for one in headers if one in free), ""):
+                self.columns[field] = free.pop(header)
+        if "role" not in self.columns and any(
+            role_named(self._cell(row, "instance_type")) for row in table.rows
+        ):
+            self.columns["role"] = self.columns.pop("instance_type")
+        disks = [column for header, column in free.items() if _DISK_HEADER.fullmatch(header)]
+        self.disks = sorted(disks, key=lambda column: not re.match(r"os|boot|root|sys|install", column))
+        self.notes = [
+            f"{self.file}:{table.header_line}: column {column!r}"
+            + "".join(
+                f"; did you mean {near!r}?" for near in near_names(column, _HEADERS)[:1] if near != column
+            )
+            for column in table.columns
+            if column not in (*self.columns.values(), *disks)
+        ]
+
+    def stated(self) -> Stated:
+        if "name" not in self.columns and not {"role", "count"} <= self.columns.keys():
+            hint = "use a header such as name,role,ip,cpu,ram,disk; measurements go to `meshlab capacity --usage`"
+            raise InputError.single(
+                self.table.file, "no column names the machines", hint, self.table.header_line
+            )
+        parts = tuple(part for row in self.table.rows for part in self._machines(row))
+        raise_problems(self.problems)
+        return Stated(parts, left_out=tuple(self.notes))
+
+    def _cell(self, row: TableRow, field: str) -> str:
+        cell = " ".join(row[self.columns.get(field, field if field not in _FIELDS else "")].split())
+        return "" if cell.lower() in _EMPTY else cell
+
+    def _parsed(self, row: TableRow, field: str, parse: Callable[[str, str], Any]) -> Any:
+        column, cell = self.columns.get(field, field), self._cell(row, field)
+        try:
+            return parse(cell[:1000], self.units.get(column, "")) if cell else None
+        except _NotImported as reason:
+            self.notes.append(f"{self.file}:{row.line}: {column}: {reason}")
+        except ValueError as error:
+            self.problems.append(
+                self.table.problem(row, f"{column}: {error}", "correct the cell, or empty it if unknown")
+            )
+        return None
+
+    def _machines(self, row: TableRow) -> Iterator[Part]:
+        where, written = f"{self.file}:{row.line}", self._cell(row, "role")
+        label = self._cell(row, "name") if "name" in self.columns else written
+        name, role = (
+            name_of(label),
+            role_named(written) or role_by_names(re.sub(r"\W", " ", written))[0].get("role"),
+        )
+        footer = re.fullmatch(r"(?:grand |sub)?totals?:?|sum", label, re.IGNORECASE) or (
+            " " in label and len(row.cells) == 1
+        )
+        if not label or footer:
+            self.notes.append(f"{where}: the row names no machine")
+            return
+        if written and not role:
+            if near := near_names(written.lower(), ("control-plane", "master", "worker")):
+                self.problems.append(
+                    self.table.problem(row, f"unknown role {written[:40]!r}", f"did you mean {near[0]!r}?")
+                )
+            self.notes.append(f"{where}: {name} has the role {written[:40]!r}, not control-plane or worker")
+            return
+        if not re.fullmatch(r"[A-Za-z0-9][\w .-]{0,62}", label, re.ASCII):
+            hint = "use up to 63 ASCII letters, digits, dots and hyphens"
+            self.problems.append(self.table.problem(row, f"{label[:70]!r} is not a machine name", hint))
+        said, gaps = ({"role": role}, ()) if role else role_by_names(name)
+        said |= self._fields(row)
+        listed = instance_type(said.get("instance_type", ""))
+        provider = self._cell(row, "provider").lower() or (listed.provider if listed else "")
+        scheme = next((scheme for scheme, known in PROVIDERS.items() if provider in (scheme, known)), "")
+        location, places = place(self._cell(row, "site"), self._cell(row, "zone"), where, scheme)
+        yield from places
+        count = self._parsed(row, "count", self._integer)
+        few_enough([len(self.lines), count or 1], self.table.file)
+        single = count in (None, 1) and "name" in self.columns
+        if count not in (None, 1):
+            said.pop("address", None)
+        free = (one for n in range(1, 10**9) if (one := f"{name[:56]}-{n}") not in self.lines)
+        for _ in range(1 if count is None else count):
+            own = name if single else next(free)
+            if (first := self.lines.setdefault(own, row.line)) != row.line:
+                self.problems.append(
+                    self.table.problem(row, f"{own} is already listed on line {first}", "remove one row")
+                )
+            yield Part(Machine, own, said | location, where, gaps, named=single)
+
+    def _fields(self, row: TableRow) -> dict[str, Any]:
+        parsers: dict[str, Callable[[str, str], Any]] = {
+            "address": _address,
+            "cores": self._cores,
+            "memory": self._memory,
+            "max_pods": self._integer,
+            "monthly_cost": self._cost,
+            "host": lambda cell, _: name_of(cell),
+            "instance_type": lambda cell, _: cell,
+            "labels": lambda cell, _: labels_of(
+                dict(one.partition("=")[::2] for one in re.split(r"[,; ]+", cell))
+            ),
+            "taints": lambda cell, _: tuple(one for one in re.split(r"[,; ]+", cell) if parse_taint(one)),
+        }
+        fields = {field: self._parsed(row, field, parse) for field, parse in parsers.items()}
+        disks: list[Disk] = []
+        for column in self.disks:
+            for size, entry in self._parsed(row, column, self._disks) or ():
+                named = _MEDIUM.search(f"{entry} {column} {self._cell(row, 'medium')}")
+                medium: Any = named[0].lower() if named else "unknown"
+                disk = Disk(f"disk{len(disks)}", size, medium, system=not disks and "data" not in column)
+                disks.append(replace(disk, fsync=SLOW_SYNC) if medium == "hdd" else disk)
+        fields["disks"] = tuple(disks) or None
+        return {field: value for field, value in fields.items() if value is not None}
+
+    def _integer(self, cell: str, _: str) -> int:
+        value, unit = amount(cell, self.table.decimal)
+        if unit == "m":
+            value, unit = value / 1000, ""
+        if (
+            value % 1
+            or not 0 <= value < 1e9
+            or not re.fullmatch(r"|x|c|v?cpus?|v?cores?|threads", unit.lower())
+        ):
+            raise ValueError(f"{cell[:40]!r} is not a non-negative whole number")
+        return int(value)
+
+    def _cores(self, cell: str, unit: str) -> int:
+        if threads := re.search(r"\d ?c(?:ores)? ?/ ?(\d{1,4}) ?t", cell, re.IGNORECASE):
+            return int(threads[1])
+        if re.match(r"[A-Za-z].*\d", cell):
+            raise _NotImported(f"{cell[:40]!r} is a CPU model, not a number of cores")
+        return self._integer(cell, unit)
+
+    def _size(self, cell: str, header_unit: str) -> tuple[int, float, str]:
+        match = _SIZE.fullmatch(cell.strip().lstrip("'"))
+        if not match or (value := amount(match[2], self.table.decimal)[0]) < 0:
+            raise ValueError(f"{cell[:40]!r} is not a size such as 16GiB")
+        unit = (match[3] or header_unit).lower()
+        if value and not size_unit(unit):
+            raise ValueError(f"{cell[:40]!r} needs a unit such as GB or MiB, in the cell or in the header")
+        return int(match[1] or 1), value, unit
+
+    def _memory(self, cell: str, header_unit: str) -> float:
+        # A bare number below 512 cannot be MiB: no node runs on that little.
+        obvious = "GiB" if re.fullmatch(r"\d{1,3}(?:\.0)?", cell) and float(cell) < 512 else ""
+        modules, value, unit = self._size(cell, header_unit or obvious)
+        binary = size_unit(f"{unit[:1]}iB")  # RAM is sold in powers of two, even when labelled GB
+        return modules * value * (binary or size_unit(unit) or GIB)
+
+    def _disks(self, cell: str, header_unit: str) -> list[tuple[float, str]]:
+        if cell.startswith("/dev/"):
+            raise _NotImported("a device name gives no size")
+        found = []
+        for entry in filter(None, re.split(r"[+;|/&]| and |(?<=\D),|, ", cell)):
+            count, value, unit = self._size(_MEDIUM.sub("", entry), header_unit)
+            found += [(value * (size_unit(unit) or 0.0), entry)] * (count if value else 0)
+        return found
+
+    def _cost(self, cell: str, header_unit: str) -> float:
+        value, unit = amount(cell, self.table.decimal)
+        units = f"{unit} {header_unit}".lower()
+        if value < 0:
+            raise ValueError("a cost cannot be negative")
+        if (
+            re.sub(r"usd|\$|per|month(?:ly)?|mo|[/\s]", "", units)
+            or "mo" not in units + self.columns["monthly_cost"]
+        ):
+            raise _NotImported(f"{cell[:40]!r} is not stated in USD per month")
+        return value
+
+
+class _NotImported(Exception):
+    """A valid cell that does not give the field's value."""
+
+
+def _address(cell: str, _: str) -> str | None:
+    address = address_of(cell)
+    if not address and cell.lower() != "dhcp":
+        raise ValueError(f"{cell[:60]!r} is not an IP address")
+    return address or None

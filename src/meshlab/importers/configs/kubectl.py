@@ -1,0 +1,170 @@
+"""Import Kubernetes objects: manifests, rendered Helm and Kustomize output, and the output of kubectl."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from meshlab.importers.configs.kubernetes.completeness import coverage_gaps, is_running_cluster
+from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, OPERATORS, pod_sets
+from meshlab.importers.configs.kubernetes.nodes import stated_nodes
+from meshlab.importers.configs.kubernetes.objects import Index, has_name, location_of
+from meshlab.importers.configs.kubernetes.software import cni_of, ranges_of
+from meshlab.importers.configs.kubernetes.workloads import workloads
+from meshlab.importers.configs.normalize import name_of
+from meshlab.importers.partial_spec import Stated
+from meshlab.model.errors import InputError
+from meshlab.model.parsing.coercion import mapping, mappings, texts
+from meshlab.model.scope import ASSUMED, WORKLOADS
+from meshlab.model.snapshot import Outcome, Record, Snapshot
+from meshlab.model.snapshot.files import snapshot_of
+from meshlab.model.snapshot.files.export import Export
+from meshlab.model.snapshot.files.kubectl import HELM_HINT, has_objects, parse_export
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, WORKLOAD_KINDS
+
+_ARGO_HINT = "render it with `argocd app manifests NAME` and import the output"
+_UNRENDERED = {
+    "HelmRelease": HELM_HINT,
+    "HelmChart": HELM_HINT,
+    "Kustomization": "render it with `kubectl kustomize --enable-helm DIR` and import the output",
+    "Application": _ARGO_HINT,
+    "ApplicationSet": _ARGO_HINT,
+}
+_IMPORTED = {*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject"}
+_WITHOUT_NOTE = {*KUBERNETES_KINDS, *SYSTEM_KINDS, *_UNRENDERED}
+
+
+class Kubectl:
+    """Nodes, and the workloads that run on them."""
+
+    name = "Kubernetes manifests or kubectl output"
+
+    def recognises(self, file: str, text: str) -> bool:
+        """Return whether the text contains Kubernetes objects."""
+        return has_objects(text)
+
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+        """Return what one file states; see `stated_snapshot`."""
+        snapshot = snapshot_of([intact_export(text, file)])
+        stated = stated_snapshot(snapshot)
+        if not stated.parts and (releases := unrendered(snapshot)):
+            raise unrendered_error(releases)
+        return stated
+
+
+def intact_export(text: str, file: str) -> Export:
+    """Parse a file that the user named; raise `InputError` if it is damaged."""
+    export = parse_export(text, file)
+    if export.errors:
+        raise export.errors[0]
+    return export
+
+
+def stated_snapshot(snapshot: Snapshot, *, running: bool = False) -> Stated:
+    """Return the machines and workloads of a snapshot. What it does not cover becomes gaps.
+
+    `running` declares that the snapshot is of a running cluster, even if none of its objects shows that.
+
+    Raises
+    ------
+    InputError
+        An object is malformed.
+    """
+    index = Index(snapshot)
+    groups = pod_sets(index)
+    nodes, parts = stated_nodes(index), workloads(index, groups)
+    running = running or is_running_cluster(snapshot)
+    gaps = [*nodes.doubts, *(coverage_gaps(index, groups) if running else ())]
+    notes = [*snapshot.source_notes, *nodes.left_out, *index.notes, *_skipped_objects(snapshot)]
+    releases = unrendered(snapshot)
+    for kind, count in Counter(one.kind for one in releases).items():
+        first = next(one for one in releases if one.kind == kind)
+        notes.append(f"{location_of(first)}{f' and {count - 1} more' * (count > 1)}: {_rendering_hint(kind)}")
+    if releases:
+        gaps.append(
+            f"{WORKLOADS}: {left_out_releases(releases)} (`meshlab init --from-cluster` reads their pods)"
+        )
+    elif declared := [one for kind in _UNRENDERED for one in snapshot.of(kind) if not one.live]:
+        gaps.append(f"{ASSUMED}: {left_out_releases(declared)}, so only their running pods are counted")
+    return replace(
+        nodes,
+        parts=(*nodes.parts, *parts),
+        versions={**nodes.versions, **({"cni": cni} if (cni := cni_of(index)) else {})},
+        networks=ranges_of(index),
+        left_out=tuple(notes),
+        doubts=tuple(gaps),
+        places={**nodes.places, **dict.fromkeys(("cni", "pods", "services"), "Kubernetes")},
+        name=name_of(snapshot.name),
+        running=running,
+    )
+
+
+def unrendered(snapshot: Snapshot) -> list[Record]:
+    """Return the Helm releases and overlays whose pods are not in the snapshot."""
+    if _has_running_pods(snapshot) and snapshot.covers("Pod"):
+        return []
+    records = (*snapshot, *snapshot.superseded)
+    return [record for kind in _UNRENDERED for record in records if record.kind == kind]
+
+
+def left_out_releases(releases: list[Record]) -> str:
+    """Count releases by kind: ``80 HelmReleases, 2 Kustomizations were not rendered``."""
+    counts = Counter(record.kind for record in releases)
+    kinds = ", ".join(f"{count} {kind}{'s' * (count > 1)}" for kind, count in counts.items())
+    return f"{kinds} {'was' if len(releases) == 1 else 'were'} not rendered"
+
+
+def unrendered_error(releases: list[Record]) -> InputError:
+    """Return the error for an input that has nothing but releases."""
+    first = releases[0]
+    message = f"{left_out_releases(releases)}, so the pods are unknown"
+    return InputError.single(first.file, message, _rendering_hint(first.kind), first.line)
+
+
+def _rendering_hint(kind: str) -> str:
+    """Return how to import the pods of a release or overlay."""
+    return f"read the running cluster with `meshlab init --from-cluster`, or {_UNRENDERED[kind]}"
+
+
+def _has_running_pods(snapshot: Snapshot) -> bool:
+    return any(pod.node and pod.live for pod in snapshot.of("Pod"))
+
+
+def _skipped_objects(snapshot: Snapshot) -> Iterator[str]:
+    for read in snapshot.reads:
+        if read.kind in WORKLOAD_KINDS and read.outcome in (Outcome.DENIED, Outcome.FAILED):
+            yield f"{Path(read.source).name}: cannot list {read.kind} objects: {read.detail or read.outcome}"
+    for record in filter(_supported, snapshot.superseded):
+        kept = snapshot.find(*record.key)
+        if kept and kept.detail == record.detail and kept.get("spec") != record.get("spec"):
+            yield f"{location_of(record)}: also defined in {Path(kept.file).name}; using the first"
+    others: Counter[str] = Counter()
+    for record in snapshot:
+        if _supported(record):
+            if not has_name(record):
+                yield f"{location_of(record)}: has no name"
+        elif record.kind not in _WITHOUT_NOTE:
+            others[name_of(record.kind)] += 1
+    if others:
+        kinds = ", ".join(f"{kind} ({count})" for kind, count in sorted(others.items()))
+        pods = "" if _has_running_pods(snapshot) else " and any pods that they create"
+        yield f"unsupported kinds{pods}: {kinds}"
+
+
+def _supported(record: Record) -> bool:
+    return record.kind in _IMPORTED or (record.api_group, record.kind) in OPERATORS
+
+
+def nodes_of(spec: Mapping[str, Any]) -> set[str]:
+    """Return the nodes that a PersistentVolume's affinity names."""
+    terms = mappings(mapping(mapping(spec.get("nodeAffinity")).get("required")).get("nodeSelectorTerms"))
+    wanted = (one for term in terms for one in mappings(term.get("matchExpressions")))
+    return {
+        value
+        for one in wanted
+        if one.get("key") == "kubernetes.io/hostname"
+        for value in texts(one.get("values"))
+    }

@@ -1,0 +1,253 @@
+"""Group pods by their top-level controller, and read the pod template of each controller."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any
+
+from meshlab.importers.configs.kubernetes.objects import (
+    Index,
+    location_of,
+)
+from meshlab.importers.configs.kubernetes.pod_spec import PREFERRED, REQUIRED
+from meshlab.model.components import Controller
+from meshlab.model.parsing.coercion import dig, mapping, mappings, text
+from meshlab.model.snapshot import Detail, Record
+from meshlab.model.snapshot.records import Key
+
+CONTROLLERS: dict[str, Controller] = {
+    "Deployment": "deployment",
+    "ReplicaSet": "deployment",
+    "ReplicationController": "deployment",
+    "Rollout": "deployment",
+    "DeploymentConfig": "deployment",
+    "StatefulSet": "statefulset",
+    "DaemonSet": "daemonset",
+    "Job": "job",
+    "CronJob": "job",
+}
+_OTHER_OWNERS: dict[str, Controller] = {
+    "Node": "static",
+    "Pod": "none",
+    "Workflow": "job",
+    "TaskRun": "job",
+    "InstanceManager": "none",
+}
+OPERATORS = {
+    ("postgresql.cnpg.io", "Cluster"),
+    ("postgresql.cnpg.io", "Pooler"),
+    ("monitoring.coreos.com", "Prometheus"),
+    ("monitoring.coreos.com", "Alertmanager"),
+}
+"""Custom resources whose pods can be derived without running their operator."""
+_RANDOM = "[bcdfghjklmnpqrstvwxz0-9]"
+_POD_NAMES = (
+    ("CronJob", r"(.+)-[23]\d{7}-\w{5}"),
+    ("Deployment", rf"(.+)-(?:[0-9a-f]{{6,10}}-[a-z0-9]{{5}}|{_RANDOM}{{10,15}})"),
+    ("StatefulSet", r"(.+)-\d{1,4}"),
+    ("DaemonSet", rf"(.+)-{_RANDOM}{{5}}"),
+)
+
+
+@dataclass
+class PodSet:
+    """A controller and its unfinished pods; either may be missing. `spec` has the shape of a StatefulSet's."""
+
+    kind: str
+    namespace: str
+    name: str
+    owner: Record | None = None
+    spec: dict[str, Any] = field(default_factory=dict, repr=False)
+    pods: list[Record] = field(default_factory=list)
+    ended: int = 0
+    """The number of finished or terminating pods, which are not in `pods`."""
+
+    @property
+    def source(self) -> Record:
+        """The object that messages refer to."""
+        return self.owner or self.pods[0]
+
+    @property
+    def controller(self) -> Controller:
+        """The controller type. Operators that create pods directly are treated like StatefulSets."""
+        return CONTROLLERS.get(self.kind) or _OTHER_OWNERS.get(self.kind, "statefulset")
+
+
+def pod_sets(index: Index) -> list[PodSet]:
+    """Return one set for each top-level controller, static pod and unmanaged pod."""
+    sets: dict[Key, PodSet] = {}
+    finished: Counter[Key] = Counter()
+    for pod in index.of("Pod"):
+        key = _pod_owner(pod, index)
+        replaced = pod.get("metadata", "deletionTimestamp") and CONTROLLERS.get(key[0]) == "deployment"
+        if replaced or pod.get("status", "phase") in ("Succeeded", "Failed"):
+            finished[key] += 1
+        elif not _skip_hook(pod, index):
+            if key not in sets:
+                sets[key] = PodSet(*key)
+            sets[key].pods.append(pod)
+    if finished:
+        index.notes.append(f"finished or terminating pods: {finished.total()}")
+    running: dict[tuple[str, str], list[Key]] = {}
+    for key in sets:
+        running.setdefault((key[0], key[2]), []).append(key)
+    # Operators come last, so that a controller they have already created takes precedence.
+    controllers = index.of_kinds({*CONTROLLERS, *(kind for _, kind in OPERATORS)})
+    for one in sorted(controllers, key=lambda one: one.kind not in CONTROLLERS):
+        if (one.kind not in CONTROLLERS and (one.api_group, one.kind) not in OPERATORS) or _skip_hook(
+            one, index
+        ):
+            continue
+        key, spec = _template(one)
+        if not one.get("metadata", "namespace") and len(same := running.get((key[0], key[2]), [])) == 1:
+            key = same[0]
+        if _root(key, index) != key:
+            continue
+        if not mappings(dig(spec, "template", "spec", "containers")):
+            index.notes.append(
+                f"{location_of(one)}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
+            )
+        elif key not in sets and _idle_job(one):
+            if one.kind == "CronJob":
+                index.notes.append(f"{location_of(one)}: suspended or not running now")
+        elif (found := sets.setdefault(key, PodSet(*key))).owner is None:
+            found.owner, found.spec = one, spec
+    for key, found in sets.items():
+        found.ended = finished[key]
+    return list(sets.values())
+
+
+def _skip_hook(one: Record, index: Index) -> bool:
+    hook = {"helm.sh/hook", "argocd.argoproj.io/hook"} & mapping(one.get("metadata", "annotations")).keys()
+    if skip := bool(hook) and one.kind in ("Job", "Pod") and not one.live:
+        index.notes.append(f"{location_of(one)}: a hook that runs only during a release or test")
+    return skip
+
+
+def _idle_job(one: Record) -> bool:
+    idle = one.get("spec", "suspend") is True or (one.live and not one.get("status", "active"))
+    return CONTROLLERS.get(one.kind) == "job" and idle
+
+
+def _root(key: Key, index: Index) -> Key:
+    found = index.find(*key) if key[0] in ("ReplicaSet", "ReplicationController", "Job") else None
+    return found.owner if found and found.owner and found.owner[0] in CONTROLLERS else key
+
+
+def _pod_owner(pod: Record, index: Index) -> Key:
+    namespace, suffix = pod.namespace, f"-{text(pod.get('spec', 'nodeName'))}"
+    kind, _, name = pod.owner or pod.key
+    guess = pod.detail < Detail.DESCRIBED
+    mirror = pod.get("metadata", "annotations", "kubernetes.io/config.mirror")
+    if kind == "Node" or mirror or (guess and pod.name.endswith(suffix)):
+        return "Node", namespace, pod.name.removesuffix(suffix)
+    if guess:
+        prefixes = (name.rsplit("-", cut)[0] for cut in (1, 2))
+        known = (
+            (k, namespace, prefix)
+            for prefix in prefixes
+            for k in CONTROLLERS
+            if index.find(k, namespace, prefix)
+        )
+        by_name = (
+            (k, namespace, m[1]) for k, pattern in _POD_NAMES if (m := re.fullmatch(pattern, name[:253]))
+        )
+        return _root(next(known, None) or next(by_name, pod.key), index)
+    if index.find(kind, namespace, name):
+        return _root((kind, namespace, name), index)
+    stem, _, last = name.rpartition("-")
+    if kind == "ReplicaSet":
+        for label, parent in (("pod-template-hash", "Deployment"), ("rollouts-pod-template-hash", "Rollout")):
+            if str(pod.get("metadata", "labels", label)) == last or index.find(parent, namespace, stem):
+                return parent, namespace, stem
+    if kind == "Job" and re.fullmatch(r"\d{8,10}", last):
+        return "CronJob", namespace, stem
+    return kind, namespace, name
+
+
+def _template(one: Record) -> tuple[Key, dict[str, Any]]:
+    spec = mapping(one.get("spec"))
+    if one.kind in ("Job", "CronJob"):
+        job = mapping(dig(spec, "jobTemplate", "spec")) or spec
+        parallel, total = job.get("parallelism"), job.get("completions")
+        both = isinstance(parallel, int) and isinstance(total, int)
+        return one.key, job | {"replicas": min(job["parallelism"], job["completions"]) if both else parallel}
+    if one.kind == "Cluster":
+        return one.key, _cloudnative_pg(one.name, spec)
+    if one.kind == "Pooler":
+        pod = mapping(dig(spec, "template", "spec"))
+        template = {
+            "metadata": dig(spec, "template", "metadata"),
+            "spec": pod | {"containers": pod.get("containers") or [{}]},
+        }
+        return ("Deployment", one.namespace, one.name), {
+            "replicas": spec.get("instances"),
+            "template": template,
+        }
+    if one.kind in ("Prometheus", "Alertmanager"):
+        return ("StatefulSet", one.namespace, f"{one.kind.lower()}-{one.name}"), _monitoring(one, spec)
+    return one.key, spec
+
+
+def _cloudnative_pg(name: str, spec: dict[str, Any]) -> dict[str, Any]:
+    rules = mapping(spec.get("affinity"))
+    labels = {"cnpg.io/cluster": name, "cnpg.io/podRole": "instance"}
+    apart = dict(mapping(rules.get("additionalPodAntiAffinity")))
+    if rules.get("enablePodAntiAffinity") is not False:
+        term = {
+            "labelSelector": {"matchLabels": labels},
+            "topologyKey": rules.get("topologyKey") or "kubernetes.io/hostname",
+        }
+        key = REQUIRED if rules.get("podAntiAffinityType") == "required" else PREFERRED
+        apart[key] = [*mappings(apart.get(key)), term if key == REQUIRED else {"podAffinityTerm": term}]
+    pod = {
+        "containers": [{"image": spec.get("imageName"), "resources": spec.get("resources")}],
+        "affinity": {
+            "nodeAffinity": rules.get("nodeAffinity"),
+            "podAffinity": rules.get("additionalPodAffinity"),
+            "podAntiAffinity": apart,
+        },
+        **{key: rules.get(key) for key in ("nodeSelector", "tolerations")},
+        **{key: spec.get(key) for key in ("topologySpreadConstraints", "priorityClassName")},
+    }
+    volumes = {"pgdata": spec.get("storage"), "pg-wal": spec.get("walStorage")}
+    volumes |= {
+        f"tbs-{text(one.get('name'))}": one.get("storage") for one in mappings(spec.get("tablespaces"))
+    }
+    claims = []
+    for volume, storage in volumes.items():
+        claim = dict(mapping(dig(storage, "pvcTemplate")))
+        if size := dig(storage, "size"):
+            claim["resources"] = {"requests": {"storage": size}}
+        if storage_class := dig(storage, "storageClass"):
+            claim["storageClassName"] = storage_class
+        if claim:
+            claims.append({"metadata": {"name": volume}, "spec": claim})
+    metadata = {"labels": mapping(dig(spec, "inheritedMetadata", "labels")) | labels}
+    return {
+        "replicas": spec.get("instances"),
+        "template": {"metadata": metadata, "spec": pod},
+        "volumeClaimTemplates": claims,
+    }
+
+
+def _monitoring(one: Record, spec: dict[str, Any]) -> dict[str, Any]:
+    """Prometheus Operator resources have the scheduling fields of a pod spec at their top level."""
+    app = one.kind.lower()
+    labels = {"app.kubernetes.io/name": app, "app.kubernetes.io/instance": one.name, app: one.name}
+    containers = [
+        {"image": spec.get("image"), "resources": spec.get("resources")},
+        *mappings(spec.get("containers")),
+    ]
+    claim = mapping(dig(spec, "storage", "volumeClaimTemplate"))
+    replicas, shards = spec.get("replicas", 1), spec.get("shards", 1)
+    return {
+        "replicas": replicas * shards if isinstance(replicas, int) and isinstance(shards, int) else replicas,
+        "template": {
+            "metadata": {"labels": mapping(dig(spec, "podMetadata", "labels")) | labels},
+            "spec": spec | {"containers": containers, "resources": None},
+        },
+        "volumeClaimTemplates": [{"metadata": {"name": f"{app}-{one.name}-db"}} | claim] if claim else [],
+    }

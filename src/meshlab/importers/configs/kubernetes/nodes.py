@@ -1,0 +1,166 @@
+"""Convert Node objects to machines."""
+
+from __future__ import annotations
+
+import math
+import re
+from pathlib import Path
+from typing import Any
+
+from meshlab.importers.configs.kubernetes.objects import (
+    Index,
+    checked,
+    location_of,
+    quantity,
+)
+from meshlab.importers.configs.normalize import address_of, labels_of, name_of
+from meshlab.importers.configs.places import REGION, ZONE, place_by_labels
+from meshlab.importers.partial_spec import Part, Stated
+from meshlab.model import components as c
+from meshlab.model.observed import markers
+from meshlab.model.parsing.coercion import mapping, mappings, text
+from meshlab.model.snapshot import Detail, Record
+
+_CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+_ROLES = {_CONTROL_PLANE, "node-role.kubernetes.io/master", "node-role.kubernetes.io/controlplane"}
+_TAINT = f"{_CONTROL_PLANE}:NoSchedule"
+_CORDON = "node.kubernetes.io/unschedulable:NoSchedule"
+_NOT_READY = ("node.kubernetes.io/not-ready:", "node.kubernetes.io/unreachable:")
+_INSTANCE_TYPE = "node.kubernetes.io/instance-type"
+_OLD_LABELS = {
+    "failure-domain.beta.kubernetes.io/region": REGION,
+    "failure-domain.beta.kubernetes.io/zone": ZONE,
+    "beta.kubernetes.io/instance-type": _INSTANCE_TYPE,
+}
+_TALOS = re.compile(r"Talos \((v\d+\.\d+\.\d+\S*)\)")
+_VERSION = re.compile(r"v\d+\.\d+\.\d+")
+
+
+def stated_nodes(index: Index) -> Stated:
+    """Return the machines, their sites and zones, and the software versions."""
+    nodes = index.of("Node")
+    if not nodes:
+        return Stated()
+    file = Path(nodes[0].file).name
+    control_plane = [
+        node for node in nodes if node.detail > Detail.TABLE and _ROLES & node_labels(node).keys()
+    ]
+    dedicated = all(_TAINT in node_taints(node) for node in control_plane)
+    parts: list[Part] = []
+    seen: dict[str, dict[str, None]] = {}
+    other_os = []
+    for node in nodes:
+        with checked(node):
+            parts += _machine(node, {_CORDON, _TAINT} if dedicated else {_CORDON})
+        image = text(node.get("status", "nodeInfo", "osImage"))
+        if kubelet := _VERSION.match(text(node.get("status", "nodeInfo", "kubeletVersion"))):
+            seen.setdefault("kubernetes", {})[kubelet[0]] = None
+        if talos := _TALOS.search(image):
+            seen.setdefault("talos", {})[talos[1]] = None
+        elif image:
+            other_os.append(f"{location_of(node)}: the OS is not Talos; modelled as a Talos node")
+    return Stated(
+        tuple(parts),
+        {key: next(iter(versions)) for key, versions in seen.items()},
+        settings={"allow_scheduling": not dedicated} if control_plane else {},
+        absent=frozenset({c.Overlay, c.Discovery}) if len(other_os) == len(nodes) else frozenset(),
+        left_out=tuple(other_os),
+        places=dict.fromkeys((*seen, "allow_scheduling", "overlay", "discovery"), file),
+        doubts=tuple(
+            f"{key}: the nodes run {', '.join(v)}; using the first" for key, v in seen.items() if len(v) > 1
+        ),
+    )
+
+
+def node_labels(node: Record) -> dict[str, str]:
+    """Return the labels of a node."""
+    return {"kubernetes.io/hostname": name_of(node.name), **dict(labels_of(node.get("metadata", "labels")))}
+
+
+def node_taints(node: Record) -> list[str]:
+    """Return the taints of a node as ``key=value:effect``."""
+    return [
+        f"{text(taint.get('key'))}={text(taint.get('value'))}".removesuffix("=")
+        + f":{text(taint.get('effect'))}"
+        for taint in mappings(node.get("spec", "taints"))
+    ]
+
+
+def is_not_ready(node: Record) -> bool | None:
+    """Return whether a node is NotReady, by its Ready condition or else its taints; None if neither tells."""
+    if node.health.state != "unknown":
+        return node.health.state == "down"
+    return True if any(taint.startswith(_NOT_READY) for taint in node_taints(node)) else None
+
+
+def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
+    own = node_labels(node)
+    labels = {new: own[old] for old, new in _OLD_LABELS.items() if old in own} | own
+    provider, _, instance = text(node.get("spec", "providerID")).partition("://")
+    provider = "oci" if provider.startswith("ocid1.") else provider
+    location, places = place_by_labels(labels, location_of(node), provider)
+    addresses: dict[str, list[str]] = {}
+    for one in mappings(node.get("status", "addresses")):
+        addresses.setdefault(text(one.get("type")), []).append(text(one.get("address")))
+    internal, external = (
+        list(filter(None, map(address_of, addresses.get(kind, [])))) for kind in ("InternalIP", "ExternalIP")
+    )
+    disk = quantity(node.get("status", "capacity", "ephemeral-storage"))
+    # `not_ready` replaces the taints that follow from the Ready condition, so that one edit clears the state.
+    taints = tuple(
+        taint
+        for taint in node_taints(node)
+        if taint not in implied_taints and not taint.startswith(_NOT_READY)
+    )
+    sorted_labels = tuple(sorted(own.items()))
+    fields = {
+        "role": "control-plane" if _ROLES & labels.keys() else "worker",
+        "address": next(iter(internal), ""),
+        "other_addresses": tuple(internal[1:]),
+        "public_address": bool(external),
+        "instance_type": "" if provider in ("k3s", "rke2", "proxmox") else labels.get(_INSTANCE_TYPE),
+        # The Proxmox cloud controller manager reports the hypervisor as the zone.
+        "host": labels.get(ZONE)
+        if provider == "proxmox"
+        else labels.get("topology.proxmox.sinextra.dev/node"),
+        "labels": sorted_labels,
+        "taints": taints,
+        "observed": markers(sorted_labels, taints),
+        "unschedulable": node.get("spec", "unschedulable") is True,
+        "disks": (c.Disk("system", disk, "unknown", system=True),) if disk else (),
+    }
+    ids = {
+        "uuid": text(node.get("status", "nodeInfo", "systemUUID")),
+        "instance": instance.rpartition("/")[2] if provider == "aws" else "",
+        "hostname": next(iter(addresses.get("InternalDNS", addresses.get("Hostname", []))), ""),
+        "address": next(iter(external), ""),
+    }
+    said = {key: value for key, value in fields.items() if value} | location | _resources(node)
+    if (not_ready := is_not_ready(node)) is not None:
+        said["not_ready"] = not_ready
+    gaps = ("disks: Kubernetes reports only the size of the system partition",) if disk else ()
+    known = {key: value for key, value in ids.items() if value}
+    return [*places, Part(c.Machine, name_of(node.name), said, location_of(node), gaps, known)]
+
+
+def _resources(node: Record) -> dict[str, Any]:
+    capacity, allocatable = (
+        {name: quantity(value) for name, value in mapping(node.get("status", key)).items()}
+        for key in ("capacity", "allocatable")
+    )
+    total, usable = allocatable | capacity, capacity | allocatable
+    fields: dict[str, Any] = {}
+    for resource, name in (("cpu", "cores"), ("memory", "memory")):
+        if amount := total.get(resource):
+            fields[name] = math.ceil(amount) if resource == "cpu" else amount
+            if resource in allocatable:
+                fields[f"reserved_{name}"] = round(max(0.0, fields[name] - allocatable[resource]), 3)
+    if "pods" in usable:
+        fields["max_pods"] = int(usable["pods"])
+    if allocatable.get("ephemeral-storage"):
+        fields["ephemeral_storage"] = allocatable["ephemeral-storage"]
+    if extended := sorted(
+        (k, v) for k, v in usable.items() if v and ("/" in k or k.startswith("hugepages-"))
+    ):
+        fields["extended_resources"] = tuple(extended)
+    return fields

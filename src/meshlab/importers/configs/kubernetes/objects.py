@@ -1,0 +1,128 @@
+"""Look up the records of a snapshot by the rules for manifests, and parse their values."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from meshlab.importers.configs.normalize import name_of
+from meshlab.model import units
+from meshlab.model.errors import InputError
+from meshlab.model.parsing.coercion import dig, mapping, mappings, text
+from meshlab.model.snapshot import Detail, Record, Snapshot
+from meshlab.model.snapshot.records import Key
+
+_ALPHANUMERIC = re.compile(r"[A-Za-z0-9]")
+_PLACEHOLDER = re.compile(r"\$[{(A-Za-z]|\{\{|^ENC\[")
+
+
+class Unresolved(ValueError):
+    """A value is a variable that another tool, such as Flux or envsubst, substitutes."""
+
+
+class Index:
+    """The importer's view of a snapshot.
+
+    Attributes
+    ----------
+    notes
+        What was not imported, and why.
+    """
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self.snapshot = snapshot
+        self.notes: list[str] = []
+        self._sorted: dict[tuple[str, str | None], list[Record]] = {}
+
+    def of_kinds(self, kinds: Collection[str]) -> list[Record]:
+        """Return the named objects of several kinds."""
+        return _in_import_order(record for record in self.snapshot if record.kind in kinds)
+
+    def of(self, kind: str, namespace: str | None = None) -> list[Record]:
+        """Return the named objects of a kind, in one namespace or in all."""
+        if (kind, namespace) not in self._sorted:
+            self._sorted[kind, namespace] = _in_import_order(self.snapshot.of(kind, namespace))
+        return self._sorted[kind, namespace]
+
+    def find(self, kind: str, namespace: str, name: Any) -> Record | None:
+        """Return an object by name. A manifest without a namespace can be applied to any."""
+        if not text(name):
+            return None
+        if found := self.snapshot.find(kind, namespace, text(name)):
+            return found
+        found = self.snapshot.find(kind, "default", text(name))
+        return found if found and not found.get("metadata", "namespace") else None
+
+    @cached_property
+    def position(self) -> dict[Key, int]:
+        """The order in which the objects were read."""
+        return {record.key: position for position, record in enumerate(self.snapshot)}
+
+    @cached_property
+    def reported(self) -> dict[Key, dict[str, Any]]:
+        """The effective requests of each pod that `kubectl describe nodes` lists."""
+        requests: dict[Key, dict[str, Any]] = {}
+        for pod in (*self.snapshot.of("Pod"), *self.snapshot.superseded):
+            if pod.detail == Detail.REQUESTS:
+                for container in mappings(pod.get("spec", "containers")):
+                    requests.setdefault(pod.key, mapping(dig(container, "resources", "requests")))
+        return requests
+
+
+def _in_import_order(records: Iterable[Record]) -> list[Record]:
+    """Sort running objects, so that all exports of a cluster import alike. Manifests keep their order."""
+    named = (record for record in records if has_name(record))
+    return sorted(named, key=lambda record: record.key if record.live else ())
+
+
+def has_name(record: Record) -> bool:
+    """Return whether a component can be named after an object."""
+    return bool(_ALPHANUMERIC.search(record.name))
+
+
+def location_of(record: Record) -> str:
+    """Return the location for messages: ``apps.yaml:12: Deployment web``."""
+    line = f":{record.line}" if record.line else ""
+    return f"{Path(record.file).name}{line}: {name_of(record.kind)} {name_of(record.name)}".rstrip()
+
+
+@contextmanager
+def checked(record: Record) -> Iterator[None]:
+    """Report a malformed field as an `InputError` at this object."""
+    try:
+        yield
+    except (ValueError, TypeError, AttributeError, ArithmeticError) as error:
+        reason = str(error) if isinstance(error, ValueError) else "a field has the wrong type"
+        message = f"{name_of(record.kind)} {name_of(record.name)}: {reason}"
+        hint = "check it with `kubectl apply --dry-run=server`"
+        raise InputError.single(record.file, message, hint, record.line) from None
+
+
+def resolved(value: Any) -> Any:
+    """Return a value; raise `Unresolved` if it is a variable."""
+    if isinstance(value, str) and _PLACEHOLDER.search(value):
+        raise Unresolved("a value is a variable; substitute it first")
+    return value
+
+
+def quantity(value: Any) -> float:
+    """Parse a resource quantity; a missing one is 0. Raise ValueError if it is invalid."""
+    if isinstance(value, dict | list):
+        raise TypeError
+    parsed = 0.0 if value is None else units.quantity(resolved(value))
+    if parsed is None or not 0 <= parsed <= 2.0**60:
+        raise ValueError(f"{str(value)[:20]!r} is not a quantity such as 500m or 2Gi")
+    return parsed
+
+
+def count(value: Any, default: int) -> int:
+    """Parse a non-negative integer; raise ValueError if it is invalid."""
+    if value is None:
+        return default
+    if not isinstance(value, int | str) or not re.fullmatch(r"[0-9]{1,12}", str(resolved(value))):
+        raise ValueError("a count, such as `replicas`, must be a non-negative integer")
+    return int(value)

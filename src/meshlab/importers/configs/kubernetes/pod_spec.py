@@ -1,0 +1,182 @@
+"""Convert a pod spec to the requests and scheduling constraints of a workload."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from meshlab.importers.configs.kubernetes.objects import (
+    Index,
+    count,
+    quantity,
+    resolved,
+)
+from meshlab.model.constraints import (
+    TOPOLOGY_KEYS,
+    PodAffinity,
+    TopologySpread,
+    parse_selector,
+    selector_text,
+    tolerates,
+)
+from meshlab.model.parsing.coercion import dig, mapping, mappings, text, texts
+from meshlab.model.scheduling.requests import pod_requests
+
+Spec = dict[str, Any]
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
+_SHORT_TOPOLOGY = {label: name for name, label in TOPOLOGY_KEYS.items()}
+_SYSTEM_PRIORITIES = {"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}
+_UNREACHABLE = "node.kubernetes.io/unreachable:NoExecute"
+
+
+def admitted(spec: Spec, namespace: str, index: Index) -> Spec:
+    """Return a template's spec after the LimitRanger, RuntimeClass and Priority admission plugins."""
+    defaults: dict[str, Any] = {}
+    for limit_range in reversed(index.of("LimitRange", namespace)):
+        for limit in mappings(limit_range.get("spec", "limits")):
+            if limit.get("type") == "Container":
+                # The API server defaults `default` from `max`, and `defaultRequest` from `default`, then `min`.
+                for key in ("min", "max", "default", "defaultRequest"):
+                    defaults |= mapping(limit.get(key))
+    spec = dict(spec)
+    for key in ("containers", "initContainers"):
+        spec[key] = [
+            {**one, "resources": {"requests": defaults | _amounts(one)}} for one in mappings(spec.get(key))
+        ]
+    if runtime := index.find("RuntimeClass", "", spec.get("runtimeClassName")):
+        spec.setdefault("overhead", runtime.get("overhead", "podFixed"))
+        spec["nodeSelector"] = mapping(spec.get("nodeSelector")) | mapping(
+            runtime.get("scheduling", "nodeSelector")
+        )
+        spec["tolerations"] = mappings(spec.get("tolerations")) + mappings(
+            runtime.get("scheduling", "tolerations")
+        )
+    name = text(spec.get("priorityClassName"))
+    for one in index.of("PriorityClass"):
+        if one.name == name or (not name and one.get("globalDefault")):
+            spec |= {"priority": one.get("value"), "preemptionPolicy": one.get("preemptionPolicy")}
+    return spec
+
+
+def _amounts(holder: Spec) -> dict[str, Any]:
+    both = (
+        *mapping(dig(holder, "resources", "limits")).items(),
+        *mapping(dig(holder, "resources", "requests")).items(),
+    )
+    return {name: value for name, value in both if value is not None}
+
+
+def requests(spec: Spec) -> dict[str, Any]:
+    """Return the effective requests of one pod as workload fields; raise ValueError for an invalid quantity."""
+    for holder in (spec, *mappings(spec.get("containers")), *mappings(spec.get("initContainers"))):
+        for value in _amounts(holder).values():
+            quantity(value)
+    total = dict(pod_requests(spec))
+    return {
+        "cores": round(total.pop("cpu", 0.0), 3),
+        "memory": total.pop("memory", 0.0),
+        "ephemeral_storage": total.pop("ephemeral-storage", 0.0),
+        "extended_resources": tuple(sorted((name, value) for name, value in total.items() if value)),
+    }
+
+
+def selector(value: Any) -> str:
+    """Return a label selector or node selector term as text; raise ValueError if it is invalid."""
+    labels = {
+        k: str(v).lower() if isinstance(v, bool) else "" if v is None else v
+        for k, v in mapping(dig(value, "matchLabels")).items()
+    }
+    written: str = resolved(selector_text(mapping(value) | {"matchLabels": labels}))
+    parse_selector(written)
+    return written
+
+
+def constraints(spec: Spec) -> dict[str, Any]:
+    """Return the workload fields that restrict where a pod runs and when it is evicted."""
+    terms = mappings(dig(spec, "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"))
+    priority = resolved(spec.get("priority")) or _SYSTEM_PRIORITIES.get(
+        text(spec.get("priorityClassName")), 0
+    )
+    return {
+        "node_selector": selector({"matchLabels": spec.get("nodeSelector")}).strip("*"),
+        "node_affinity": tuple(selector(term) for term in terms if term),
+        "affinity": tuple(_pod_affinity(dig(spec, "affinity", "podAffinity"))),
+        "anti_affinity": tuple(_pod_affinity(dig(spec, "affinity", "podAntiAffinity"))),
+        "spread": tuple(_spread(spec)),
+        "host_ports": tuple(dict.fromkeys(_host_ports(spec))),
+        "priority": int(priority),
+        "preempts": spec.get("preemptionPolicy") != "Never",
+        "grace_period": float(count(spec.get("terminationGracePeriodSeconds"), 0)),
+        **_tolerations(spec),
+    }
+
+
+def _topology(term: Spec) -> str:
+    key: str = resolved(text(term.get("topologyKey")))
+    if not key:
+        raise ValueError("`topologyKey` is missing")
+    return _SHORT_TOPOLOGY.get(key, key)
+
+
+def _pod_affinity(rules: Any) -> Iterator[PodAffinity]:
+    terms = [(term, True) for term in mappings(dig(rules, REQUIRED))]
+    terms += [(mapping(one.get("podAffinityTerm")), False) for one in mappings(dig(rules, PREFERRED))]
+    for term, required in terms:
+        if term.get("labelSelector") is None:  # matches no pod
+            continue
+        namespaces = texts(term.get("namespaces"))
+        if term.get("namespaceSelector") is not None:
+            wanted = parse_selector(selector(term["namespaceSelector"]))
+            named = [
+                name
+                for one in wanted
+                if one[:2] == ("kubernetes.io/metadata.name", "In")
+                for name in one.values
+            ]
+            namespaces = [*namespaces, *named] if named else ["*"]
+        yield PodAffinity(_topology(term), selector(term["labelSelector"]), tuple(namespaces), required)
+
+
+def _spread(spec: Spec) -> Iterator[TopologySpread]:
+    for term in mappings(spec.get("topologySpreadConstraints")):
+        if term.get("labelSelector") is not None:
+            pods = selector(term["labelSelector"])
+            yield TopologySpread(
+                _topology(term),
+                "" if pods == "*" and term.get("matchLabelKeys") else pods,
+                max_skew=count(term.get("maxSkew"), 1),
+                min_domains=count(term.get("minDomains"), 1),
+                required=term.get("whenUnsatisfiable") != "ScheduleAnyway",
+                honor_node_affinity=term.get("nodeAffinityPolicy") != "Ignore",
+                honor_taints=term.get("nodeTaintsPolicy") == "Honor",
+            )
+
+
+def _host_ports(spec: Spec) -> Iterator[str]:
+    sidecars = [one for one in mappings(spec.get("initContainers")) if one.get("restartPolicy") == "Always"]
+    for container in (*mappings(spec.get("containers")), *sidecars):
+        for port in mappings(container.get("ports")):
+            number = port.get("hostPort") or (port.get("containerPort") if spec.get("hostNetwork") else 0)
+            if count(number, 0):
+                address, protocol = resolved(text(port.get("hostIP"))), text(port.get("protocol")) or "TCP"
+                yield (
+                    f"{address}:{number}/{protocol}".lower()
+                    .removeprefix(":" * (not address))
+                    .removesuffix("/tcp")
+                )
+
+
+def _tolerations(spec: Spec) -> dict[str, Any]:
+    permanent: list[str] = []
+    delays = []
+    for one in mappings(spec.get("tolerations")):
+        key, value, effect = (resolved(text(one.get(name))) for name in ("key", "value", "effect"))
+        written = f"{key}={value}" if key and one.get("operator") != "Exists" else key or "*"
+        written += f":{effect}" if effect else ""
+        unreachable = tolerates([written], _UNREACHABLE)
+        if one.get("tolerationSeconds") is None:
+            permanent.append(written)
+        elif unreachable:
+            delays.append(max(0.0, float(resolved(one["tolerationSeconds"]))))
+    return {"tolerations": tuple(dict.fromkeys(permanent)), "eviction_delay": next(iter(delays), 300.0)}

@@ -1,0 +1,73 @@
+"""Recognise known software in pod specs: workload profiles, the CNI and the control plane's address ranges."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.importers.configs.kubernetes.objects import Index
+from meshlab.importers.configs.normalize import range_of
+from meshlab.model.parsing.coercion import mappings, text, texts
+from meshlab.model.profiles import PROFILES
+
+_CNIS = {"cilium": "cilium", "calico-node": "calico", "kube-flannel": "flannel", "kube-flannel-ds": "flannel"}
+_KEEPER = re.compile(r"/keeper\.sh \w+ 1 \d+ \d+ (\d{1,9}) ")
+_FLAGS = {"--cluster-cidr": "pods", "--service-cluster-ip-range": "services"}
+_SERVER = re.compile(r"(?:^|(?:vault|bao) +)server\b|(?:agave|solana)-validator\b|--datadir\b")
+_TOOL = re.compile(
+    r"(?:^|(?:vault|bao|geth) +)(?:agent|proxy|operator|login|attach)\b"
+    r"|watchtower|test-validator|^(?:sleep|solana) |sleep infinity"
+)
+_TOOL_NAME = re.compile(r"(?:^|-)(?:agent|exporter|unseal\w*|backup|cli|toolbox)(?:-|$)")
+
+
+def profile_of(spec: Mapping[str, Any]) -> tuple[str, str]:
+    """Return the profile of a pod (or an empty string) and its main image.
+
+    An agent or command-line tool that only shares the server's image has no profile.
+    """
+    containers = mappings(spec.get("containers"))
+    images = [text(container.get("image")).partition("@")[0] for container in containers]
+    for container, image in zip(containers, images, strict=True):
+        command = " ".join(_arguments(container)).strip()
+        tool = _TOOL.search(command) or _TOOL_NAME.search(text(container.get("name")))
+        if (role := _role(image)) and (not tool or _SERVER.search(command)):
+            return role, image
+    return "", next(iter(images), "")
+
+
+def _role(image: str) -> str:
+    name = image.rpartition("/")[2].partition(":")[0]
+    return next((role for role, profile in PROFILES.items() if name in profile.images), "")
+
+
+def snapshot_interval(spec: Mapping[str, Any]) -> float:
+    """Return the snapshot interval in seconds of a Vault pod that meshlab deployed, or 0."""
+    matches = (_KEEPER.search(" ".join(_arguments(one))) for one in mappings(spec.get("containers")))
+    return next((float(match[1]) for match in matches if match and int(match[1]) >= 60), 0.0)
+
+
+def cni_of(index: Index) -> str:
+    """Return the CNI whose DaemonSet is among the objects, or an empty string."""
+    names = [one.name for one in index.of("DaemonSet")]
+    pods = (pod for pod in index.of("Pod") if pod.name.startswith(tuple(_CNIS)))
+    names += [pod.owner[2] if pod.owner else pod.name.rpartition("-")[0] for pod in pods]
+    return next((_CNIS[name] for name in names if name in _CNIS), "")
+
+
+def ranges_of(index: Index) -> dict[str, str]:
+    """Return the pod and service CIDRs from the arguments of the control plane's static pods."""
+    found: dict[str, str] = {}
+    for pod in index.of("Pod"):
+        if pod.name.startswith(("kube-controller-manager", "kube-apiserver")):
+            for container in mappings(pod.get("spec", "containers")):
+                for argument in " ".join(_arguments(container)).split():
+                    flag, _, value = argument.partition("=")
+                    if flag in _FLAGS and (cidr := range_of(value.partition(",")[0])):
+                        found.setdefault(_FLAGS[flag], cidr)
+    return found
+
+
+def _arguments(container: Mapping[str, Any]) -> list[str]:
+    return [*texts(container.get("command")), *texts(container.get("args"))]

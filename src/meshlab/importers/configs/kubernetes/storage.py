@@ -1,0 +1,148 @@
+"""Find the size of each persistent volume and whether it is local, zonal or on the network."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from meshlab.importers.configs.kubernetes.objects import (
+    Index,
+    Unresolved,
+    quantity,
+)
+from meshlab.importers.configs.kubernetes.pod_spec import selector
+from meshlab.importers.configs.normalize import name_of
+from meshlab.model.parsing.coercion import dig, mapping, mappings, text, texts
+from meshlab.model.snapshot import Record
+
+VolumeType = Literal["local", "zonal", "network"]
+_REPLICATED = r"longhorn|rook|mayastor|linstor|piraeus|cstor|jiva|portworx"
+_DRIVERS: tuple[tuple[VolumeType, str], ...] = (
+    (
+        "network",
+        rf"nfs|smb|cifs|iscsi|nvmeof|ceph|rbd|gluster|\befs|\bfsx|azurefile|^file|s3|juicefs|seaweed|{_REPLICATED}",
+    ),
+    ("local", r"local|host-?path|no-provisioner|lvm|zfs\.csi|openebs-zfs|directpv|rawfile"),
+    (
+        "zonal",
+        r"\bebs\b|elasticblock|^gp[23]|\bpd\b|gcepersistent|disk\.csi|azure-?disk|cinder|proxmox|blockvolume",
+    ),
+    ("network", r"hetzner|hcloud|digitalocean|linode|vsphere|synology|truenas|trident"),
+)
+"""Patterns for provisioners, CSI drivers and in-tree volume sources; the first match counts."""
+_DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
+
+
+@dataclass(frozen=True)
+class Claim:
+    """A volume of one pod. `claim` is empty if each pod gets its own; `nodes` are the volume's node selectors."""
+
+    name: str
+    claim: str
+    size: float
+    type: VolumeType
+    nodes: tuple[str, ...] = ()
+    gaps: tuple[str, ...] = ()
+
+
+class Storage:
+    """Follows a pod's claims to their volumes and storage classes."""
+
+    def __init__(self, index: Index) -> None:
+        self.index = index
+        self._bound = {
+            (text(one.get("spec", "claimRef", "namespace")), text(one.get("spec", "claimRef", "name"))): one
+            for one in index.of("PersistentVolume")
+            if one.get("status", "phase") != "Released"
+        }
+        defaults = (
+            c
+            for c in index.of("StorageClass")
+            if c.get("metadata", "annotations", _DEFAULT_CLASS) in ("true", True)
+        )
+        self._default = next((one.name for one in defaults), "")
+
+    def claims(
+        self, spec: Mapping[str, Any], namespace: str, templates: list[dict[str, Any]]
+    ) -> Iterator[Claim]:
+        """Yield the persistent volumes of a pod spec and of its controller's claim templates."""
+        unused = {text(dig(one, "metadata", "name")): one for one in templates}
+        for volume in mappings(spec.get("volumes")):
+            name = text(volume.get("name"))
+            if claim := text(dig(volume, "persistentVolumeClaim", "claimName")):
+                found, template = (
+                    self.index.find("PersistentVolumeClaim", namespace, claim),
+                    unused.pop(name, {}),
+                )
+                yield self._claim(
+                    name, claim, found.data if found else template, self._bound.get((namespace, claim))
+                )
+            elif ephemeral := dig(volume, "ephemeral", "volumeClaimTemplate"):
+                scratch = self._claim(name, "", ephemeral, None)
+                # The volume is deleted with its pod, so it never restricts where the replacement runs.
+                gap = f"ephemeral-volume: {scratch.name} is not counted against any node's disks"
+                yield Claim(
+                    scratch.name, "", scratch.size, "network", gaps=(gap,) * (scratch.type == "local")
+                )
+        for name, template in unused.items():
+            yield self._claim(name, "", template, None)
+
+    def _claim(self, name: str, claim: str, data: Any, volume: Record | None) -> Claim:
+        name = name_of(name) or "data"
+        volume = self.index.find("PersistentVolume", "", dig(data, "spec", "volumeName")) or volume
+        source = mapping(volume.get("spec")) if volume else {}
+        terms = mappings(dig(source, "nodeAffinity", "required", "nodeSelectorTerms"))
+        size, nodes = 0.0, tuple[str, ...]()
+        try:
+            size = quantity(
+                dig(source, "capacity", "storage")
+                or dig(data, "status", "capacity", "storage")
+                or dig(data, "spec", "resources", "requests", "storage")
+            )
+            nodes = tuple(map(selector, terms))
+            gaps = [] if size else [f"storage: the size of volume {name} is not in the imported objects"]
+        except Unresolved:
+            gaps = [f"storage: volume {name} uses a variable that another tool substitutes"]
+        named = source.get("storageClassName", dig(data, "spec", "storageClassName"))
+        class_name = self._default if named is None and data and not volume else text(named)
+        found = self.index.find("StorageClass", "", class_name)
+        storage_class = found.data if found else {}
+        driver = text(dig(source, "csi", "driver") or storage_class.get("provisioner"))
+        kind = _stated_type(source, terms, driver, mapping(storage_class.get("parameters")))
+        modes = texts(dig(data, "spec", "accessModes") or source.get("accessModes"))
+        if kind is None and {"ReadWriteMany", "ReadOnlyMany"} & set(modes):
+            kind = "network"
+        if kind is None:
+            kind = _by_driver(class_name) or "network"
+            what = f"storage class {name_of(class_name)}" if class_name else "the storage class"
+            gaps.append(
+                f"volume: {what} was not imported or has an unknown provisioner; assuming {kind} volumes"
+            )
+        if kind != "local" and (system := re.search(_REPLICATED, driver or class_name)):
+            gaps.append(f"replication: the disk space and placement of {system[0]} replicas are not modelled")
+        return Claim(name, claim, size, kind, nodes, tuple(gaps))
+
+
+def _stated_type(
+    source: dict[str, Any], terms: list[dict[str, Any]], driver: str, parameters: dict[str, Any]
+) -> VolumeType | None:
+    parameters = parameters | mapping(dig(source, "csi", "volumeAttributes"))
+    if parameters.get("dataLocality") == "strict-local":
+        return "local"
+    allowed: dict[str, set[str]] = {}
+    for term in terms:
+        for one in (*mappings(term.get("matchExpressions")), *mappings(term.get("matchFields"))):
+            allowed.setdefault(text(one.get("key")), set()).update(texts(one.get("values")))
+    pinned = [key for key, values in allowed.items() if len(values) == 1]
+    if any(re.search(r"(?:name|node|nodeid)$", key) for key in pinned):
+        return "local"
+    if any(key.endswith("zone") for key in pinned):
+        return "zonal"
+    kind: VolumeType | None = next((found for name in (*source, driver) if (found := _by_driver(name))), None)
+    return "network" if kind == "zonal" and terms else kind
+
+
+def _by_driver(name: str) -> VolumeType | None:
+    return next((kind for kind, pattern in _DRIVERS if re.search(pattern, name.lower())), None)

@@ -1,0 +1,419 @@
+"""Convert controllers and pods to workloads, with their volumes, autoscalers and disruption budgets."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import count as numbers
+from typing import Any
+
+from meshlab.importers.configs.kubernetes import pod_spec
+from meshlab.importers.configs.kubernetes.controllers import PodSet
+from meshlab.importers.configs.kubernetes.nodes import node_labels, node_taints
+from meshlab.importers.configs.kubernetes.objects import (
+    Index,
+    Unresolved,
+    checked,
+    count,
+    location_of,
+    resolved,
+)
+from meshlab.importers.configs.kubernetes.software import profile_of, snapshot_interval
+from meshlab.importers.configs.kubernetes.storage import Claim, Storage
+from meshlab.importers.configs.normalize import labels_of, name_of
+from meshlab.importers.partial_spec import Part
+from meshlab.model.components import Application, Workload
+from meshlab.model.constraints import DisruptionBudget, Volume, parse_selector, selects, tolerates
+from meshlab.model.parsing.coercion import dig, mapping, mappings, text
+from meshlab.model.snapshot import Detail, Record
+
+_HOSTNAME = "kubernetes.io/hostname"
+_BOOKKEEPING = re.compile(
+    r"hash$|chart$|version$|managed-by$|generation$|uid$|pod-name$|pod-index$|^heritage$"
+)
+_VARIABLE = "the manifest uses a variable that another tool substitutes"
+_DEFAULTS = Application(name="")
+_PROFILE_SIZES = ("cores", "memory", "storage", "volume", "grace_period", "image")
+"""Kept even at their defaults, so that they are not filled in from the reference cluster."""
+
+
+@dataclass
+class _Draft:
+    """The pods of one controller that have the same requests."""
+
+    group: PodSet
+    pods: list[Record]
+    spec: dict[str, Any] = field(repr=False)
+    labels: dict[str, str]
+    profile: str = ""
+    fields: dict[str, Any] = field(default_factory=dict)
+    gaps: list[str] = field(default_factory=list)
+
+
+def workloads(index: Index, groups: list[PodSet]) -> list[Part]:
+    """Return a part for each workload. Environment variables, arguments and annotations are never copied."""
+    converter = _Converter(index)
+    drafts: list[_Draft] = []
+    for group in groups:
+        with checked(group.source):
+            drafts += converter.drafts(group)
+    _apply_budgets(index, drafts)
+    terms = (
+        term
+        for draft in drafts
+        for key in ("affinity", "anti_affinity", "spread")
+        for term in draft.fields.get(key, ())
+    )
+    selected = {requirement.key for term in terms for requirement in parse_selector(term.selector)}
+    parts = []
+    for draft, name in zip(drafts, _names(drafts), strict=True):
+        labels = {k: v for k, v in draft.labels.items() if k in selected or not _BOOKKEEPING.search(k)}
+        fields = draft.fields | {"labels": labels_of(labels)}
+        kept = ("replicas", *(_PROFILE_SIZES if "role" in fields else ()))
+        said = {
+            key: value for key, value in fields.items() if key in kept or value != getattr(_DEFAULTS, key)
+        }
+        kind = Workload if "role" in fields else Application
+        ids = {"controller": name_of(draft.group.name), "profile": draft.profile}
+        parts.append(
+            Part(kind, name, said, location_of(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids)
+        )
+    return parts
+
+
+def _names(drafts: list[_Draft]) -> Iterator[str]:
+    namespaces = Counter(name for _, name in {(draft.group.namespace, draft.group.name) for draft in drafts})
+    taken: set[str] = set()
+    for draft in drafts:
+        group = draft.group
+        name = (
+            name_of(group.name if namespaces[group.name] == 1 else f"{group.namespace}-{group.name}")
+            or "pods"
+        )
+        if draft.fields.get("role") == "vault":
+            name = "vault-server"
+        if name in taken:
+            name = next(free for n in numbers(2) if (free := f"{name[:56]}-{n}") not in taken)
+        taken.add(name)
+        yield name
+
+
+class _Converter:
+    def __init__(self, index: Index) -> None:
+        self.index = index
+        self.storage = Storage(index)
+        self.nodes = {name_of(node.name): (node_labels(node), node_taints(node)) for node in index.of("Node")}
+        self.counted_claims: set[tuple[str, str]] = set()
+        self.has_vault = False
+        self._last_size: tuple[list[Any], tuple[Any, ...]] = [], ()
+        self.autoscalers = {
+            (
+                text(one.get("spec", "scaleTargetRef", "kind")) or "Deployment",
+                one.namespace,
+                text(one.get("spec", "scaleTargetRef", "name")),
+            ): one
+            for one in (*index.of("ScaledObject"), *index.of("HorizontalPodAutoscaler"))
+        }
+
+    def drafts(self, group: PodSet) -> list[_Draft]:
+        """Return the workloads of a controller: one, unless its pods have different requests."""
+        template = pod_spec.admitted(
+            mapping(dig(group.spec, "template", "spec")), group.namespace, self.index
+        )
+        from_template = self._prefers_template(group)
+        if from_template:
+            labels = dict(labels_of(dig(group.spec, "template", "metadata", "labels")))
+            described = group.pods and group.source.detail == Detail.DESCRIBED
+            spec = self._as_reported(template, group.pods[0]) if described else template
+            drafts = [_Draft(group, group.pods, spec, labels)]
+        else:
+            drafts = self._by_requests(group)
+        for draft in drafts:
+            machines = [name_of(node) for pod in draft.pods if (node := text(pod.get("spec", "nodeName")))]
+            draft.fields |= {
+                "controller": group.controller,
+                "namespace": name_of(group.namespace) or "default",
+                "replicas": len(draft.pods),
+                "machines": tuple(machines),
+            }
+            _read_spec(draft, group.source.detail if from_template else draft.pods[0].detail)
+        self._scale(drafts[0], from_template)
+        if group.owner and group.pods and group.owner.detail == Detail.FULL and not group.owner.live:
+            running = group.pods[0]
+            if running.detail > Detail.TABLE and _size(template) != _size(mapping(running.get("spec"))):
+                used = "manifest" if from_template else "pods"
+                drafts[0].gaps.append(
+                    f"conflict: the manifest and the pods have different requests; using the {used}"
+                )
+        for draft in drafts:
+            if group.controller == "daemonset" and draft.pods and not from_template:
+                self._daemon_nodes(draft, drafts, template)
+            elif draft.fields["machines"] and group.controller != "daemonset":
+                draft.fields["unscheduled"] = draft.fields["replicas"] - len(draft.fields["machines"])
+            if from_template and (node := name_of(text(template.get("nodeName")))):
+                draft.fields["node_affinity"] = (f"{_HOSTNAME}={self._hostname(node)}",)
+            self._profile(draft)
+            self._volumes(draft, from_template)
+        return drafts
+
+    def _prefers_template(self, group: PodSet) -> bool:
+        """Pods show injected sidecars and resizes, so they win unless a manifest was given before them."""
+        if not group.owner or not group.pods:
+            return not group.pods
+        owner, pod, position = group.owner, group.pods[0], self.index.position
+        earlier = not owner.live and owner.file != pod.file and position[owner.key] < position[pod.key]
+        return owner.detail > pod.detail or (earlier and owner.detail == pod.detail == Detail.FULL)
+
+    def _as_reported(self, spec: dict[str, Any], pod: Record) -> dict[str, Any]:
+        """A pod's description omits overhead and restart policies; its node's description includes their effect."""
+        requests = self.index.reported.get(pod.key, {}) | mapping(dig(spec, "resources", "requests"))
+        return spec | {"resources": {"requests": requests}}
+
+    def _by_requests(self, group: PodSet) -> list[_Draft]:
+        alike: dict[Any, _Draft] = {}
+        for pod in sorted(group.pods, key=lambda pod: -pod.detail):
+            spec, labels = mapping(pod.get("spec")), dict(labels_of(pod.get("metadata", "labels")))
+            if pod.detail == Detail.DESCRIBED:
+                spec = self._as_reported(spec, pod)
+            elif not pod.live:
+                spec = pod_spec.admitted(spec, group.namespace, self.index)
+            size = next(iter(alike), ()) if pod.detail == Detail.TABLE else self._cached_size(spec)
+            draft = alike.setdefault(size, _Draft(group, [], spec, labels))
+            draft.pods.append(pod)
+            draft.labels = dict(draft.labels.items() & labels.items())
+        drafts = sorted(alike.values(), key=lambda draft: -len(draft.pods))
+        if len(drafts) > 1 and profile_of(drafts[0].spec)[0] == "vault":  # one Raft group cannot be split
+            largest = max(drafts, key=lambda draft: _size(draft.spec)[1:2])
+            gap = "variants: the pods have different requests; using those of the largest"
+            return [_Draft(group, group.pods, largest.spec, largest.labels, gaps=[gap])]
+        for draft in drafts if len(drafts) > 1 else ():
+            draft.gaps.append(
+                f"variants: the pods of {name_of(group.name)} have different requests; each size is a separate workload"
+            )
+        return drafts
+
+    def _cached_size(self, spec: dict[str, Any]) -> tuple[Any, ...]:
+        """Replicas follow each other and repeat their resources, so the last result is kept."""
+        inputs = [spec.get("resources"), spec.get("overhead")]
+        for key in ("containers", "initContainers"):
+            inputs.append(
+                [(one.get("resources"), one.get("restartPolicy")) for one in mappings(spec.get(key))]
+            )
+        if inputs != self._last_size[0]:
+            self._last_size = inputs, _size(spec)
+        return self._last_size[1]
+
+    def _scale(self, draft: _Draft, from_template: bool) -> None:
+        """Apply the controller's replica count and its autoscaler's range."""
+        group, running = draft.group, len(draft.group.pods)
+        if group.controller == "daemonset" or (group.controller == "job" and running):
+            draft.fields["replicas"] = len(draft.pods) or 1
+            return
+        desired = running or 1
+        try:
+            desired = count(group.spec.get("replicas"), desired)
+            if desired and (scaler := self.autoscalers.get((group.kind, group.namespace, group.name))):
+                spec = mapping(scaler.get("spec"))
+                low = count(
+                    spec.get("minReplicas", spec.get("minReplicaCount")), int(scaler.kind != "ScaledObject")
+                )
+                high = count(spec.get("maxReplicas", spec.get("maxReplicaCount")), 100)
+                desired = min(max(desired, running, low), high)
+                draft.fields["max_replicas"] = max(0, high - (running - len(draft.pods)))
+                draft.gaps.append(f"autoscaling: scales from {low} to {high} replicas; counting {desired}")
+        except Unresolved:
+            draft.gaps.append(f"replicas: {_VARIABLE}; assuming {desired}")
+        if from_template:
+            draft.fields |= {"replicas": desired, "machines": draft.fields["machines"][:desired]}
+        else:
+            draft.fields["replicas"] += max(0, desired - running)
+        if group.controller == "job":
+            draft.gaps.append("schedule: a job runs only at times; counted as running")
+
+    def _hostname(self, node: str) -> str:
+        return self.nodes[node][0][_HOSTNAME] if node in self.nodes else node
+
+    def _daemon_nodes(self, draft: _Draft, drafts: list[_Draft], template: dict[str, Any]) -> None:
+        """Restore the node affinity, which the DaemonSet controller replaces with the name of each pod's node."""
+        fields, owner = draft.fields, draft.group.owner
+        own = set(fields["machines"])
+        if draft is not drafts[0]:
+            fields["node_affinity"] = (f"{_HOSTNAME} in ({', '.join(sorted(map(self._hostname, own)))})",)
+            return
+        excluded = {node for other in drafts[1:] for node in other.fields["machines"]}
+        terms: tuple[str, ...] = ()
+        if owner and owner.detail == Detail.FULL:
+            terms = pod_spec.constraints(template)["node_affinity"]
+        elif len(own) == len(draft.pods):
+            excluded |= {
+                name
+                for name, (labels, taints) in self.nodes.items()
+                if name not in own
+                and selects(fields.get("node_selector", ""), labels)
+                and all(
+                    "Prefer" in taint or tolerates(fields.get("tolerations", ()), taint) for taint in taints
+                )
+            }
+        if excluded:
+            rule = f"{_HOSTNAME} notin ({', '.join(sorted(map(self._hostname, excluded)))})"
+            terms = tuple(f"{term}, {rule}" for term in terms) or (rule,)
+        fields["node_affinity"] = terms
+
+    def _profile(self, draft: _Draft) -> None:
+        fields = draft.fields
+        role, fields["image"] = profile_of(draft.spec)
+        if not role or not fields["replicas"] or draft.group.controller in ("job", "daemonset"):
+            return
+        draft.profile = role
+        if role == "vault" and self.has_vault:
+            reason = "only one Vault cluster can have the profile"
+        elif len(fields["machines"]) != fields["replicas"]:
+            reason = f"the {role} profile needs the node of every pod"
+        else:
+            fields |= {"role": role, "storage": 0.0, "volume": "local"}
+            self.has_vault |= role == "vault"
+            return
+        draft.gaps.append(f"role: {reason}; imported as an application")
+        if role == "vault":
+            fields["min_ready"] = fields["replicas"] // 2 + 1
+            draft.gaps.append("min-ready: assuming Raft storage, which needs a majority of the pods")
+
+    def _volumes(self, draft: _Draft, from_template: bool) -> None:
+        group, fields = draft.group, draft.fields
+        specs = [draft.spec] if from_template else [mapping(pod.get("spec")) for pod in draft.pods]
+        by_name: dict[str, list[Claim]] = {}
+        for spec in specs:
+            for claim in self.storage.claims(
+                spec, group.namespace, mappings(group.spec.get("volumeClaimTemplates"))
+            ):
+                by_name.setdefault(claim.name, []).append(claim)
+        volumes = {name: self._volume(draft, claims, from_template) for name, claims in by_name.items()}
+        if fields.get("role") == "vault":
+            if "audit" in volumes:
+                fields["audit_storage"] = volumes.pop("audit").size
+            if (
+                (every := snapshot_interval(draft.spec))
+                and "snapshots" in volumes
+                and volumes["snapshots"].size
+            ):
+                fields |= {"snapshot_storage": volumes.pop("snapshots").size, "snapshot_every": every}
+        own = [
+            volume for volume in volumes.values() if (volume.size or "role" in fields) and not volume.shared
+        ]
+        if main := max(own, key=lambda volume: (volume.name == "data", volume.size), default=None):
+            fields |= {"storage": main.size, "volume": volumes.pop(main.name).type}
+        fields["extra_volumes"] = tuple(volumes.values())
+
+    def _volume(self, draft: _Draft, claims: list[Claim], from_template: bool) -> Volume:
+        largest, fields = max(claims, key=lambda claim: claim.size), draft.fields
+        size, key = largest.size, (draft.group.namespace, largest.claim)
+        draft.gaps += largest.gaps
+        if len({claim.size for claim in claims}) > 1:
+            draft.gaps.append(
+                f"storage: volume {largest.name} differs in size between pods; using the largest"
+            )
+        same = bool(largest.claim) and all(claim.claim == largest.claim for claim in claims)
+        per_pod = len(claims) == 1 and not from_template and draft.group.controller == "statefulset"
+        shared = same and not per_pod and (fields["replicas"] > 1 or draft.group.controller == "daemonset")
+        if same and key in self.counted_claims:
+            size, shared = 0.0, True
+            draft.gaps.append(
+                f"shared-claim: the size of {name_of(largest.claim)} is counted at its first user"
+            )
+        elif fields["replicas"]:
+            self.counted_claims.add(key)
+        if largest.nodes and same and not fields["machines"]:
+            terms = fields.get("node_affinity") or ("",)
+            fields["node_affinity"] = tuple(f"{a}, {b}".lstrip(", ") for a in terms for b in largest.nodes)
+        return Volume(largest.name, size, largest.type, shared)
+
+
+def _size(spec: dict[str, Any]) -> tuple[Any, ...]:
+    try:
+        return tuple(pod_spec.requests(spec).values())
+    except Unresolved:
+        return ()
+
+
+def _read_spec(draft: _Draft, detail: Detail) -> None:
+    unknown = "a kubectl table shows no requests; export with `-o json`" if detail == Detail.TABLE else ""
+    try:
+        draft.fields |= pod_spec.requests(draft.spec)
+    except Unresolved:
+        draft.fields |= pod_spec.requests({})
+        unknown = f"{_VARIABLE}; the request is unknown"
+    draft.gaps += [f"{name}: {unknown}" for name in ("cores", "memory") if unknown]
+    try:
+        draft.fields |= pod_spec.constraints(draft.spec)
+    except Unresolved:
+        draft.gaps.append(f"affinity: {_VARIABLE}; scheduling constraints were not imported")
+    if detail < Detail.FULL:
+        missing = (
+            "affinity or topology spread"
+            if detail == Detail.DESCRIBED
+            else "scheduling constraints or volumes"
+        )
+        draft.gaps.append(
+            f"affinity: no {missing} can be read from this kubectl output; export with `-o json`"
+        )
+    if detail < Detail.DESCRIBED and not draft.group.owner:
+        draft.gaps.append("controller: inferred from the pod names")
+    if (
+        (name := text(draft.spec.get("priorityClassName")))
+        and draft.spec.get("priority") is None
+        and not draft.fields.get("priority")
+    ):
+        draft.gaps.append(f"priority: PriorityClass {name_of(name)} was not imported; assuming 0")
+    if not draft.pods and draft.group.source.kind in ("Prometheus", "Alertmanager"):
+        draft.gaps.append("sidecars: containers and default requests that the operator adds are not counted")
+    runtime = text(draft.spec.get("runtimeClassName"))
+    if runtime and "overhead" not in draft.spec and not (draft.pods and detail == Detail.FULL):
+        draft.gaps.append(f"overhead: RuntimeClass {name_of(runtime)} may add overhead to the requests")
+    if draft.spec.get("resourceClaims"):
+        draft.gaps.append("resource-claims: dynamic resource allocation is not modelled")
+
+
+def _apply_budgets(index: Index, drafts: list[_Draft]) -> None:
+    namespaces: dict[str, list[_Draft]] = {}
+    for draft in drafts:
+        namespaces.setdefault(draft.group.namespace, []).append(draft)
+    for one in index.of("PodDisruptionBudget"):
+        with checked(one):
+            try:
+                _apply_budget(one, namespaces.get(one.namespace, []), index.notes)
+            except Unresolved:
+                index.notes.append(f"{location_of(one)}: {_VARIABLE}")
+    for draft in drafts:
+        owner = draft.group.owner
+        if owner and owner.kind == "Cluster" and owner.get("spec", "enablePDB") is not False:
+            # CloudNativePG protects the primary and lets one replica go at a time.
+            budget = DisruptionBudget(min_available=max(1, draft.fields["replicas"] - 1))
+            draft.fields.setdefault("disruption_budget", budget)
+
+
+def _apply_budget(one: Record, drafts: list[_Draft], notes: list[str]) -> None:
+    limits = [resolved(one.get("spec", key)) for key in ("minAvailable", "maxUnavailable")]
+    if None not in limits:
+        raise ValueError("`minAvailable` and `maxUnavailable` cannot both be set")
+    selector = pod_spec.selector(one.get("spec", "selector"))
+    matched = [draft for draft in drafts if selects(selector, draft.labels)]
+    if not matched or one.get("spec", "selector") is None or limits == [None, None]:
+        notes.append(
+            f"{location_of(one)}: has no limit, or does not select all pods of any imported workload"
+        )
+        return
+    budget = DisruptionBudget(
+        *(v if v is None or re.fullmatch(r"\d{1,3}%", text(v)) else count(v, 0) for v in limits)
+    )
+    if len(matched) > 1:
+        budget = DisruptionBudget(max_unavailable=budget.allowed(sum(d.fields["replicas"] for d in matched)))
+    for draft in matched:
+        if "disruption_budget" in draft.fields:
+            draft.fields["disruption_budget"] = DisruptionBudget(max_unavailable=0)
+            draft.gaps.append("overlapping-budgets: the eviction API rejects pods with more than one budget")
+        else:
+            draft.fields["disruption_budget"] = budget
+        if len(matched) > 1:
+            draft.gaps.append(f"shared-budget: {name_of(one.name)} covers {len(matched)} workloads together")

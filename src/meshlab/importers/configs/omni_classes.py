@@ -1,0 +1,84 @@
+"""Import Omni machine classes: the sizes that an infrastructure provider creates, or that labels select."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.importers.configs.document import documents
+from meshlab.importers.configs.normalize import name_of
+from meshlab.importers.partial_spec import Part, Stated
+from meshlab.model.components import Disk, MachineGroup
+from meshlab.model.instances import GIB
+from meshlab.model.parsing import parse_json_documents
+from meshlab.model.parsing.coercion import mapping, mappings, number, texts
+from meshlab.model.parsing.coercion import text as text_of
+
+_TYPE = "MachineClasses.omni.sidero.dev"
+_RESOURCE = re.compile(rf"""\btype"?:\s*["']?{re.escape(_TYPE)}""")
+_SIZE_LABEL = re.compile(r"omni\.sidero\.dev/(cores|mem)\s*==?\s*(\d{1,6})(?:GiB)?\s*(?:,|$)")
+
+
+class OmniClasses:
+    """The resources of `omnictl get machineclasses -o yaml`. A cluster template says how many machines each has."""
+
+    name = "Omni machine classes"
+
+    def recognises(self, file: str, text: str) -> bool:
+        """Return whether the text has a resource of the machine class type."""
+        return bool(_RESOURCE.search(text))
+
+    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
+        """Return the machine fields of each class. Other provider data, which may hold secrets, is ignored."""
+        if text.lstrip().startswith("{"):
+            found = [(mapping(data), file, 0) for data in parse_json_documents(text, file)]
+        else:
+            found = [
+                (one.data, one.at(), one.line("spec", "autoprovision", "providerdata"))
+                for one in documents(text, file)
+            ]
+        classes = []
+        for data, where, line in found:
+            metadata, spec = mapping(data.get("metadata")), _plain_keys(data.get("spec"))
+            if metadata.get("type") != _TYPE:
+                continue
+            provider = _plain_keys(spec.get("autoprovision")).get("providerdata")
+            if isinstance(provider, str):
+                provider = next((one.data for one in documents(provider, file, line)), None)
+            fields = _selected(texts(spec.get("matchlabels"))) | _provisioned(_plain_keys(provider))
+            unplaced = provider and not fields.keys() & {"host", "instance_type"}
+            gaps = ("host: the provider chooses the hypervisor; machines may share one",) if unplaced else ()
+            classes.append(Part(MachineGroup, name_of(text_of(metadata.get("id"))), fields, where, gaps))
+        return Stated(classes=tuple(classes))
+
+
+def _plain_keys(value: Any) -> dict[str, Any]:
+    return {key.lower().replace("_", ""): item for key, item in mapping(value).items()}
+
+
+def _selected(selectors: list[str]) -> dict[str, Any]:
+    """Return the sizes on which all alternative selectors agree."""
+    common = set.intersection(*(set(_SIZE_LABEL.findall(one)) for one in selectors or [""]))
+    return dict(
+        ("cores", int(n)) if key == "cores" else ("memory", int(n) * GIB) for key, n in sorted(common)
+    )
+
+
+def _provisioned(data: dict[str, Any]) -> dict[str, Any]:
+    """The Proxmox, vSphere, libvirt and KubeVirt providers take memory in MiB and disks in GiB."""
+    drives = [data, *map(_plain_keys, mappings(data.get("additionaldisks")))]
+    sizes = [number(drive.get("disksize") or drive.get("size")) * GIB for drive in drives]
+    fields = {
+        "cores": int(
+            number(data.get("cores") or data.get("cpu") or data.get("vcpus"))
+            * (number(data.get("sockets")) or 1)
+        ),
+        "memory": number(data.get("memory")) * 2.0**20,
+        "disks": tuple(
+            Disk(f"disk{i}", size, "unknown", system=i == 0) for i, size in enumerate(sizes) if size
+        ),
+        "host": name_of(text_of(data.get("node"))),
+        "instance_type": text_of(data.get("instancetype") or data.get("servertype") or data.get("flavor")),
+    }
+    return {key: value for key, value in fields.items() if value}

@@ -1,0 +1,64 @@
+"""Determine a machine's role from its tags or names."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.model.parsing.coercion import mapping, mappings, text, texts
+
+EACH = "each.value"
+"""The pseudo-attribute for the ``for_each`` entry of a Terraform resource or of its module."""
+ROLE_KEY = re.compile(r"(?:.*[-_/:.])?(?:(?:node|machine)?(?:role|type))", re.IGNORECASE)
+_ROLES = {"control-plane": r"control[-_ ]?planes?|masters?|cp|ctrl", "worker": r"workers?"}
+
+
+def _word(pattern: str) -> re.Pattern[str]:
+    return re.compile(rf"(?:^|[-_ .])(?:{pattern})(?:[-_ .\d]|$)", re.IGNORECASE)
+
+
+_NAMES = (
+    ("control-plane", re.compile(r"control[-_ ]?plane", re.IGNORECASE)),
+    ("control-plane", _word("masters?|cpn?|ctrl|ctl")),
+    ("worker", _word("workers?")),
+    ("control-plane", _word("control(?:lers?)?|servers?")),
+    ("worker", _word("work|wr?k|wkr|agents?|nodes?|compute")),
+)
+"""Unambiguous words come first."""
+_OUTSIDE = _word(
+    r"bastion|jump(?:box|host)?|mg[mn]t|management|nat|vpn|runner|jenkins|gitlab|(?:ha)?proxy|lb|load[-_ ]?balancer"
+    r"|nfs|db|database|monitoring|ansible|sonar\w*|nexus"
+)
+
+
+def role_named(word: str) -> str:
+    """Return the role that a tag or cell spells out, or an empty string."""
+    return next((role for role, pattern in _ROLES.items() if re.fullmatch(pattern, word, re.IGNORECASE)), "")
+
+
+def role_by_tags(values: Mapping[str, Any]) -> str:
+    """Return the role in the tags or labels of a Terraform resource, or an empty string."""
+    pairs = mapping(values.get(EACH)) | mapping(values.get("labels")) | mapping(values.get("tags"))
+    pairs |= {text(tag.get("key")): tag.get("value") for tag in mappings(values.get("tag"))}
+    words = [text(value) for key, value in pairs.items() if ROLE_KEY.fullmatch(key)]
+    words += [
+        *texts(values.get("tags")),
+        *re.split(r"[;, ]", text(values.get("tags"))),
+    ]
+    return min(filter(None, map(role_named, words)), default="")
+
+
+def role_by_names(*names: str) -> tuple[dict[str, Any], tuple[str, ...]]:
+    """Return the role that one of a machine's names suggests, as a field and its gap."""
+    for role, pattern in _NAMES:
+        if any(map(pattern.search, names)):
+            return {"role": role}, (f"role: inferred {role} from the name",)
+    return {}, ()
+
+
+def beside_the_cluster(*names: str) -> bool:
+    """Return whether the names suggest a machine outside the cluster: ``worker-lb``, but not ``worker-db-1``."""
+    pool = _word(r"db|database|monitoring|mg[mn]t|management|runner")
+    is_node = any(pattern.search(name) for _, pattern in _NAMES[:3] for name in names)
+    return any(_OUTSIDE.search(pool.sub("-", name) if is_node else name) for name in names)

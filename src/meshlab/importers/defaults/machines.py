@@ -1,0 +1,145 @@
+"""Build the machines and hypervisors of a design. A size that no file or catalogue gives stays unknown."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from meshlab.importers.defaults.filling import AS_THERE, NO_RATES, Missing, filled
+from meshlab.importers.defaults.places import Places, Standing
+from meshlab.importers.partial_spec import Part, Stated, united
+from meshlab.model.components import Disk, Host, Machine, MachineGroup, Workload, Zone
+from meshlab.model.constraints import TOPOLOGY_KEYS
+from meshlab.model.instances import fitting, instance_type
+from meshlab.model.observed import markers
+from meshlab.model.profiles import CHAINS
+from meshlab.model.topology import Topology
+
+UNKNOWN = "not specified or not resolvable; left unknown"
+_CLOUD_PEER = "not specified; assuming true, so that peers behind NAT can reach UDP 51820"
+_HOME_PEER = "not specified; assuming the machine is behind NAT"
+
+
+def with_classes(stated: Stated) -> Stated:
+    """Give the machines of each Omni machine class the fields of that class."""
+    members = {group.name: group.get("machines", ()) for group in stated.of(MachineGroup)}
+    sized = (
+        replace(one, kind=Machine, name=name, named=False)
+        for one in stated.classes
+        for name in members.get(one.name, ())
+    )
+    unused = (
+        f"{one.where}: no imported template uses machine class {one.name}"
+        for one in stated.classes
+        if one.name not in members and one.said
+    )
+    return replace(stated, parts=united((*stated.parts, *sized)), left_out=(*stated.left_out, *unused))
+
+
+def without_host_zones(stated: Stated) -> Stated:
+    """Drop zones that only repeat a hypervisor's name, so that one failure domain is not counted twice."""
+    zoned = [part for part in stated.of(Machine) if part.get("zone")]
+    if not zoned or any(part.get("zone") != f"{part.get('site')}-{part.get('host')}" for part in zoned):
+        return stated
+    kept = (part for part in stated.parts if part.kind is not Zone)
+    return replace(
+        stated, parts=tuple(replace(p, said={k: v for k, v in p.said.items() if k != "zone"}) for p in kept)
+    )
+
+
+def machines(stated: Stated, places: Places, like: Topology) -> list[Machine]:
+    """Return every machine with its location and size."""
+    kinds = {site.name: site.place for site in places.sites}
+    taken = {part.name for part in stated.parts} | {
+        one.name for one in (*places.components, *like.services, *like.raft_groups)
+    }
+    chains = (one for one in stated.of(Workload) if one.get("role") in CHAINS and "controller" not in one.ids)
+    needs_disks = {name for one in chains for name in one.get("machines", ())}
+    made = []
+    for part in stated.of(Machine):
+        standing = places.machines[part.name]
+        if part.name in needs_disks and not part.get("disks") and kinds[standing.site] == "datacentre":
+            # A plan for a drawn blockchain node must put its volume somewhere. The gap keeps verdicts unknown.
+            gap = f"disks: the design gives no sizes; {AS_THERE}"
+            part = replace(
+                part, said={**part.said, "disks": like.workers[-1].disks}, doubts=(*part.doubts, gap)
+            )
+        machine = explicit_labels(_machine(part, standing, kinds[standing.site], like, stated.sketch))
+        made.append(replace(machine, host=f"{machine.host[:58]}-host") if machine.host in taken else machine)
+    return made
+
+
+def hosts(made: list[Machine], like: Topology) -> list[Host]:
+    """Return the hypervisors that the machines name, with the failure rate of a physical server."""
+    server = like.workers[-1]
+    return [
+        Host(name=name, reliability=server.reliability, source=server.source, gaps=(NO_RATES,))
+        for name in dict.fromkeys(machine.host for machine in made if machine.host)
+    ]
+
+
+def explicit_labels(machine: Machine) -> Machine:
+    """Drop the labels that follow from other fields, so that they stay correct when the machine is edited."""
+    implied = {
+        TOPOLOGY_KEYS["node"]: machine.name,
+        TOPOLOGY_KEYS["zone"]: machine.zone,
+        TOPOLOGY_KEYS["site"]: machine.site,
+        "kubernetes.io/os": "linux",
+        "node.kubernetes.io/instance-type": machine.instance_type,
+        "node-role.kubernetes.io/control-plane": "",
+    }
+    labels = tuple(pair for pair in machine.labels if pair not in implied.items())
+    dropped = set(markers(machine.labels, ())) - set(markers(labels, ()))
+    observed = tuple(marker for marker in machine.observed if marker not in dropped)
+    return replace(machine, labels=labels, observed=observed)
+
+
+def _machine(part: Part, standing: Standing, place: str, like: Topology, sketch: bool) -> Machine:
+    cloud = place != "datacentre"
+    similar = like.control_plane[0] if cloud or part.get("host") else like.workers[-1]
+    template = Machine(
+        name=part.name,
+        role="worker",
+        site="",
+        boot=similar.boot,
+        reliability=similar.reliability,
+        source=similar.source,
+    )
+    missing = [
+        Missing("role", "worker", "not specified; assuming worker"),
+        Missing("public_address", True, _CLOUD_PEER) if cloud else Missing("nat", True, _HOME_PEER),
+        *_sizes(part),
+        Missing("boot", None, f"not specified; {AS_THERE}"),
+    ]
+    if sketch and place == "aws-region":  # a drawn cluster has yet to be launched, which needs a type
+        cores, memory = part.get("cores", 0), part.get("memory", 0.0)
+        chosen = fitting(cores, memory) if cores or memory else similar.instance_type
+        missing.append(
+            Missing("instance_type", chosen, f"not specified; a plan would launch {chosen or 'none'}")
+        )
+    elif cloud:
+        missing.append(Missing("instance_type", None, UNKNOWN))
+    if any(one.field == "disks" and one.value for one in missing):
+        part = replace(
+            part,
+            doubts=tuple(gap for gap in part.doubts if part.get("disks") or not gap.startswith("disks:")),
+        )
+    known: dict[str, Any] = {"site": standing.site, "zone": standing.zone, "address": standing.address}
+    return filled(template, part, missing, (*standing.gaps, NO_RATES), **known)
+
+
+def _sizes(part: Part) -> list[Missing]:
+    name = part.get("instance_type", "")
+    listed = instance_type(name)
+    no_disks = Missing("disks", None, UNKNOWN)
+    if listed is None:
+        gap = f"instance type {name} is not in the catalogue; left unknown" if name else UNKNOWN
+        return [Missing("cores", None, gap), Missing("memory", None, gap), no_disks]
+    doubtful = any(gap.startswith("instance-type:") for gap in part.doubts)
+    gap = f"inferred from instance type {name}" if doubtful else ""
+    included = Missing("disks", (Disk("sda", listed.disk, system=True),), "")
+    return [
+        Missing("cores", listed.cores, gap),
+        Missing("memory", listed.memory, gap),
+        included if listed.disk else no_disks,
+    ]

@@ -1,0 +1,170 @@
+"""What a label says of a machine or a way: addresses, ranges, sizes, instance type, latency, bandwidth."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+from meshlab.importers.configs.inventory import SLOW_SYNC
+from meshlab.model.components import Disk
+from meshlab.model.distribution import Distribution
+
+_ADDRESS = re.compile(r"(?<![\w.:/])(\d{1,3}(?:\.\d{1,3}){3})(?:/(\d{1,2}))?(?![\w.]*\d)")
+_INSTANCE = re.compile(
+    r"(?<![\w-])(?:[a-z]\d[a-z0-9-]*\.(?:nano|micro|small|medium|large|\d*xlarge|metal(?:-\d+xl)?)"
+    r"|(?:cx|cpx|ccx|cax)\d{2}|(?:e2|n1|n2d?|n4|c[234]d?|t2[da])-(?:standard|highmem|highcpu|small|medium)(?:-\d+)?"
+    r"|Standard_[A-Z]\w+|VM\.Standard[\w.]+|s-\d+vcpu-\d+gb(?:-\w+)?)(?![\w-])"
+)
+_SIZE = r"\d+(?:[.,]\d+)?\s?[KMGTP]i?B?"
+_CORES = re.compile(
+    r"(?<![\w.-])(\d{1,4})[ -]?(?:x ?)?(?:v?cpus?|v?cores?|threads|c)(?![a-z0-9])", re.IGNORECASE
+)
+_MEMORY = re.compile(
+    rf"(?<![\w.])({_SIZE})\s*(?:of\s+)?(?:ram|memory|mem|ddr\d?|ecc)\b|\b(?:ram|memory|mem)\s*[:=]?\s*({_SIZE})(?!\w)",
+    re.I,
+)
+_BESIDE_CORES = re.compile(
+    rf"\s*(?:[/,+|·&x]|and|with)?\s*({_SIZE})(?!\w)"
+    r"(?!\s*(?:nvme|ssd|hdd|(?:micro[- ]?)?sd|emmc|disk|storage|gp3|io2|ebs))",
+    re.I,
+)
+_BEFORE_CORES = re.compile(rf"(?<![\w.])({_SIZE})\s*(?:[/,+|·&x]|and|with)?\s*$", re.I)
+_MEDIA = r"nvme|ssd|hdd|gp3|io2|ebs|(?:micro[- ]?)?sd(?:[- ]card)?|emmc|disks?|storage|volume|os"
+_SLOW = re.compile(r"hdd|emmc|(?:micro[- ]?)?sd(?:[- ]card)?")
+_DISK = re.compile(
+    rf"(?<![\w.])(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})\s*(?:(?!ram\b|mem|{_MEDIA})[a-z][\w.]*\s+)?({_MEDIA})\b"
+    rf"|\b({_MEDIA})\s*[:=]?\s*(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})(?!\w)",
+    re.IGNORECASE,
+)
+_LATENCY = re.compile(r"(?<![\w.])(\d+(?:[.,]\d+)?)\s?(ms|µs|us)(?!\w)", re.IGNORECASE)
+_RATE = re.compile(r"(?<![\w.])(\d+(?:[.,]\d+)?)\s?([KMGT])(?:bps|bit/s|bits/s|b/s|bit|be)\b", re.IGNORECASE)
+_BOTH_WAYS = re.compile(r"\brtt\b|round[- ]?trip|\bping\b", re.IGNORECASE)
+_ONE_WAY = re.compile(r"\blink\b|one[- ]way", re.IGNORECASE)
+_LOSS = re.compile(
+    r"(\d+(?:\.\d+)?)\s?%\s*(?:packet\s*)?loss|loss\s*[:=]?\s*(\d+(?:\.\d+)?)\s?%", re.IGNORECASE
+)
+_TIMES = {"K": 1e3, "M": 1e6, "G": 1e9, "T": 1e12}
+
+
+def machine_facts(text: str) -> dict[str, Any]:
+    """Gives the fields of `Machine` that a text states, in the model's units."""
+    found: dict[str, Any] = {}
+    private = [a for a in addresses(text) if not ipaddress.ip_address(a).is_global]
+    public = [a for a in addresses(text) if a not in private]
+    known = [*private, *public]
+    if known:
+        found["address"] = known[0]
+    if known[1:]:
+        found["other_addresses"] = tuple(known[1:])
+    if private and public:
+        found["public_address"] = True
+    if instance := _INSTANCE.search(text):
+        found["instance_type"] = instance[0]
+    cores = _CORES.search(text)
+    if cores:
+        found["cores"] = int(cores[1])
+    memory = _MEMORY.search(text)
+    if cores and not memory:
+        memory = _BESIDE_CORES.match(text, cores.end()) or _BEFORE_CORES.search(text[: cores.start()])
+    if memory:
+        found["memory"] = _bytes(next(filter(None, memory.groups())), binary=True)
+    disks = tuple(_disks(text))
+    if disks:
+        found["disks"] = disks
+    if re.search(r"\bbehind (?:a )?(?:cg)?nat\b|\bcgnat\b", text, re.IGNORECASE):
+        found["nat"] = True
+    return found
+
+
+def instance_types(text: str) -> set[str]:
+    """Gives the clouds' instance types that a text names."""
+    return {match[0] for match in _INSTANCE.finditer(text)}
+
+
+def addresses(text: str) -> list[str]:
+    """Gives the addresses of hosts in a text, each once; "10.0.0.11/24" is the host 10.0.0.11."""
+    found = []
+    for match in _ADDRESS.finditer(text):
+        address = _address(match)
+        if address and not _is_range(match) and not ipaddress.ip_address(address).is_loopback:
+            found.append(address)
+    return list(dict.fromkeys(found))
+
+
+def short_address(text: str, around: Sequence[str]) -> str:
+    """Gives the address that a line like ".211" ends: it begins as the range that is nearest around it does."""
+    last = re.search(r"^\s*\.(\d{1,3})\s*$", text, re.MULTILINE)
+    range_ = next((found for label in around for found in ranges(label)), "")
+    if last is None or not range_ or int(range_.partition("/")[2]) < 24:
+        return ""
+    address = ipaddress.ip_address(f"{range_.partition('/')[0].rpartition('.')[0]}.{min(int(last[1]), 255)}")
+    return str(address) if address in ipaddress.ip_network(range_) else ""
+
+
+def ranges(text: str) -> list[str]:
+    """Gives the address ranges in a text: "10.61.0.0/16"."""
+    return [
+        f"{match[1]}/{match[2]}" for match in _ADDRESS.finditer(text) if _address(match) and _is_range(match)
+    ]
+
+
+def link_facts(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
+    """Gives the fields of `Link` that a text states, and what of them had to be guessed at."""
+    found: dict[str, Any] = {}
+    doubts: list[str] = []
+    if latency := _LATENCY.search(text):
+        seconds = _number(latency[1]) / (1e3 if latency[2].lower() == "ms" else 1e6)
+        if _BOTH_WAYS.search(text):
+            seconds /= 2
+        elif not _ONE_WAY.search(text):
+            doubts.append(f"latency: the design specifies {latency[0]}; assuming this is one-way")
+        if seconds > 0:
+            found["latency"] = Distribution.lognormal(seconds, 0.2, source="drawn")
+    if rate := _RATE.search(text):
+        found["bandwidth"] = _number(rate[1]) * _TIMES[rate[2].upper()]
+    if loss := _LOSS.search(text):
+        found["loss"] = min(_number(loss[1] or loss[2]) / 100, 0.99)
+    return {key: value for key, value in found.items() if value}, tuple(doubts)
+
+
+def _disks(text: str) -> Iterator[Disk]:
+    """The disks that a text lists; the system's is the one that says so ("20 GB OS"), or the only one."""
+    listed: list[tuple[float, str]] = []
+    for match in _DISK.finditer(text):
+        count, size, medium = (match[1], match[2], match[3]) if match[2] else (match[5], match[6], match[4])
+        listed += [(_bytes(size, binary=False), medium.lower())] * int(count or 1)
+    listed.sort(key=lambda disk: bool(_SLOW.fullmatch(disk[1])))
+    for i, (size, medium) in enumerate(listed):
+        kind: Any = medium if medium in ("nvme", "ssd", "hdd", "gp3", "io2") else "unknown"
+        if size:
+            disk = Disk(name=f"disk{i}", size=size, medium=kind, system=medium == "os" or len(listed) == 1)
+            yield replace(disk, fsync=SLOW_SYNC) if _SLOW.fullmatch(medium) else disk
+
+
+def _bytes(text: str, *, binary: bool) -> float:
+    """A size in bytes; memory is sold in powers of two, whatever the label calls them."""
+    match = re.fullmatch(r"([\d.,]+)\s?([KMGTP])(i?)B?", text, re.IGNORECASE)
+    assert match is not None
+    base = 1024.0 if binary or match[3] else 1000.0
+    return _number(match[1]) * base ** (1 + "KMGTP".index(match[2].upper()))
+
+
+def _number(text: str) -> float:
+    return float(text.replace(",", "."))
+
+
+def _address(match: re.Match[str]) -> str:
+    try:
+        return str(ipaddress.ip_address(match[1]))
+    except ValueError:
+        return ""
+
+
+def _is_range(match: re.Match[str]) -> bool:
+    if not match[2] or int(match[2]) > 32:
+        return False
+    network = ipaddress.ip_network(f"{match[1]}/{match[2]}", strict=False)
+    return str(network.network_address) == match[1] and network.num_addresses > 1

@@ -1,0 +1,46 @@
+"""What `kubectl get nodes` printed, as people paste it: names, roles, versions and, with `-o wide`, addresses."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from meshlab.importers.configs.normalize import version_of
+from meshlab.importers.diagrams.facts import addresses
+from meshlab.importers.diagrams.names import Role, role_of
+from meshlab.importers.partial_spec import Part, Stated
+from meshlab.model.components import Machine
+
+_HEAD = re.compile(r"[\s#>|]*NAME\s+STATUS\s+ROLES\s+AGE\s+VERSION\b.*")
+_ROW = re.compile(
+    r"[\s#>|]*(?P<name>[a-z0-9][a-z0-9.-]{0,252})\s+(?P<status>(?:Not)?Ready\S*|Unknown\S*)\s+(?P<roles>\S+)\s+\S+\s+"
+    r"(?P<version>v[\d.]+)\S*(?P<wide>.{0,400})"
+)
+
+
+def printed_nodes(words: str, file: str) -> Stated:
+    """Gives the nodes of each such output in the words; a later one says of a node what has become of it."""
+    versions: dict[str, None] = {}
+    parts: dict[str, Part] = {}
+    for number, row in _rows(words):
+        role: Role = "control-plane" if role_of(row["roles"]) == "control-plane" else "worker"
+        address = {"address": addresses(row["wide"])[0]} if addresses(row["wide"]) else {}
+        parts[row["name"]] = Part(Machine, row["name"], {"role": role, **address}, f"{file}:{number}")
+        versions[version_of(row["version"])] = None
+    first = next(filter(None, versions), "")
+    several = f"kubernetes: the nodes run {', '.join(versions)}; using {first}" if len(versions) > 1 else ""
+    said = {"kubernetes": first} if first else {}
+    return Stated(
+        tuple(parts.values()), said, places=dict.fromkeys(said, file), doubts=(several,) if several else ()
+    )
+
+
+def _rows(words: str) -> Iterator[tuple[int, re.Match[str]]]:
+    inside = False
+    for number, line in enumerate(words.split("\n"), 1):
+        if _HEAD.fullmatch(line):
+            inside = True
+        elif inside and (row := _ROW.fullmatch(line)):
+            yield number, row
+        else:
+            inside = False

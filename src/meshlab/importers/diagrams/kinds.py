@@ -1,0 +1,120 @@
+"""What a box is that is no machine, by its words; and what a user may say that a box is (`--as lb=load-balancer`)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+from meshlab.importers.mermaid import Node, Subgraph
+from meshlab.model import profiles
+
+AS = {
+    "control-plane": "a control-plane node",
+    "worker": "a worker",
+    "load-balancer": "a load balancer; its arrows point to its targets",
+    "omni": "Omni",
+    "discovery": "the discovery service",
+    "overlay": "KubeSpan",
+    "service": "a service that is not modelled",
+    "nothing": "left out",
+}
+"""What a box can be said to be."""
+OVERLAY = re.compile(r"kubespan|wireguard|\boverlay\b", re.IGNORECASE)
+_KINDS: tuple[tuple[str, re.Pattern[str]], ...] = (
+    ("omni", re.compile(r"\bomni\b", re.IGNORECASE)),
+    (
+        "managed",
+        re.compile(
+            r"\b(?:eks|gke|aks|managed|hosted)\b.{0,30}\b(?:control[- ]?plane|masters?)\b"
+            r"|\b(?:control[- ]?plane|masters?)\b.{0,30}\b(?:eks|gke|aks|managed|hosted)\b",
+            re.IGNORECASE | re.DOTALL,
+        ),
+    ),
+    (
+        "load-balancer",
+        re.compile(
+            r"load[- ]?balanc\w*|\b[neac]?lb\b|haproxy|\bvip\b|virtual ip|kube-?vip|keepalived|metallb",
+            re.IGNORECASE,
+        ),
+    ),
+    ("discovery", re.compile(r"discovery", re.IGNORECASE)),
+    ("overlay", OVERLAY),
+    (
+        "people",
+        re.compile(
+            r"\b(?:users?|operators?|admins?|administrators?|developers?|devs?|clients?|customers?|people|engineers?|"
+            r"teams?|browser|laptop|workstation)\b",
+            re.IGNORECASE,
+        ),
+    ),
+    (
+        "bastion",
+        re.compile(
+            r"\bbastion\b|\bjump ?(?:host|box|server)\b|\blighthouse\b|\bvpn (?:gateway|server|hub)\b",
+            re.IGNORECASE,
+        ),
+    ),
+    (
+        "hypervisor",
+        re.compile(r"\bproxmox\b|\bpve\d*\b|\besxi\b|hypervisor|\bhyper-v\b|\bvcenter\b", re.IGNORECASE),
+    ),
+)
+ABOUT = {
+    "managed": "a provider-managed control plane is not modelled",
+    "people": "people are not modelled",
+    "bastion": "a bastion host is not a cluster node",
+    "hypervisor": "hypervisors are not modelled, only their virtual machines",
+    "service": "excluded with `--as`",
+    "nothing": "excluded with `--as`",
+}
+"""Why a box is left out that is known for what it is."""
+NODE_SOFTWARE = re.compile(
+    r"(?<![\w-])(?:k3s|microk8s|rke2?|k0s|kubeadm|kubelet|talos)(?![\w-])", re.IGNORECASE
+)
+"""What is drawn in a machine to say that it is one of the cluster."""
+_BALANCERS: tuple[tuple[Any, re.Pattern[str]], ...] = (
+    ("vip", re.compile(r"\bvip\b|virtual ip|kube-?vip|keepalived|metallb", re.IGNORECASE)),
+    ("haproxy", re.compile(r"haproxy", re.IGNORECASE)),
+    ("aws-nlb", re.compile(r"\bnlb\b|network load balancer", re.IGNORECASE)),
+    ("dns", re.compile(r"\bdns\b|round robin", re.IGNORECASE)),
+)
+CHAINS = {name: re.compile(profiles.PROFILES[name].mentions, re.IGNORECASE) for name in profiles.CHAINS}
+CLUSTER = re.compile(
+    r"\b(?:cluster|kubernetes|k8s|k3s|eks|aks|gke|rke2?|microk8s|openshift|okd)\b", re.IGNORECASE
+)
+"""What a frame is called that is one cluster, or a box that stands for it."""
+VAULT = re.compile(r"\bvault\b|openbao", re.IGNORECASE)
+ETCD = re.compile(r"\betcd\b", re.IGNORECASE)
+ETCD_HOST = re.compile(r"\s*etcd[-_ ]?(?:node|server|host|vm)?[-_ ]?\d+\b", re.IGNORECASE)
+"""How a machine is called that has nothing but etcd."""
+OF_EVERY_NODE = re.compile(
+    r"kube-?(?:api-?server|scheduler|controller|proxy|let)|kubelet|api[- ]?server|scheduler|controller[- ]manager|"
+    r"kubernetes api|containerd|\bcri-?o\b|docker(?! ?hub)|talos|k3s|microk8s|rke2?\b|"
+    r"\bcni\b|cilium|flannel|calico|core-?dns|\bapid\b|trustd|kubeprism",
+    re.IGNORECASE,
+)
+"""What runs on machines of every cluster: nothing to say of a design."""
+
+
+def etcd_apart(hosts: Sequence[str], where: str) -> str:
+    """Gives the doubt about a design that has etcd on machines of its own."""
+    return f"voters: {where} has separate etcd hosts ({', '.join(hosts[:5])}); assuming etcd runs on the control plane"
+
+
+def kind_of(box: Node | Subgraph) -> str:
+    """Gives what a box that is no machine is by its words; nothing where they do not tell."""
+    title = f"{box.label.split(chr(10))[0]} {box.id}"
+    texts = {"people": title, "hypervisor": title}
+    whole = f"{box.label} {box.id}"
+    return next((kind for kind, pattern in _KINDS if pattern.search(texts.get(kind, whole))), "")
+
+
+def balancer_of(label: str) -> Any:
+    """Gives the technology of a load balancer, as `LoadBalancer` has it."""
+    return next((technology for technology, pattern in _BALANCERS if pattern.search(label)), "other")
+
+
+def chains_in(text: str) -> tuple[str, ...]:
+    """Gives the chains whose nodes a text speaks of."""
+    return tuple(chain for chain, pattern in CHAINS.items() if pattern.search(text))

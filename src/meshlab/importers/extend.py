@@ -1,0 +1,176 @@
+"""Add imported workloads and node facts to an existing topology."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
+from itertools import chain, count
+from typing import Any
+
+from meshlab.importers.defaults.machines import explicit_labels
+from meshlab.importers.defaults.services import on_known_machines
+from meshlab.importers.partial_spec import Part, Stated, node_metadata, same_machines
+from meshlab.model.components import Application, Component, Machine, Workload
+from meshlab.model.components import stated as is_stated
+from meshlab.model.errors import InputError
+from meshlab.model.observed import HARDWARE, desired
+from meshlab.model.sanitize import listed
+from meshlab.model.scope import ASSUMED, GAP_KEYS, NODE_STATES, NODES
+from meshlab.model.spec.sound import objections
+from meshlab.model.topology import Topology
+
+_USER_FIELDS = ("needs", "min_ready", "startup", "reliability", "source")
+"""Workload fields that no Kubernetes object states."""
+_PROFILE_FIELDS = ("role", "audit_storage", "snapshot_storage", "snapshot_every")
+_NODE_FIELDS = ("not_ready", "unschedulable", "max_pods", "ephemeral_storage", "extended_resources")
+_HARDWARE = ("cores", "memory", "disks", "instance_type", "monthly_cost")
+
+
+def extended(base: Topology, stated: Stated) -> Topology:
+    """Return `base` with the stated workloads; an application of the same name and namespace is replaced.
+
+    Machines gain their labels, taints and allocatable amounts, and sizes that were unknown. Nothing is removed, and
+    workloads with a profile stay as designed. Values from Node objects are marked as observed, so plans ignore them.
+
+    Raises
+    ------
+    InputError
+        The result is not a valid spec.
+    """
+    own = tuple(
+        Part(
+            Machine,
+            m.name,
+            {"address": m.address if is_stated(m, "address") else "", "other_addresses": m.other_addresses},
+        )
+        for m in base.machines
+    )
+    pairs = same_machines(own, stated.of(Machine))
+    names = {m.name: m.name for m in base.machines} | {node.name: part.name for part, node in pairs}
+    components: dict[str, Component] = {one.name: one for one in base}
+    for part, node in pairs:
+        components[part.name] = _machine(base.machine(part.name), node)
+    notes = [
+        f"{node.where}: {node.name} is not a machine of the spec"
+        for node in stated.of(Machine)
+        if node.name not in names
+    ]
+    updated: set[str] = set()
+    for part in (*stated.of(Workload), *stated.of(Application)):
+        part = on_known_machines(part, names)
+        if designed := next(_designed(base, part), None):
+            notes.append(f"{part.where}: already in the spec as {designed.name}, which was kept")
+            continue
+        application = _application(part, components, updated)
+        components[application.name] = application
+        updated.add(application.name)
+    left_out = tuple(dict.fromkeys((*base.left_out, *stated.left_out, *notes)))
+    topology = replace(base, components=tuple(components.values()), left_out=left_out)
+    if found := objections(topology):
+        message = f"the imported workloads are inconsistent with the spec: {found[0].message}"
+        raise InputError.single(base.origin or base.name, message, "correct the source file")
+    if stated.running:
+        # This read replaces the coverage of earlier ones. It adds no machine, so missing nodes can stay missing.
+        unread = any(gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in stated.doubts)
+        all_matched = not unread and len(pairs) == len(stated.of(Machine))
+        topology = without_gaps(topology, GAP_KEYS if all_matched else set(GAP_KEYS) - {NODES})
+    return with_workload_gaps(topology, _coverage_gaps(base, stated, {part.name for part, _ in pairs}))
+
+
+def _coverage_gaps(base: Topology, stated: Stated, matched: set[str]) -> Iterator[str]:
+    """The spec lists the machines, so only the state of an unread node is missing."""
+    for gap in stated.doubts:
+        key, _, reason = gap.partition(":")
+        yield f"{NODE_STATES}:{reason}" if key == NODES else gap
+    absent = [machine.name for machine in base.machines if machine.name not in matched]
+    if stated.running and stated.of(Machine) and absent:
+        yield f"{ASSUMED}: the spec adds machines that are not nodes of the cluster ({listed(absent, 3)})"
+
+
+def with_workload_gaps(topology: Topology, gaps: Iterable[str]) -> Topology:
+    """Record on the API service what was not read; see `meshlab.model.scope`. Other gaps are ignored."""
+    holder = next((one for one in topology.services if one.role == "api"), topology.components[0])
+    own = (*holder.gaps, *(gap for gap in gaps if gap.partition(":")[0] in GAP_KEYS))
+    return topology.with_component(replace(holder, gaps=tuple(dict.fromkeys(own))))
+
+
+def without_gaps(topology: Topology, keys: Collection[str]) -> Topology:
+    """Return the topology without the gaps that have these keys."""
+    for component in topology.components:
+        kept = tuple(gap for gap in component.gaps if gap.partition(":")[0] not in keys)
+        if kept != component.gaps:
+            topology = topology.with_component(replace(component, gaps=kept))
+    return topology
+
+
+def _designed(base: Topology, part: Part) -> Iterator[Workload]:
+    for one in base.workloads:
+        if one.role == part.ids.get("profile") and (
+            one.role == "vault" or one.name == part.name or set(one.machines) & set(part.get("machines", ()))
+        ):
+            yield one
+
+
+def _application(part: Part, components: dict[str, Component], updated: set[str]) -> Workload:
+    fields = {key: value for key, value in part.said.items() if key not in _PROFILE_FIELDS}
+    gaps = ("role: imported as an application, so that plans do not deploy it",) if part.get("role") else ()
+    if part.get("role") == "vault":
+        fields["min_ready"] = fields.get("replicas", 1) // 2 + 1
+    namespace, short = part.get("namespace", "default"), part.ids.get("controller", part.name)
+    names = (part.name, f"{namespace}-{short}"[:63], f"{part.name[:51]}-application")
+    for name in (*names, short):
+        old = components.get(name)
+        # A workload written by hand has neither a namespace nor labels.
+        if (
+            isinstance(old, Workload)
+            and not old.role
+            and name not in updated
+            and (old.namespace == namespace or (old.namespace == "default" and not old.labels))
+        ):
+            kept = {key: getattr(old, key) for key in _USER_FIELDS}
+            return type(old)(name=name, gaps=(*part.doubts, *gaps), **(kept | fields))
+    name = next(
+        one for one in chain(names, (f"{part.name[:56]}-{n}" for n in count(2))) if one not in components
+    )
+    return Application(name=name, gaps=(*part.doubts, *gaps), **fields)
+
+
+def _machine(machine: Machine, node: Part) -> Machine:
+    fields: dict[str, Any] = {key: node.get(key) for key in _NODE_FIELDS if key in node.said}
+    from_node = "observed" in node.said
+    unknown = [key for key in _HARDWARE if key in node.said and _is_open(machine, key, from_node)]
+    fields |= {key: node.get(key) for key in unknown}
+    fields |= _metadata(machine, node)
+    for marker in HARDWARE:
+        key = marker.replace("-", "_")
+        unspecified = not getattr(desired(machine), key)
+        if unspecified and (from_node if key in unknown else marker in machine.observed):
+            fields["observed"] += (marker,)
+    for key in ("cores", "memory"):
+        if (reserved := node.get(f"reserved_{key}")) is not None:
+            # The kernel keeps a few percent of the installed memory. A larger difference is a planned resize.
+            hidden = fields.get(key, getattr(machine, key)) - node.get(key, 0)
+            fields[f"reserved_{key}"] = reserved + (hidden if 0 < hidden < 0.1 * node.get(key, 0) else 0)
+    gaps = [gap for gap in machine.gaps if gap.partition(":")[0].replace("-", "_") not in unknown]
+    gaps += [gap for gap in node.doubts if gap.partition(":")[0] in unknown]
+    return replace(machine, **fields, gaps=tuple(gaps))
+
+
+def _is_open(machine: Machine, key: str, from_node: bool) -> bool:
+    """Return whether an import may set a size. A Node does not replace the assumed values that plans build on."""
+    if not getattr(desired(machine), key):
+        return True
+    planned = key in ("disks", "instance_type")
+    return not is_stated(machine, key.replace("_", "-")) and not (from_node and planned)
+
+
+def _metadata(machine: Machine, node: Part) -> dict[str, Any]:
+    """Return the labels and taints of both sources. A Node replaces the values that were observed earlier."""
+    given: dict[str, Any] = {key: node.get(key, ()) for key in ("labels", "taints", "observed")}
+    new = explicit_labels(replace(machine, **given))
+    if "observed" in node.said:
+        order = desired(machine), new
+    else:
+        order = new, replace(machine, taints=()) if new.taints else machine
+    first, second = (Part(Machine, one.name, vars(one)) for one in order)
+    return node_metadata(first, second)

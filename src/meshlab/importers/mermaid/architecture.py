@@ -1,0 +1,62 @@
+"""Reads an architecture diagram: groups are frames, services and junctions boxes."""
+
+from __future__ import annotations
+
+import re
+
+from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
+from meshlab.importers.mermaid.labels import seen
+from meshlab.importers.mermaid.source import Source
+from meshlab.model.errors import Problem
+
+_ID = r"\w(?:[\w-]*\w)?"
+_PART = re.compile(
+    rf"""(?P<what>group|service|junction)\s++(?P<id>{_ID})\s*+(?:\([^()\n]*\)|"[^"\n]*")?\s*+"""
+    rf"""(?:\[(?P<label>[^\[\]\n]*|\s*+"[^"\n]*"\s*+)\])?(?:\s*+\bin\s++(?P<parent>{_ID}))?"""
+)
+_EDGE = re.compile(
+    rf"(?P<a>{_ID})(?P<a_group>\{{group\}})?\s*+:\s*+[LRTB]\s*+(?P<back><)?\s*+-(?:\[(?P<label>[^\[\]\n]*)\])?-"
+    rf"\s*+(?P<head>>)?\s*+[LRTB]\s*+:\s*+(?P<b>{_ID})(?P<b_group>\{{group\}})?"
+)
+_NOT_DRAWN = re.compile(r"(?:title|accTitle|accDescr|align)\b.*")
+
+
+def read(source: Source, file: str) -> Flowchart:
+    """Gives the drawing of an architecture diagram; what cannot be read of it is in `unread`, each with its line.
+
+    Raises
+    ------
+    InputError
+        It has statements, and none can be read.
+    """
+    nodes: dict[str, Node] = {}
+    groups: dict[str, Subgraph] = {}
+    edges, unread = [], []
+    begin = source.text.find("\n", source.begin)
+    at = begin if begin >= 0 else len(source.text)
+    for text in source.text[at:].split("\n"):
+        line, statement = source.line(at), text.strip()
+        at += len(text) + 1
+        if part := _PART.fullmatch(statement):
+            label = seen(part["label"] or ("" if part["what"] == "junction" else part["id"]))
+            if part["what"] == "group":
+                groups.setdefault(part["id"], Subgraph(part["id"], label, part["parent"] or "", line))
+            else:
+                nodes.setdefault(part["id"], Node(part["id"], label, part["parent"] or "", line))
+        elif edge := _EDGE.fullmatch(statement):
+            edges.append((edge, line))
+        elif statement and not _NOT_DRAWN.fullmatch(statement):
+            unread.append(Problem(file, line, 0, f"expected a group, service or edge in {statement[:200]!r}"))
+    drawn = tuple(_edge(edge, nodes, line) for edge, line in edges)
+    return Flowchart("TD", tuple(nodes.values()), tuple(groups.values()), drawn, tuple(unread)).whole(file)
+
+
+def _edge(edge: re.Match[str], nodes: dict[str, Node], line: int) -> Edge:
+    """An edge of `a{group}` begins at the frame around a; one with a head at its begin alone points that way."""
+    a, b = (
+        nodes[edge[end]].parent or edge[end] if edge[f"{end}_group"] and edge[end] in nodes else edge[end]
+        for end in ("a", "b")
+    )
+    if edge["back"] and not edge["head"]:
+        a, b = b, a
+    return Edge(a, b, seen(edge["label"] or ""), bool(edge["back"] and edge["head"]), line=line)

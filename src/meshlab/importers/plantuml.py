@@ -1,0 +1,163 @@
+"""Reads PlantUML's deployment and component diagrams: which boxes, frames and arrows there are.
+
+As plantuml.com/deployment-diagram has them, with the macros of its standard library (C4, AWS): ``Node(a, "Master 1")``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from meshlab.importers.mermaid.chart import Edge, Flowchart, Node, Subgraph
+from meshlab.model.errors import InputError, Problem
+
+KIND = "plantuml"
+
+_KEYWORD = (
+    r"(?:actor/?|agent|artifact|boundary|card|circle|cloud|collections|component|container|control|database|entity|file"
+    r"|folder|frame|hexagon|interface|label|node|package|person|process|queue|rectangle|stack|storage|together|usecase/?)"
+)
+_NAME = r"(?:\"[^\"]{0,400}\"|\[[^\]]{1,400}\]|\(\)\s*\w+|\([^)]{1,200}\)|:[^:]{1,200}:|[\w@$]++(?>[-.][\w@$]++)*+)"
+_BOX = re.compile(
+    rf"(?:(?P<kind>{_KEYWORD})\b\s*)?(?P<name>{_NAME})?(?:\s+as\s+(?P<as>{_NAME}))?(?P<rest>(?:\s*<<.{{1,80}}?>>|\s*#\S+"
+    r"|\s*\$\w+|\s*\[\[.{1,300}?\]\])*)\s*(?P<open>[{\[])?"
+)
+_MACRO = re.compile(r"(?P<macro>[A-Za-z]\w*)\((?P<given>.{0,2000})\)\s*(?P<open>\{)?")
+_GIVEN = re.compile(r"\s*(?:\$\w+\s*=\s*)?(?:\"([^\"]*)\"|([^,\"]*))\s*(?:,|$)")
+_ARROW = re.compile(
+    rf"(?P<a>{_NAME})\s*(?:\"(?P<one>[^\"]{{0,80}})\"\s*)?(?P<arrow>[<*o|^+#0]{{0,2}}[-.=~]++(?:\[[^\]]{{0,80}}\])?"
+    rf"(?:(?:left|right|up|down|le?|ri?|up?|do?)(?=[-.=~]))?[-.=~]*[>*o|^+#0]{{0,2}})\s*"
+    rf"(?:\"(?P<other>[^\"]{{0,80}})\"\s*)?(?P<b>{_NAME})\s*(?:<<.{{1,80}}?>>|#\S+)?\s*(?::\s*(?P<label>.{{0,2000}}))?"
+)
+_PASSED = re.compile(
+    r"@|!|skinparam|scale|hide|show|title|caption|header|footer|sprite|allow_?mixing|(?:left to right|top to bottom) "
+    r"direction|SHOW_|HIDE_|LAYOUT_|UpdateElementStyle|AddElementTag|AddRelTag|Lay_|\}\s*$|note .*:",
+    re.IGNORECASE,
+)
+_BLOCKS = re.compile(r"(note|legend|skinparam|header|footer|title|<style>)\b", re.IGNORECASE)
+_ENDS = re.compile(r"end ?(?:note|legend|header|footer|title)|</style>|\}", re.IGNORECASE)
+_OTHER = re.compile(
+    r"^[ \t]*(?:participant|activate|autonumber|class|state|object|start$|:.*;$|\[\*\])", re.MULTILINE
+)
+_COMMENT = re.compile(r"/'(?>[^']|'(?!/))*+'/")
+_MARKS = re.compile(r"</?[a-zA-Z$&][^>]{0,60}>|\*\*|__|~~")
+
+
+def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
+    """Gives the drawing that a text describes.
+
+    Raises
+    ------
+    InputError
+        It is a diagram of another kind, or nothing in it can be read. What else cannot be read is in `unread`.
+    """
+    if other := _OTHER.search(text):
+        line = first_line + text.count("\n", 0, other.start())
+        raise InputError.single(
+            file, "the PlantUML diagram shows no machines", "draw a deployment diagram", line
+        )
+    return _Reading(file).read(_lines(text, first_line))
+
+
+def _lines(text: str, first: int) -> Iterator[tuple[int, str]]:
+    """The statements with their lines; comments, notes and styles are none."""
+    text = _COMMENT.sub(lambda comment: "\n" * comment[0].count("\n"), text)
+    inside = False
+    for number, line in enumerate(text.split("\n"), first):
+        line = line.strip()
+        if inside:
+            inside = not _ENDS.match(line)
+        elif (block := _BLOCKS.match(line)) and (line.endswith("{") or line == block[0] or _over_lines(line)):
+            inside = True
+        elif line and not line.startswith("'"):
+            yield number, line[:4_000]
+
+
+def _over_lines(line: str) -> bool:
+    return line.startswith(("note", "legend")) and ":" not in line and not line.startswith('note "')
+
+
+class _Reading:
+    def __init__(self, file: str) -> None:
+        self.file = file
+        self.boxes: dict[str, Node | Subgraph] = {}
+        self.edges: list[Edge] = []
+        self.unread: list[Problem] = []
+        self.around: list[str] = []
+
+    def read(self, lines: Iterator[tuple[int, str]]) -> Flowchart:
+        for number, line in lines:
+            if line.startswith("}"):
+                self.around = self.around[:-1]
+            elif arrow := _ARROW.fullmatch(line):
+                self.arrow(arrow, number)
+            elif _PASSED.match(line):
+                continue
+            elif macro := _MACRO.fullmatch(line):
+                self.macro(macro, number)
+            elif (box := _BOX.fullmatch(line)) and (box["kind"] or box["name"] or "").strip():
+                label = "\n".join(self.text_of(lines)) if box["open"] == "[" else ""
+                self.box(box, label, number)
+            else:
+                message = f"unrecognised PlantUML statement {line[:40]!r}"
+                self.unread.append(Problem(self.file, number, 0, message))
+        nodes = tuple(box for box in self.boxes.values() if isinstance(box, Node))
+        frames = tuple(box for box in self.boxes.values() if isinstance(box, Subgraph))
+        return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).whole(self.file)
+
+    def text_of(self, lines: Iterator[tuple[int, str]]) -> Iterator[str]:
+        """The lines of a label that stands in brackets below its box."""
+        for _, line in lines:
+            if line.endswith("]"):
+                yield line[:-1]
+                return
+            if not re.fullmatch(r"[-=_.]{2,}", line):
+                yield line
+
+    def box(self, found: re.Match[str], label: str, line: int) -> None:
+        name, other = found["name"] or "", found["as"] or ""
+        id_, title = (name, other) if other[:1] in '"[' and other else (other or name, name)
+        kind = found["kind"] or ""
+        stereotype = "\n".join(re.findall(r"<<\s*([^$>]{1,60}?)\s*>>", found["rest"] or ""))
+        said = "\n".join(filter(None, (label or _plain(title), stereotype)))
+        self.add(_id(id_) or f"{kind}-{line}", said, line, frame=found["open"] == "{")
+
+    def macro(self, found: re.Match[str], line: int) -> None:
+        """A box or an arrow of the standard library: its first words are names, the others say what it is."""
+        given = [one[1] or one[2].strip() for one in _GIVEN.finditer(found["given"])]
+        if re.match(r"(?:Bi)?Rel", found["macro"]) and len(given) > 1:
+            both = found["macro"].startswith("Bi")
+            self.edges.append(
+                Edge(_id(given[0]), _id(given[1]), _plain("\n".join(given[2:3])), both, line=line)
+            )
+        elif given:
+            label = "\n".join(_plain(one) for one in given[1:] if one) or given[0]
+            self.add(_id(given[0]), label, line, frame=bool(found["open"]))
+
+    def add(self, id_: str, label: str, line: int, *, frame: bool = False) -> None:
+        parent = self.around[-1] if self.around else ""
+        kind = Subgraph if frame else Node
+        if frame or id_ not in self.boxes:
+            self.boxes[id_] = kind(id_, label or id_, parent if parent != id_ else "", line)
+        if frame:
+            self.around.append(id_)
+
+    def arrow(self, found: re.Match[str], line: int) -> None:
+        ends = [_id(found["a"]), _id(found["b"])]
+        for end, written in zip(ends, (found["a"], found["b"]), strict=True):
+            if end not in self.boxes:
+                self.add(end, _plain(written), line)
+        left, right = found["arrow"][:1] == "<", found["arrow"][-1:] == ">"
+        a, b = reversed(ends) if left and not right else ends
+        label = _plain("\n".join(filter(None, (found["label"], found["one"], found["other"]))))
+        self.edges.append(Edge(a, b, label, left and right, "." in found["arrow"], line))
+
+
+def _id(name: str) -> str:
+    """A name without the marks of its shape: ``[etcd]``, ``:admin:``, ``() api`` and ``"etcd"`` are names too."""
+    return re.sub(r"^\(\)\s*", "", name).strip('"[]():').strip()
+
+
+def _plain(text: str) -> str:
+    """A label as a person reads it."""
+    return _MARKS.sub("", _id(text).replace("\\n", "\n").replace("\\l", "\n")).strip()

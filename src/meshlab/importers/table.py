@@ -1,0 +1,363 @@
+"""The notations that designs come in and go out in, and a design read from files in whichever they are."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from meshlab.importers.configs.cluster_api import ClusterApi
+from meshlab.importers.configs.inventory import SUFFIXES, Inventory
+from meshlab.importers.configs.kubectl import (
+    Kubectl,
+    intact_export,
+    left_out_releases,
+    stated_snapshot,
+    unrendered,
+    unrendered_error,
+)
+from meshlab.importers.configs.kubernetes.gitops import (
+    KUSTOMIZATION_FILES,
+    kustomization_record,
+    resolve_tree,
+)
+from meshlab.importers.configs.omni_classes import OmniClasses
+from meshlab.importers.configs.omni_template import OmniTemplate
+from meshlab.importers.configs.talconfig import Talconfig
+from meshlab.importers.configs.talos_config import TalosConfig
+from meshlab.importers.configs.terraform import Terraform
+from meshlab.importers.configs.terraform_source import VALUES, TerraformSource, configuration_at
+from meshlab.importers.configs.topf import Topf
+from meshlab.importers.diagrams.importer import Drawn
+from meshlab.importers.extend import extended
+from meshlab.importers.folders import manifest_files
+from meshlab.importers.format_hints import (
+    CLUSTER_HINT,
+    is_drawing,
+    is_for_people,
+    is_helm_values,
+    is_spec,
+    looks_like,
+)
+from meshlab.importers.graphml import to_graphml
+from meshlab.importers.interface import Exporter, Imported, Importer
+from meshlab.importers.node_link import to_node_link
+from meshlab.importers.partial_spec import Stated, few_enough, merge
+from meshlab.importers.possible import possible
+from meshlab.importers.to_mermaid import to_mermaid
+from meshlab.model.components import Application, Machine, Workload
+from meshlab.model.errors import InputError
+from meshlab.model.parsing import JSON, Limits, beyond, read_bytes, read_text
+from meshlab.model.parsing.table import decode_table
+from meshlab.model.sanitize import listed
+from meshlab.model.scope import WORKLOADS
+from meshlab.model.snapshot import Record
+from meshlab.model.snapshot.files import is_snapshot_source, read_snapshot, snapshot_of
+from meshlab.model.snapshot.files.export import Export
+from meshlab.model.snapshot.files.kubectl import HELM_HINT
+from meshlab.model.spec.load import parse
+from meshlab.model.spec.write import dump
+from meshlab.model.topology import Topology
+
+IMPORTERS: tuple[Importer, ...] = (
+    OmniTemplate(),
+    OmniClasses(),
+    Talconfig(),
+    Topf(),
+    ClusterApi(),
+    TalosConfig(),
+    Terraform(),
+    TerraformSource(),
+    Kubectl(),
+    Inventory(),
+    Drawn(),
+)
+"""Asked in this order; the first that recognises a file reads it."""
+EXPORTERS: dict[str, Exporter] = {
+    "node-link": to_node_link,
+    "mermaid": to_mermaid,
+    "graphml": to_graphml,
+    "yaml": dump,
+}
+
+DRAWING = Limits(size=2.0**18)
+"""A design is drawn by hand: what is larger is something else."""
+
+
+def import_design(
+    *files: str | Path,
+    said_as: Mapping[str, str] | None = None,
+    beside: Sequence[Stated] = (),
+    path: str | Path | None = None,
+    base: Topology | None = None,
+) -> Imported:
+    """Gives the topology that design documents describe together, each in the notation that it is in.
+
+    Parameters
+    ----------
+    files
+        One or more; where two disagree the earlier one is taken, and a gap says so.
+    said_as
+        What parts of the documents are that do not tell it, by their names there: ``{"lb": "load-balancer"}``.
+    beside
+        What is stated elsewhere, by a running cluster for instance; where a file says another thing, this is taken.
+    path
+        The first file, for callers that pass it by keyword.
+    base
+        A topology to add workloads to; see `extended`. A spec among the files has the same effect.
+
+    Raises
+    ------
+    InputError
+        A file cannot be read, is in no notation that is known, or nothing can be made of what it says.
+    """
+    if path is not None:
+        files = (path, *files)
+    sources = _Sources(said_as or {}, base)
+    read = sources.read(files)
+    _of_one_cluster(read)
+    for file, one in read.items():
+        few_enough([len(one.of(Machine))], file)
+    stated = merge([*beside, *(one for one in read.values() if one != Stated())])
+    if sources.base is not None:
+        before = Imported.of(sources.base).gaps
+        imported = Imported.of(extended(sources.base, stated))
+        return Imported(imported.topology, tuple(sorted(set(imported.gaps) - set(before), key=str)))
+    if not stated.of(Machine):
+        passed = left_out_releases(sources.releases) if sources.releases else "; ".join(stated.left_out[:3])
+        raise InputError.single(
+            str(next(iter(files), "--live")),
+            f"no machines found in the imported files{f' ({passed})' * bool(passed)}",
+            "add a file that lists them, such as your spec, a cluster template or `kubectl get nodes -o json`, "
+            f"or {CLUSTER_HINT}",
+        )
+    origin = ", ".join(str(file) for file in files)
+    few_enough([len(stated.of(Machine))], origin or "--live")
+    topology = possible(stated, stated.name or _name(Path(next(iter(files), "")).stem), origin)
+    return Imported.of(topology, stated.questions)
+
+
+def _of_one_cluster(read: Mapping[str, Stated]) -> None:
+    """Refuses files that are of several clusters: each names its own, and has a control plane."""
+    named = {
+        one.name: file
+        for file, one in read.items()
+        if one.name and any(part.get("role") == "control-plane" for part in one.of(Machine))
+    }
+    if len(named) > 1:
+        root = os.path.commonpath([Path(file).absolute().parent for file in named.values()])
+        said = ", ".join(f"{name} ({os.path.relpath(file, root)})" for name, file in named.items())
+        raise InputError.single(
+            next(iter(read)), f"the files describe {len(named)} clusters: {said}", "import each separately"
+        )
+
+
+def notation_of(file: str | Path) -> str:
+    """Gives the notation that a file is in, as a person would say it; nothing where it is in none that is known."""
+    if is_snapshot_source(file):
+        return "an archive, such as a snapshot or a support bundle"
+    text = read_text(file, JSON)
+    found = _importer(str(file), text)
+    return "" if is_spec(text) or (isinstance(found, Drawn) and not is_drawing(text)) else found.name
+
+
+def _importer(file: str, text: str) -> Importer:
+    """The first that recognises a file; `Drawn` takes every text."""
+    if re.match(r'\s*\{\s*"(?:apiVersion|kind)"', text) and Kubectl().recognises(file, text):
+        return Kubectl()  # spares a large dump the searches of the other importers
+    written = is_for_people(file, text)
+    return next(
+        one for one in IMPORTERS if (isinstance(one, Drawn) or not written) and one.recognises(file, text)
+    )
+
+
+class _Sources:
+    """Reads the inputs of one import. The files of a Terraform module belong together, as do all Kubernetes objects."""
+
+    def __init__(self, said_as: Mapping[str, str], base: Topology | None) -> None:
+        self.said_as, self.base = said_as, base
+        self.stated: dict[str, Stated] = {}
+        self.releases: list[Record] = []
+        """The Helm releases and overlays that were not rendered."""
+        self._exports: list[Export] = []
+        self._folder_exports: list[Export] = []
+        self._definitions: dict[str, dict[str, str]] = {}
+        """For each folder, the text of the talconfig, topf and Omni template files in it."""
+
+    def read(self, files: Sequence[str | Path]) -> dict[str, Stated]:
+        source = TerraformSource(tuple(str(file) for file in files if str(file).endswith(VALUES)))
+        captures = [file for file in map(str, files) if is_snapshot_source(file)]
+        name = ""
+        for file in map(str, files):
+            if file in captures:
+                if file == captures[0]:
+                    name = self._captures(captures)
+            elif folder := configuration_at(file):
+                if str(folder) not in self.stated:
+                    self.stated[str(folder)] = source.folder(folder)
+            elif os.path.isdir(file):  # noqa: PTH112 - never raises
+                self._folder(file)
+            elif file.lower().endswith(SUFFIXES):
+                self.stated[file] = Inventory().read(decode_table(read_bytes(file), file), file, {})
+            elif file not in source.values:
+                self._file(file, _text(file), alone=len(files) == 1)
+        if self._exports:
+            self._kubernetes(name)
+        self._cluster_definitions()
+        return self.stated
+
+    def _add(self, export: Export) -> None:
+        self._exports.append(export)
+        self.stated[export.file] = Stated()  # keeps the file's place in the order of precedence
+
+    def _captures(self, paths: list[str]) -> str:
+        """Read snapshots, bundles and dumps together, and return the name of their cluster."""
+        snapshot = read_snapshot(*paths)
+        records = [*snapshot, *snapshot.superseded]
+        self._add(Export(paths[0], records, reads=list(snapshot.reads), notes=list(snapshot.source_notes)))
+        return snapshot.name
+
+    def _kubernetes(self, name: str) -> None:
+        manifests = [
+            record for export in self._folder_exports for record in export.records if not record.live
+        ]
+        resolved = resolve_tree(manifests)
+        for export in self._folder_exports:
+            export.records = [kept for record in export.records if (kept := resolved.get(record, record))]
+        snapshot = snapshot_of(self._exports, name)
+        self.releases = unrendered(snapshot)
+        stated = stated_snapshot(snapshot)
+        # A repository is still worth importing for its machines. A release that was named on its own is not.
+        if self.releases and not self._folder_exports and not (stated.of(Application) or stated.of(Workload)):
+            raise unrendered_error(self.releases)
+        self.stated[self._exports[0].file] = stated
+
+    def _cluster_definitions(self) -> None:
+        """Read the cluster definitions that were found in folders, unless another input lists the machines."""
+        needed = self.base is None and not any(one.of(Machine) for one in self.stated.values())
+        for folder, texts in self._definitions.items():
+            if needed:
+                self.stated |= _one_cluster_in(folder, texts)
+                continue
+            for file in texts:
+                path = os.path.relpath(file, folder)
+                note = f"{path}: another input lists the machines; name the file to import it"
+                self.stated.setdefault(file, Stated(left_out=(note,)))
+
+    def _file(self, file: str, text: str, *, alone: bool = False) -> None:
+        if is_spec(text) and not alone and self.base is None and not is_for_people(file, text):
+            self.base = parse(text, file)
+        elif not alone and (not text.strip() or re.fullmatch(r"No resources found.*\s*", text)):
+            self.stated[file] = Stated(left_out=(f"{Path(file).name}: the file is empty",))
+        elif isinstance(_importer(file, text), Kubectl):
+            self._add(intact_export(text, file))
+        else:
+            self.stated[file] = stated_in(text, file, self.said_as)
+
+    def _folder(self, folder: str) -> None:
+        skipped: dict[str, list[str]] = {}
+        unreadable = []
+        before = len(self.stated)
+        for file in list(manifest_files(folder)):
+            try:
+                reason = self._folder_file(file, folder)
+            except InputError as error:
+                reason = "; ".join(filter(None, (error.problems[0].message, error.problems[0].hint)))
+                unreadable.append(os.path.relpath(file, folder))
+            if reason:
+                skipped.setdefault(reason, []).append(os.path.relpath(file, folder))
+        notes = tuple(
+            f"{names[0]}{f' and {len(names) - 1} more' * (len(names) > 1)}: {why}"
+            for why, names in skipped.items()
+        )
+        if len(self.stated) == before and folder not in self._definitions:
+            message = "the folder has no Terraform configuration, cluster definition or Kubernetes objects"
+            raise InputError.single(folder, message, "; ".join(notes[:3]) or "name the files to import")
+        gap = f"{WORKLOADS}: files that may define pods could not be read ({listed(unreadable, 3)})"
+        self.stated[folder] = Stated(left_out=notes, doubts=(gap,) if unreadable else ())
+
+    def _folder_file(self, file: str, folder: str) -> str:
+        """Read one file of a folder, and return the reason if it is skipped."""
+        text = _text(file)
+        found = _importer(file, text)
+        if Path(file).name in KUSTOMIZATION_FILES and "kustomize.toolkit.fluxcd.io/" not in text:
+            export = Export(file, [kustomization_record(text, file, folder)])
+        elif isinstance(found, Kubectl):
+            export = intact_export(text, file)
+        elif is_helm_values(file, text):
+            return f"the file looks like Helm values; {HELM_HINT}"
+        elif isinstance(found, OmniClasses):
+            self._file(file, text)
+            return ""
+        elif isinstance(found, Talconfig | Topf | OmniTemplate):
+            self._definitions.setdefault(folder, {})[file] = text
+            return ""
+        else:
+            return (
+                "not a manifest" if isinstance(found, Drawn) else f"{found.name}; name the file to import it"
+            )
+        self._add(export)
+        self._folder_exports.append(export)
+        return ""
+
+
+def _one_cluster_in(folder: str, texts: Mapping[str, str]) -> dict[str, Stated]:
+    """Read the cluster definitions of a repository. Files of one name in one directory describe the same cluster."""
+    read: dict[str, Stated] = {}
+    errors = []
+    for file, text in texts.items():
+        try:
+            read[file] = stated_in(text, file)
+        except InputError as error:
+            errors.append(error)
+            read[file] = Stated(left_out=(f"{os.path.relpath(file, folder)}: {error.problems[0].message}",))
+    clusters = {(one.name, Path(file).parent): file for file, one in read.items() if one.of(Machine)}
+    if errors and not clusters:
+        raise errors[0]
+    if len(clusters) > 1:
+        names = (
+            f"{name or 'unnamed'} ({os.path.relpath(file, folder)})" for (name, _), file in clusters.items()
+        )
+        example = f"meshlab import {next(iter(clusters.values()))} FOLDER"
+        hint = f"name one of these files and the folder with its manifests: `{example}`"
+        raise InputError.single(folder, f"defines {len(clusters)} clusters: {listed(names)}", hint)
+    return read
+
+
+def _text(file: str) -> str:
+    return read_text(file, JSON).removeprefix("\ufeff").replace("\r\n", "\n")
+
+
+def stated_in(text: str, file: str, said_as: Mapping[str, str] | None = None) -> Stated:
+    """Gives what a text states, in whichever notation it is; `file` is what messages call it.
+
+    Raises
+    ------
+    InputError
+        It is in no notation that is known, or nothing can be made of it.
+    """
+    if is_helm_values(file, text):
+        raise InputError.single(
+            file, "the file looks like Helm values, which cannot be imported", HELM_HINT, 1
+        )
+    found = _importer(file, text)
+    if isinstance(found, OmniTemplate) and OmniClasses().recognises(file, text):
+        return merge(one.read(text, file, {}) for one in (found, OmniClasses()))
+    if isinstance(found, Drawn):
+        what, hint = ("", "") if is_for_people(file, text) else looks_like(text)
+        if what:
+            known = f"known: {', '.join(importer.name for importer in IMPORTERS)}"
+            if hint != CLUSTER_HINT:
+                hint = "; ".join(filter(None, (hint, known)))
+            message = f"the file looks like {what}, which cannot be imported"
+            raise InputError.single(file, message, hint, 1)
+        if len(text) > DRAWING.raised().size:
+            raise beyond(file, "is too large to import as a diagram", "size")
+    return found.read(text, file, said_as or {})
+
+
+def _name(stem: str) -> str:
+    """A name for the cluster: the file's, unless that is a number or a digest."""
+    words = re.sub(r"[^A-Za-z0-9]+", "-", stem).strip("-").lower()
+    return words[:63] if re.fullmatch(r"[a-z][a-z-]*\d*", words) else "imported"

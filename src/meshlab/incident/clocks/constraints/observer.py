@@ -1,0 +1,39 @@
+"""Our own observer: it asks all the time, so it sees soon after that a machine booted or that somebody leads."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from meshlab.incident.clocks.constraints.elections import leads
+from meshlab.incident.clocks.constraints.interface import Witness
+from meshlab.incident.clocks.observations import Ledger, Moment
+from meshlab.incident.clocks.streams import Stream
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.timestamps import DAY_S
+
+ASKS_S = 10.0
+"""It asks every machine within this time, unless the machine is unresponsive."""
+
+
+class Observer(Witness):
+    """A machine boots before its boot id is seen, a member leads before it is told to; the journal says when it was."""
+
+    kinds = ("booted", "sample")
+
+    def __init__(self) -> None:
+        self._terms: dict[Stream, int] = {}
+
+    def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
+        answer = said.fields.get("answer")
+        if not isinstance(answer, Mapping):
+            boot = said.fields.get("boot") or said.fields.get("boot_id")
+            if boot and said.kind == "booted":
+                ledger.begun((f"boot {boot}",), 0, at)
+            return
+        if answer.get("boot_id"):
+            ledger.begun((f"boot {answer['boot_id']}",), 1, at, DAY_S)
+        term, leader = answer.get("term"), str(answer.get("leader") or "0").lstrip("0")
+        if isinstance(term, int) and leader:
+            before = self._terms.get(at.stretch.stream, term)
+            self._terms[at.stretch.stream] = term
+            ledger.begun(leads("etcd", leader, term), 1, at, ASKS_S if before < term else DAY_S)

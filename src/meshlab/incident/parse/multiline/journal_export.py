@@ -1,0 +1,59 @@
+"""The journal's export format: an entry is lines of ``KEY=value``, up to an empty one; a value may be binary.
+
+After systemd's docs/JOURNAL_EXPORT_FORMATS.md: a value with line ends or unprintable bytes stands behind a line with
+its key alone, as a little-endian 64-bit length, the bytes and a line end.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from meshlab.incident.parse.multiline.interface import Block, Record
+
+_KEY = re.compile(r"[A-Z_][A-Z0-9_]*(?==|$)")
+_BEGIN = re.compile(r"__?[A-Z][A-Z_]*=|(?:MESSAGE|PRIORITY|SYSLOG_[A-Z]+)=")
+_MOST = 1 << 26
+_CONTROL = bytes(range(32))
+
+
+class Entry(Block):
+    """An entry of the journal, from its first line."""
+
+    raw = True
+
+    def __init__(self, text: str) -> None:
+        super().__init__(text)
+        self._item: dict[str, object] = {}
+        self._binary, self._bytes = "", b""
+        self._continues(text)
+
+    def _continues(self, text: str) -> object:
+        if self._binary:
+            self._bytes += text.encode("utf-8", "surrogateescape") + b"\n"
+            self._end_binary()
+        elif (key := _KEY.match(text)) is None:
+            return False
+        elif key.end() == len(text):
+            self._binary, self._bytes = text, b""
+        else:
+            self._item[key[0]] = text[key.end() + 1 :]
+        return True
+
+    def _end_binary(self) -> None:
+        size = int.from_bytes(self._bytes[:8], "little")
+        if len(self._bytes) > 8 and size > _MOST:  # no length: an editor or a terminal has spoiled it
+            value = self._bytes.lstrip(_CONTROL).rstrip(b"\n")
+        elif len(self._bytes) > 8 + size:
+            value = self._bytes[8 : 8 + size]
+        else:
+            return
+        self._item[self._binary], self._binary = value.decode("utf-8", "replace"), ""
+
+    def records(self) -> Iterator[Record]:
+        yield Record(0, len(self._lines), item=self._item)
+
+
+def begin_entry(text: str) -> Entry | None:
+    """Gives the entry that a line begins: its first field is the journal's own."""
+    return Entry(text) if _BEGIN.match(text) else None

@@ -1,0 +1,58 @@
+"""Records of two lines: a date above what it dates, as Omni's pages are copied, and the events of talosctl."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from meshlab.incident.parse.multiline.interface import Block, Record
+
+_DATE = re.compile(r"\d\d/\d\d/\d{4},? \d\d?:\d\d:\d\d$")
+_HEADINGS = re.compile(r"NODE +ID +EVENT +(?:ACTOR +)?SOURCE +MESSAGE$")
+_EVENT = re.compile(r"(?:(\S+) +)?([0-9a-v]{20}) +(talos/runtime/\S+)(?: +(.*))?$")
+_GAP = re.compile(r" {2,}")
+
+
+class Dated(Block):
+    """A date on a line of its own, and the line below it."""
+
+    def _continues(self, text: str) -> object:
+        return len(self._lines) == 1 and text.strip() and not _DATE.match(text)
+
+    def records(self) -> Iterator[Record]:
+        date, *text = self._lines
+        yield Record(0, len(self._lines), cells={"date": date, "dated": text[0] if text else ""})
+
+
+class Events(Block):
+    """What ``talosctl events`` prints: node, id and type, and below them who asked, the source and the message.
+
+    Until Talos 1.1 all of it was on one line.
+    """
+
+    def _continues(self, text: str) -> object:
+        above = _EVENT.match(self._lines[-1])
+        return (above and not above[4] and text.strip()) or _EVENT.match(text) or _HEADINGS.match(text)
+
+    def records(self) -> Iterator[Record]:
+        for number, line in enumerate(self._lines):
+            event = _EVENT.match(line)
+            if event is None:
+                if _HEADINGS.match(line):
+                    yield Record(number, 1)
+                continue
+            below = self._lines[number + 1] if number + 1 < len(self._lines) else ""
+            two = not event[4] and bool(below) and not _EVENT.match(below)
+            rest = below if two else event[4] or ""
+            parts = [part for part in _GAP.split(rest.strip()) if part]
+            actor = parts.pop(0) if two and not rest.startswith(" ") and len(parts) > 1 else ""
+            cells = {"node": event[1] or "", "id": event[2], "event": event[3], "actor": actor}
+            cells |= {"source": parts[0] if parts else "", "message": "  ".join(parts[1:])}
+            yield Record(number, 1 + two, cells=cells)
+
+
+def begin_two_lines(text: str) -> Dated | Events | None:
+    """Gives the record whose first line this is."""
+    if _DATE.match(text):
+        return Dated(text)
+    return Events(text) if _EVENT.match(text) or _HEADINGS.match(text) else None

@@ -1,0 +1,143 @@
+"""Classify log messages with the pattern tables in ``data/messages``, and normalize log levels."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, cached_property, lru_cache
+from typing import Any, NamedTuple
+
+from meshlab.model.parsing import parse_yaml
+from meshlab.model.spec.bundled import data_file
+
+_NOT_SURE = re.compile(r"\\[A-Za-z]|\[\^?\]?(?:\\.|[^\]])*\]|(?:\\.|[^\\])(?=[?*{])|\{[^}]*\}|[.^$?*+]")
+_GROUP = re.compile(r"\((?:\\.|\[(?:\\.|[^\]])*\]|[^()\[\\])*\)")
+
+
+class Meaning(NamedTuple):
+    """What a message means: its kind, its severity where the level does not say it, and what it names."""
+
+    kind: str = ""
+    severity: str = ""
+    fields: Mapping[str, Any] = {}
+
+
+NO_MEANING = Meaning()
+MOST_READ = 8_000
+"""Characters of a message that are searched: its beginning and its end, where errors stand."""
+
+
+_LEVEL_NAMES = {
+    "debug": "d dbg dbug debg debug trc trce trace",
+    "info": "i inf info",
+    "notice": "n not ntc notice",
+    "warning": "w wrn warn warning",
+    "error": "e err eror erro error",
+    "critical": "c crit critical alert emerg f fat ftl fatal panic dpanic",
+}
+_LEVELS = {name: level for level, names in _LEVEL_NAMES.items() for name in names.split()}
+_compiled = cache(lambda pattern: re.compile(pattern, re.S))
+
+
+def level_of(name: str, default: str = "") -> str:
+    """Return the standard level for a logger's own name, such as ``WRN``; if unknown, `default` or else `name`."""
+    return _LEVELS.get(name.lower()) or default or name
+
+
+def integer_or_text(text: str) -> str | int:
+    """Convert a short run of digits to an integer. Longer ones are identifiers."""
+    return int(text) if len(text) < 16 and text.isascii() and text.isdigit() else text
+
+
+class Words:
+    """Classifies the messages of one program. Patterns are loaded and compiled on first use.
+
+    Parameters
+    ----------
+    table
+        ``FILE.SECTION`` in ``data/messages``, or rows of pattern, kind and level. The first match wins.
+    convert
+        Converts the named groups of a match to fields.
+
+    Notes
+    -----
+    A pattern is tried only if its longest literal (outside groups) occurs in the message, so every pattern should have
+    one. The candidates are cached for all messages that differ only in hexadecimal digits.
+    """
+
+    def __init__(
+        self, table: str | Sequence[tuple[str, str, str]], convert: Callable[[str], Any] = integer_or_text
+    ) -> None:
+        self._table, self._convert = table, convert
+        self._meaning = lru_cache(5_000)(self._match)
+        self._candidates = lru_cache(2_000)(self._find_candidates)
+
+    @cached_property
+    def rows(self) -> Sequence[tuple[str, str, str]]:
+        """The pattern, kind and level of each row."""
+        if not isinstance(self._table, str):
+            return self._table
+        file, section = self._table.split(".")
+        return [
+            (re.sub(r"%\{(\w+)\}", lambda name: _load("fragments")[name[1]], "".join(parts)), kind, level)
+            for kind, level, *parts in _load(file)[section]
+        ]
+
+    @cached_property
+    def _literals(self) -> list[tuple[str, int]]:
+        return [
+            (_without_numbers(text), n) for n, row in enumerate(self.rows) for text in plain_texts(row[0])
+        ]
+
+    def of(self, message: str) -> Meaning:
+        """Return the meaning of a message. Its kind is empty if no pattern matches."""
+        if len(message) > MOST_READ:
+            message = f"{message[: MOST_READ // 2]} … {message[-MOST_READ // 2 :]}"
+        return self._meaning(message)
+
+    def _match(self, message: str) -> Meaning:
+        for pattern, kind, level in self._candidates(_without_numbers(message)):
+            if match := pattern.search(message):
+                fields = {key: self._convert(value) for key, value in match.groupdict().items() if value}
+                return Meaning(kind, level, fields)
+        return NO_MEANING
+
+    def _find_candidates(self, message: str) -> list[tuple[re.Pattern[str], str, str]]:
+        rows = dict.fromkeys([self.rows[n] for literal, n in self._literals if literal in message])
+        return [(_compiled(pattern), kind, level) for pattern, kind, level in rows]
+
+
+@cache
+def _load(name: str) -> Any:
+    return parse_yaml(data_file(f"messages/{name}.yaml").read_text(encoding="utf-8"), name)
+
+
+def _without_numbers(text: str) -> str:
+    return text.encode("utf-8", "replace").translate(None, b"0123456789abcdef").decode()
+
+
+FAILURES = Words("go.errors")
+"""Network, TLS and system errors, whichever program reports them."""
+
+
+def plain_texts(pattern: str) -> list[str]:
+    """Gives, for each alternative of a pattern, the longest text that stands in whatever it matches.
+
+    Examples
+    --------
+    >>> plain_texts(r"(?P<member>[0-9a-f]+) lost leader (?P<old>\\w+) at term \\d+|no leaders? here")
+    [' lost leader ', 'no leader']
+    """
+    found = []
+    for one in _without_groups(pattern).split("|"):
+        sure = re.sub(r"\\(.)", r"\1", _NOT_SURE.sub("\0", one))
+        found.append(max(sure.split("\0"), key=len))
+    return found
+
+
+def _without_groups(pattern: str) -> str:
+    """Gives a pattern without what stands in brackets: that may be an alternative, or not be there at all."""
+    before, pattern = "", re.sub(r"\\[\\|]", "\0", pattern)
+    while before != pattern:
+        before, pattern = pattern, _GROUP.sub("\0", pattern)
+    return pattern

@@ -1,0 +1,247 @@
+"""The diagnosis of imported logs as entries, shared by the terminal, the report and the notebook."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from meshlab.incident.detect.formatting import counted, first, short
+from meshlab.incident.report.from_logs.summary import (
+    MIN_PROBABILITY,
+    STATUS,
+    Summary,
+    Times,
+    cause_line,
+    seconds,
+    selected,
+)
+from meshlab.model.units import duration
+
+MAX_QUOTE = 600
+_FURTHER_QUOTES = 4
+_CHECKED = {
+    "deployment": "Deployments",
+    "statefulset": "StatefulSets",
+    "daemonset": "DaemonSets",
+    "apiserver": "API servers",
+    "autopilot": "Vault Raft members",
+    "etcd": "etcd members",
+    "seal": "Vault servers",
+    "machine": "Talos machines",
+}
+_REASONS = {"node-specific": "not on its peers: ", "background": ""}
+
+
+class Quote(NamedTuple):
+    """An original log line, with secrets masked, and its ``file:line``."""
+
+    place: str
+    text: str
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A statement with the places it cites, the lines it quotes and commands to paste."""
+
+    text: str
+    evidence: tuple[str, ...] = ()
+    quotes: tuple[Quote, ...] = ()
+    commands: tuple[str, ...] = ()
+
+
+class Step(NamedTuple):
+    """A recommended action of kind ``now``, ``never`` or ``tell apart``."""
+
+    kind: str
+    text: str
+    reason: str = ""
+    commands: tuple[str, ...] = ()
+
+
+def state(summary: Summary) -> list[Entry]:
+    """Return the state at capture: the totals, then each failing check."""
+    capture, times = summary["capture"], Times(summary)
+    checks = capture["checks"]
+    if not checks:
+        return [Entry("unknown: the files contain no node, service or pod status")]
+    totals = []
+    for kind in dict.fromkeys(check["kind"] for check in checks):
+        own = [bool(check["healthy"]) for check in checks if check["kind"] == kind]
+        groups = (one for one in summary["members"] if one["group"] == ("vault" if kind == "seal" else kind))
+        count = max(len(own), sum(len(one["voters"]) + len(one["learners"]) for one in groups))
+        unknown = f" ({count - len(own)} without a status)" if count > len(own) else ""
+        totals.append(f"{sum(own)}/{count} {_CHECKED.get(kind, kind + 's')}{unknown}")
+    at = f" ({times(capture['at'])} UTC)" if capture["at"] else ""
+    entries = [Entry(f"{', '.join(totals)} healthy at capture{at}")]
+    for check in (check for check in checks if check["healthy"] is False):
+        node = f" on {check['node']}" if check["node"] and check["node"] not in check["name"] else ""
+        since = f" since {times(check['since'])}" if check["since"] else ""
+        text = f"{check['kind']} {check['name']}{node}{since}: {excerpt(check['status'], 200)}"
+        entries.append(Entry(text, tuple(check["proof"][:1])))
+    return entries
+
+
+def coverage(summary: Summary) -> list[Entry]:
+    """Return what the state at capture covers, then each gap. Stores of earlier releases do not record this."""
+    scope = summary["capture"].get("coverage")
+    if not scope:
+        return []
+    entries = [Entry(f"unknown: {excerpt(gap, 300)}") for gap in scope["gaps"]]
+    if scope["covered"]:
+        rest = f". Not checked: {', '.join(scope['not_covered'])}" if scope["not_covered"] else ""
+        entries.insert(0, Entry("; ".join(scope["covered"]) + rest))
+    return entries
+
+
+def members(summary: Summary) -> list[Entry]:
+    """Return the last known Raft members and Vault seal states."""
+    entries, times = [], Times(summary)
+    for group in summary["members"]:
+        voters = group["voters"]
+        text = f"{group['group']}: {counted(len(voters), 'voter')} ({', '.join(voters)}), quorum {len(voters) // 2 + 1}"
+        text += f"; learners: {', '.join(group['learners'])}" if group["learners"] else ""
+        text += f"; last leader: {group['led_last']}" if group["led_last"] else ""
+        entries.append(Entry(text, tuple(group["proof"][:2])))
+    for seal in summary["seals"]:
+        since = f", first logged at {times(seal['since'])}" if seal["since"] else ""
+        text = f"{seal['server']} {'sealed' if seal['sealed'] else 'unsealed'}{since}"
+        entries.append(Entry(text, tuple(seal["proof"])))
+    return entries
+
+
+def episode_line(summary: Summary, index: int) -> str:
+    """Describe an episode: number, start, duration, outcome and title."""
+    episode = summary["episodes"][index]
+    length = (
+        round(seconds(episode["to"]) - seconds(episode["from"])) if episode["from"] and episode["to"] else 0
+    )
+    when = (Times(summary)(episode["from"]) or "time unknown") + (
+        f" for {duration(length)}" if length else ""
+    )
+    symptom = ", cause unknown" if any(one["role"] == "symptom" for one in episode["causes"][:1]) else ""
+    return f"#{index + 1} {when}, {STATUS[episode['resolved']]}{symptom}: {excerpt(episode['title'], 140)}"
+
+
+def current_episode(summary: Summary) -> list[Entry]:
+    """Return the selected episode, why it has its outcome, and whether its beginning may be lost."""
+    if not (episode := selected(summary)):
+        return [Entry("none found; a fault that logs no warning or error is not ruled out")]
+    why = f" ({episode['resolution']})" if episode["resolution"] else ""
+    entries = [Entry(episode_line(summary, summary["episode"]) + why)]
+    if episode["truncated"]:
+        entries.append(Entry(f"it may have begun earlier: {first(episode['truncated'], 2)} wrapped"))
+    return entries
+
+
+def other_episodes(summary: Summary) -> list[Entry]:
+    """Return the other episodes with their decisive lines: ongoing ones first, then by severity."""
+    others = [(index, one) for index, one in enumerate(summary["episodes"]) if index != summary["episode"]]
+    others.sort(key=lambda pair: (pair[1]["resolved"] is not False, -pair[1]["severity"]))
+    return [
+        Entry(
+            episode_line(summary, index), quotes=tuple(quotes(one["causes"][0])[:1]) if one["causes"] else ()
+        )
+        for index, one in others
+    ]
+
+
+def quotes(cause: Summary) -> list[Quote]:
+    """Return a cause's decisive line, then its other lines. Lines that differ only in digits appear once."""
+    distinct: dict[str, Quote] = {}
+    for line in filter(None, (cause.get("quote"), *cause["for"])):
+        if text := line.get("raw") or line["text"]:
+            distinct.setdefault("".join(filter(str.isalpha, text)), Quote(citation(line), excerpt(text)))
+    return list(distinct.values())
+
+
+def causes(summary: Summary) -> list[Entry]:
+    """Return the selected episode's causes, each with its confidence, the reasons for that, and original lines."""
+    ranked = summary["ranking"]["causes"]
+    decisive = {quote for cause in ranked[:3] for quote in quotes(cause)[:1]}
+    entries = []
+    for rank, cause in enumerate(ranked, 1):
+        if rank <= 3 or cause["probability"] >= MIN_PROBABILITY:
+            reasons, own = "; ".join(cause["confidence_evidence"]), quotes(cause)
+            further = [one for one in own[1 : 1 + _FURTHER_QUOTES] if rank == 1 and one not in decisive]
+            text = f"{rank}. {cause_line(cause, first=rank == 1)}" + (f": {reasons}" if reasons else "")
+            entries.append(Entry(text, quotes=(*own[:1], *further)))
+    return entries
+
+
+def messages(summary: Summary, *, background: bool = False, shown: Iterable[Entry] = ()) -> list[Entry]:
+    """Return the selected episode's unusual message templates, or the `background` ones, except those `shown`."""
+    own = selected(summary).get("anomalies", [])
+    return _templates(
+        summary, [one for one in summary["unexplained"] if one not in own] if background else own, shown
+    )
+
+
+def recent(summary: Summary, shown: Iterable[Entry] = ()) -> list[Entry]:
+    """Return unusual messages from shortly before the capture that are outside the selected episode."""
+    return _templates(summary, summary["recent_errors"], shown)
+
+
+def _templates(summary: Summary, errors: Iterable[Summary], shown: Iterable[Entry]) -> list[Entry]:
+    times, quoted = Times(summary), {quote.place for entry in shown for quote in entry.quotes}
+    entries = []
+    for one in errors:
+        if (place := one["proof"][0]) not in quoted:
+            quoted.add(place)
+            text = _REASONS.get(one["reason"], f"{one['reason']}: ") + counted(one["count"], "line")
+            text += f" from {one['component']}" if one["component"] else ""
+            text += f", first at {times(one['at'])}" if one["at"] else ""
+            entries.append(Entry(text, quotes=(Quote(place, excerpt(one.get("raw") or one["text"])),)))
+    return entries
+
+
+def changes(summary: Summary) -> list[Entry]:
+    """Return what changed just before the selected episode, the latest first."""
+    times = Times(summary)
+    return [
+        Entry(f"{times(one['at']) or 'time unknown'}: {excerpt(one['text'], 240)}", tuple(one["proof"][:1]))
+        for one in sorted(selected(summary).get("changes", ()), key=lambda one: -seconds(one["at"]))
+    ]
+
+
+def steps(ranking: Summary) -> list[Step]:
+    """Return how to confirm the first cause, what to do about it and what to avoid."""
+    found = [
+        Step("tell apart", "distinguish between: " + "; ".join(one["between"]), "", (one["command"],))
+        for one in ranking["decide_by"]
+    ]
+    listed = {one["command"] for one in ranking["decide_by"]}
+    for advice in ranking["advice"]:
+        commands = tuple(one for one in advice.get("commands", ()) if one not in listed)
+        found.append(Step("now", advice["do"], advice["why"], commands))
+        found += [Step("never", advice["never"])] if advice["never"] else []
+    return found
+
+
+def actions(summary: Summary) -> list[Entry]:
+    """Return `steps` as entries. Advice for a resolved episode is marked as such."""
+    prefix = {"now": "if it recurs: "} if selected(summary).get("resolved") else {}
+    return [
+        Entry(
+            prefix.get(one.kind, "") + one.text + (f" ({one.reason})" if one.reason else ""),
+            commands=one.commands,
+        )
+        for one in steps(summary["ranking"])
+    ]
+
+
+def limited(entries: Sequence[Entry], count: int, rest: str = "--json") -> list[Entry]:
+    """Return the first entries, and one that counts the others and names where to find them."""
+    if len(entries) <= count + 1:
+        return list(entries)
+    return [*entries[:count], Entry(f"and {len(entries) - count} more: see {rest}")]
+
+
+def citation(line: Summary) -> str:
+    """Return ``file:line``, or only the file if the line is unknown."""
+    return f"{line['file']}:{line['line']}" if line["line"] else str(line["file"])
+
+
+def excerpt(text: str, width: int = MAX_QUOTE) -> str:
+    """Return text on one line. A long text loses its middle, since wrapped errors end with their reason."""
+    return short(text, width)

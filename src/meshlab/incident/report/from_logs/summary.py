@@ -1,0 +1,193 @@
+"""Accessors and one-line descriptions for the summary of imported logs (`Gathered.to_dict`).
+
+Times are UTC, corrected for clock offsets.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+from meshlab.incident.detect.changes import LANE
+from meshlab.incident.detect.formatting import between, counted, first_clause, joined
+from meshlab.incident.store.events import rfc3339
+from meshlab.incident.store.rows import ALWAYS, Row
+from meshlab.model.units import duration
+
+Summary = Mapping[str, Any]
+
+MIN_PROBABILITY = 0.02
+CONTEXT_S = 3600.0
+"""Changes and other findings outside any episode are shown with an episode that is this close."""
+STATUS = {True: "resolved", False: "ongoing", None: "outcome unknown"}
+"""By the value of ``resolved``."""
+_MIN_OFFSET_S = 1.5
+_ZONE_STEP_S = 1800.0
+_IMPRECISE_S = 30.0
+
+
+class Times:
+    """Formats timestamps, omitting the date if all evidence is from one day."""
+
+    def __init__(self, summary: Summary) -> None:
+        days = {(summary[end] or "")[:10] for end in ("from", "to")}
+        self.day = days.pop() if len(days) == 1 else ""
+
+    def __call__(self, stamp: str | None) -> str:
+        """Return a timestamp to the second, or an empty string for None."""
+        text = (stamp or "")[:19].replace("T", " ")
+        return text[11:] if self.day and text.startswith(self.day) else text
+
+    def since(self, finding: Summary) -> str:
+        """Return when a finding began, with the uncertainty if that is large."""
+        if finding["began"] is None:
+            return ""
+        error = seconds(finding["began"]) - seconds(finding["from"])
+        return self(finding["began"]) + (f" ±{duration(round(error))}" if 2 * error > _IMPRECISE_S else "")
+
+    def of(self, row: Row) -> str:
+        """Return the time of a row, or an empty string if it has none."""
+        return self(rfc3339(row.time)) if row.dated else ""
+
+
+def seconds(stamp: str | None) -> float:
+    """Return the Unix time of an RFC 3339 timestamp, or 0 for None."""
+    return datetime.fromisoformat(stamp).timestamp() if stamp else 0.0
+
+
+def selected(summary: Summary) -> Summary:
+    """Return the selected episode, or an empty mapping if there is none."""
+    return {} if summary["episode"] is None else summary["episodes"][summary["episode"]]
+
+
+def period(summary: Summary, margin: float = 0.0) -> tuple[float, float]:
+    """Return the selected episode's range in Unix seconds. It is open-ended unless the episode is resolved."""
+    episode = selected(summary)
+    if not episode.get("from"):
+        return ALWAYS
+    closed = episode["resolved"] and episode["to"]
+    return seconds(episode["from"]) - margin, seconds(episode["to"]) + margin if closed else ALWAYS[1]
+
+
+def numbers(summary: Summary) -> dict[int, int]:
+    """Map each finding's index to the number that users see: symptoms first, then changes."""
+    found = summary["findings"]
+    order = sorted(range(len(found)), key=lambda index: found[index]["component"] == LANE)
+    return {index: number for number, index in enumerate(order, 1)}
+
+
+def in_scope(summary: Summary) -> list[int]:
+    """Return the indexes of the selected episode's findings, and of nearby ones that belong to no episode."""
+    own, (start, end) = set(selected(summary).get("findings", ())), period(summary, CONTEXT_S)
+    first, last = (seconds(selected(summary).get(key)) for key in ("from", "to"))
+    for other in summary[
+        "episodes"
+    ]:  # An outage without a cause of its own counts towards the episode around it.
+        if other["from"] and not other["causes"] and first <= seconds(other["from"]) <= last:
+            own.update(other["findings"])
+    assigned = {index for episode in summary["episodes"] for index in episode["findings"]}
+    assigned |= {one["finding"] for one in summary["background"]}
+    return [
+        index
+        for index, one in enumerate(summary["findings"])
+        if index in own
+        or (index not in assigned and (not one["began"] or start <= seconds(one["began"]) <= end))
+    ]
+
+
+def numbered(summary: Summary) -> dict[int, Summary]:
+    """Return the findings that are `in_scope`, by number."""
+    scope = set(in_scope(summary))
+    return {
+        number: summary["findings"][index] for index, number in numbers(summary).items() if index in scope
+    }
+
+
+def lasted(finding: Summary) -> str:
+    """Return the duration of a finding, or an empty string if it is instantaneous or undated."""
+    if finding["began"] is None:
+        return ""
+    if finding["ended"] is None:
+        return "no end logged"
+    length = seconds(finding["ended"]) - seconds(finding["began"])
+    return duration(round(length, 1)) if length >= 0.05 else ""
+
+
+def covered(summary: Summary) -> str:
+    """Return the period that the evidence covers."""
+    if not summary["from"] or not summary["to"]:
+        return "no usable timestamps"
+    length = duration(seconds(summary["to"]) - seconds(summary["from"]))
+    length += "; limited to the requested period" * bool(summary.get("cut"))
+    return (
+        f"{summary['from'][:10]} {summary['from'][11:19]} to {Times(summary)(summary['to'])} UTC ({length})"
+    )
+
+
+def read(known: Summary) -> str:
+    """Return the number of files and lines, and their formats."""
+    files = known["files"]
+    lines = sum(one["lines"] - one["blank"] for one in files)
+    formats = joined(sorted({name for one in files for name in one["formats"]}))
+    return f"{counted(len(files), 'file')}, {lines:,} line{'s' * (lines != 1)}" + (
+        f" ({formats})" if formats else ""
+    )
+
+
+def clock_lines(clocks: Sequence[Summary], options: str = "--zone and --year") -> Iterator[str]:
+    """Describe each clock that was wrong, was stepped or could not be aligned; `options` resolve the last case."""
+    for one in clocks:
+        low, high = one["offset_s"]
+        if low is None or high is None:
+            yield f"{one['clock']}: timestamps could not be converted to UTC; try {options}"
+        elif low > _MIN_OFFSET_S or high < -_MIN_OFFSET_S:
+            yield f"{one['clock']} is {offset(one)}"
+        for step in one["steps"]:
+            by = sum(step["by_s"]) / 2 if None not in step["by_s"] else 0.0
+            amount = f" {'forward' if by > 0 else 'back'} by {duration(abs(round(by, 1)))}" if by else ""
+            at = f" at {step['at'][:19].replace('T', ' ')}" if step["at"] else ""
+            yield f"{one['clock']} was set{amount}{at}"
+
+
+def offset(clock: Summary) -> str:
+    """Describe a clock's offset. A multiple of half an hour is taken to be an unstated time zone."""
+    low, high = clock["offset_s"]
+    if low is None or high is None:
+        return "unknown"
+    if low <= 0 <= high:
+        return f"accurate to {duration(max(-low, high))}"
+    direction = "behind" if low > 0 else "ahead of"
+    least, most = sorted((abs(low), abs(high)))
+    zone = round((least + most) / 2 / _ZONE_STEP_S) * _ZONE_STEP_S
+    if zone and least - _MIN_OFFSET_S <= zone <= most + _MIN_OFFSET_S and most - least < 60:
+        return f"in local time, {duration(zone)} {direction} UTC"
+    return f"{between(least, most)} {direction.split()[0]}"
+
+
+def brief(text: str) -> str:
+    """Return the first clause of a finding's text, without parentheses."""
+    return first_clause(re.sub(r" \([^()]*\)", "", text))
+
+
+def cause_line(cause: Summary, *, first: bool = False) -> str:
+    """Return a cause's name and confidence. If a symptom ranks `first`, its cause is unknown."""
+    role = f"symptom{' (cause unknown)' * first}: " if cause.get("role") == "symptom" else ""
+    return f"{role}{cause['name']}" + (
+        f" ({cause['confidence']} confidence)" if "confidence" in cause else ""
+    )
+
+
+def cause_lines(ranking: Summary) -> Iterator[str]:
+    """Describe each plausible cause in one line."""
+    return (cause_line(one) for one in ranking["causes"] if one["probability"] >= MIN_PROBABILITY)
+
+
+def missing(known: Summary) -> Iterator[str]:
+    """Describe the files that could not be read or were only partly parsed."""
+    for one in known["unread"]:
+        yield f"{one['path']} {one['why']}"
+    for one in sorted(known["files"], key=lambda one: -one["not_understood"]):
+        if one["not_understood"]:
+            yield f"{one['path']}: {one['not_understood']:,} of {one['lines'] - one['blank']:,} lines unparsed"

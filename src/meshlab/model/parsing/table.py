@@ -1,0 +1,253 @@
+"""The CSV reader: tables as spreadsheets save them and as people type them, with the line of every row."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import islice
+from pathlib import Path
+
+from meshlab.model.errors import InputError, Problem
+from meshlab.model.parsing.cells import decimal_mark
+from meshlab.model.parsing.files import read_bytes, text_of
+from meshlab.model.parsing.limits import JSON, beyond
+from meshlab.model.suggestions import near_names
+
+Columns = Mapping[str, Sequence[str]]
+"""Expected columns, each with its other accepted names."""
+
+MAX_PROBLEMS = 20
+_SEPARATORS = ",;\t|"
+_HEADER_SEARCH_ROWS = 30
+_UNIT = re.compile(r"(.*\S)\s*[(\[]([^()\[\]]{1,30})[)\]]")
+_FULL_WIDTH = {code + 0xFEE0: code for code in range(0x21, 0x7F) if chr(code) not in ',;|"'}
+_BLANKS = " \t\r\n\u00a0\u202f\u200b\ufeff\x1a"
+
+
+@dataclass(frozen=True, slots=True)
+class TableRow:
+    """One row: its line in the file and its trimmed cells. ``row[column]`` is empty for an absent column."""
+
+    line: int
+    cells: Mapping[str, str]
+
+    def __getitem__(self, column: str) -> str:
+        return self.cells.get(column, "")
+
+
+@dataclass(frozen=True, eq=False)
+class CsvTable:
+    """A parsed table.
+
+    `columns` are the normalised names and `headers` the same columns as written. `units` has the units that
+    headers state, such as ``GiB`` for ``Memory (GiB)``.
+    """
+
+    file: str
+    columns: tuple[str, ...]
+    headers: tuple[str, ...]
+    units: Mapping[str, str]
+    rows: tuple[TableRow, ...]
+    header_line: int = 1
+    separator: str = ","
+
+    @cached_property
+    def decimal(self) -> str:
+        """The decimal mark for `cells.number`; empty if the table does not determine it."""
+        found = decimal_mark(cell for row in self.rows for cell in row.cells.values())
+        return found or ("" if self.separator == ";" else ".")
+
+    def problem(self, row: TableRow, message: str, hint: str = "") -> Problem:
+        """Return a problem located at a row."""
+        return Problem(self.file, row.line, 0, message, hint)
+
+
+def read_table(path: str | Path, columns: Columns | None = None, required: Sequence[str] = ()) -> CsvTable:
+    """Read a CSV or TSV file in UTF-8, UTF-16 or Windows-1252; see `parse_table`."""
+    return parse_table(decode_table(read_bytes(path), str(path)), str(path), columns, required)
+
+
+def decode_table(data: bytes, file: str) -> str:
+    """Decode a table, including the legacy encoding of Excel's plain "CSV" format."""
+    if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
+        raise InputError.single(file, "is a workbook or an archive, not a text table", "save it as CSV")
+    try:
+        return text_of(data, file)
+    except InputError:
+        if b"\0" in data:
+            raise
+        return data.decode("cp1252", errors="replace")
+
+
+def parse_table(
+    text: str, file: str, columns: Columns | None = None, required: Sequence[str] = ()
+) -> CsvTable:
+    r"""Parse a table separated by commas, semicolons, tabs or bars.
+
+    Skips byte-order marks, Excel's ``sep=`` line, titles above the header, repeated headers, empty rows and
+    ``#`` comments. Column names become lower case with hyphens.
+
+    Parameters
+    ----------
+    columns
+        Expected columns and their aliases. Other columns are kept under their own names.
+    required
+        Columns that must be present.
+
+    Raises
+    ------
+    InputError
+        A column is missing or repeated, a row has too many cells, or the table exceeds the limits.
+
+    Examples
+    --------
+    >>> table = parse_table("Inventory\n\nHost Name;RAM (GiB)\nwk-1; 64\n", "hosts.csv", {"memory": ["ram"]})
+    >>> table.columns, table.units, table.rows[0].line, table.rows[0]["memory"]
+    (('host-name', 'memory'), {'memory': 'GiB'}, 4, '64')
+    """
+    text, separators = text.lstrip("\ufeff").translate(_FULL_WIDTH), _SEPARATORS
+    if stated := re.match(r'"?sep=([^\r\n"\w ])"?(?=[\r\n])', text, re.IGNORECASE):
+        text, separators = text[stated.end() :], stated[1]
+    aliases = _aliases({**dict.fromkeys(required, ()), **(columns or {})})
+    separator, line = _find_header(text, file, separators, aliases)
+    records = (record for record in _records(text, file, separator) if record[0] >= line)
+    return _table(file, next(records)[1], records, columns, required, line, separator)
+
+
+def table_of_rows(
+    file: str,
+    rows: Iterable[tuple[int, Mapping[str, str]]],
+    columns: Columns | None = None,
+    required: Sequence[str] = (),
+) -> CsvTable:
+    """Build a table from (line, cells by column) pairs, such as the rows of a DataFrame or a spec."""
+    aliases = _aliases(columns or {})
+    named = [
+        (line, {aliases.get(_letters(k), k): v.strip(_BLANKS) for k, v in row.items()}) for line, row in rows
+    ]
+    headers = list(dict.fromkeys(header for _, row in named for header in row))
+    records = (
+        (line, [row.get(header, "") for header in headers]) for line, row in named if any(row.values())
+    )
+    return _table(file, headers, records, columns, required, named[0][0] if named else 0, ",")
+
+
+def _table(
+    file: str,
+    headers: Sequence[str],
+    records: Iterable[tuple[int, Sequence[str]]],
+    columns: Columns | None,
+    required: Sequence[str],
+    header_line: int,
+    separator: str,
+) -> CsvTable:
+    aliases = _aliases({**dict.fromkeys(required, ()), **(columns or {})})
+    named = [_column(header, aliases) for header in headers]
+    names = [name for name, _ in named]
+    _check_header(file, header_line, [name for name in names if name], required)
+    rows: list[TableRow] = []
+    problems: list[Problem] = []
+    limit = JSON.raised().values
+    for line, cells in records:
+        if (len(rows) + len(problems)) * len(names) > limit:
+            raise beyond(file, f"has more than {limit:,} cells", "values", line)
+        if any(cells[len(names) :]):
+            message = f"the row has {len(cells)} cells, but the header has {len(names)}"
+            problems.append(Problem(file, line, 0, message, f"quote cells that contain {separator!r}"))
+        elif cells != headers:
+            rows.append(TableRow(line, {n: cell for n, cell in zip(names, cells, strict=False) if n}))
+    raise_problems(problems)
+    return CsvTable(
+        file,
+        tuple(filter(None, names)),
+        tuple(header for header, name in zip(headers, names, strict=True) if name),
+        {name: unit for name, unit in named if unit},
+        tuple(rows),
+        header_line,
+        separator,
+    )
+
+
+def raise_problems(problems: Sequence[Problem]) -> None:
+    """Raise an `InputError` with the first `MAX_PROBLEMS` problems, if there are any."""
+    if rest := problems[MAX_PROBLEMS:]:
+        more = Problem(rest[0].file, rest[0].line, 0, f"{len(rest):,} more problems from this line on")
+        raise InputError([*problems[:MAX_PROBLEMS], more])
+    if problems:
+        raise InputError(problems)
+
+
+def normalised(name: str) -> str:
+    """Return a name in lower case, with hyphens for spaces and underscores."""
+    return re.sub(r"[\s_]+", "-", name.strip(_BLANKS).lower())
+
+
+def _aliases(columns: Columns) -> dict[str, str]:
+    return {_letters(alias): name for name, others in columns.items() for alias in (*others, name)}
+
+
+def _letters(name: str) -> str:
+    return re.sub(r"[\s_:*#-]+", "", name.lower())
+
+
+def _column(header: str, aliases: Mapping[str, str]) -> tuple[str, str]:
+    found = _UNIT.fullmatch(header) if len(header) < 1_000 else None
+    if found and not re.fullmatch(r"[\w%$€£/ .-]+", found[2]):
+        found = None
+    name, unit = (found[1], found[2].strip()) if found else (header, "")
+    return aliases.get(_letters(name), normalised(name)), unit
+
+
+def _records(text: str, file: str, separator: str) -> Iterator[tuple[int, list[str]]]:
+    # The sentinel comes back as a record of its own unless a quote is left open.
+    lines = io.StringIO(text + "\n\x1a", newline=None)
+    reader = csv.reader(lines, delimiter=separator, skipinitialspace=True)
+    line = 1
+    try:
+        for record in reader:
+            if record and record[-1].endswith("\n\x1a"):
+                raise csv.Error("a quoted cell is not closed")
+            cells = [cell.strip(_BLANKS) for cell in record]
+            while cells and not cells[-1]:
+                cells.pop()
+            if cells and not (cells[0].startswith(("#", "```")) and (cells[0] != "#" or len(cells) == 1)):
+                yield line, cells
+            line = reader.line_num + 1
+    except csv.Error as error:
+        raise InputError.single(file, f"invalid CSV: {error}", "check the quotes in this row", line) from None
+
+
+def _find_header(text: str, file: str, separators: str, aliases: Mapping[str, str]) -> tuple[str, int]:
+    """Return the separator and line of the first row with the most expected names, or else the most cells."""
+    candidates = []
+    errors = []
+    for separator in separators:
+        try:
+            for line, cells in islice(_records(text[:4_000_000], file, separator), _HEADER_SEARCH_ROWS):
+                known = len({_column(cell, aliases)[0] for cell in cells} & set(aliases.values()))
+                words = sum(bool(cell) and not cell[0].isdigit() for cell in cells)
+                candidates.append(((known, words, -line), separator, line))
+        except InputError as error:
+            errors.append(error)
+    if not candidates:
+        raise errors[0] if errors else InputError.single(file, "the table is empty", "add a header and rows")
+    _, separator, line = max(candidates, key=lambda candidate: candidate[0])
+    return separator, line
+
+
+def _check_header(file: str, line: int, names: Sequence[str], required: Sequence[str]) -> None:
+    problems, seen = [], set()
+    for name in names:
+        if name in seen:
+            problems.append(Problem(file, line, 0, f"the column {name!r} appears twice", "rename one"))
+        seen.add(name)
+    for name in required:
+        if name not in seen:
+            near = near_names(name, (other for other in names if other not in required))
+            hint = f"is {near[0]!r} misspelt?" if near else f"the header needs: {', '.join(required)}"
+            problems.append(Problem(file, line, 0, f"the column {name!r} is missing", hint))
+    raise_problems(problems)

@@ -1,0 +1,304 @@
+"""YAML within limits, each value with the line it stands on: maps, lists and plain values, nothing that runs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import cache, lru_cache
+from typing import Any, NamedTuple
+
+from meshlab.model.errors import InputError, Problem
+from meshlab.model.parsing.limits import YAML, Limits, beyond
+
+_TAG = "tag:yaml.org,2002:"
+_PLAIN_TAGS = {"", "!", f"{_TAG}str", f"{_TAG}map", f"{_TAG}seq"}
+
+
+class Map(dict[str, Any]):
+    """A map of a document; `places` has the line and column (from 1) of each key."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.places: dict[str | int, tuple[int, int]] = {}
+
+
+class List(list[Any]):
+    """A list of a document; `places` has the line and column (from 1) of each item."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.places: dict[str | int, tuple[int, int]] = {}
+
+
+def plain(node: Any) -> Any:
+    """Gives a document without its places, every alias written out."""
+    if isinstance(node, dict):
+        return {key: plain(value) for key, value in node.items()}
+    if isinstance(node, list):
+        return [plain(item) for item in node]
+    return node
+
+
+def is_text(word: str) -> bool:
+    """Whether a word written without quotes is a text in YAML 1.2, and no number, truth or nothing."""
+    from ruamel.yaml.nodes import ScalarNode
+
+    return str(_kinds_1_2()(ScalarNode, word, (True, False))) == f"{_TAG}str"
+
+
+def parse_yaml(text: str, file: str, limits: Limits = YAML, *, unique: bool = True) -> Any:
+    """Gives the document written in a text: `Map`, `List` and plain values; an aliased one is the same object.
+
+    Without `unique`, the last of two equal keys wins.
+
+    Raises
+    ------
+    InputError
+        It is not YAML, a second document begins in it, a key stands twice in one map, an alias stands inside what
+        it refers to, or it is beyond the limits; names the line.
+    """
+    found = _documents(text, file, 1, limits, unique)
+    return found[0] if found else None
+
+
+def parse_yaml_documents(text: str, file: str) -> list[Any]:
+    """Gives each document of a text, as `parse_yaml` gives the only one; the limits hold for all together."""
+    return _documents(text, file, None, YAML)
+
+
+def _documents(text: str, file: str, most: int | None, limits: Limits, unique: bool = True) -> list[Any]:
+    from ruamel.yaml import YAML as Ruamel
+    from ruamel.yaml import events as ruamel_events
+    from ruamel.yaml.error import MarkedYAMLError, YAMLError
+    from ruamel.yaml.reader import ReaderError
+
+    if quick := _quick_events(text):
+        with suppress(*quick.errors):  # then ruamel says what is wrong, or reads it
+            return list(_Composer(quick, _kinds_1_2(), file, limits.raised(), unique).documents(most))
+    yaml = Ruamel(typ="safe", pure=True)
+    try:
+        events = _Events(yaml.parse(text), ruamel_events)
+        return list(_Composer(events, yaml.resolver.resolve, file, limits.raised(), unique).documents(most))
+    except MarkedYAMLError as error:
+        mark = error.problem_mark or error.context_mark
+        line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
+        raise InputError(
+            [Problem(file, line, column, f"not YAML: {error.problem or error.context}")]
+        ) from None
+    except ReaderError as error:
+        line = text.count("\n", 0, error.position) + 1
+        message = f"not YAML: the character U+{ord(text[error.position]):04X} is not allowed"
+        raise InputError.single(file, message, "remove it", line) from None
+    except (YAMLError, ValueError, OverflowError, AttributeError, AssertionError) as error:
+        # ruamel's scanner fails so over %-directives and escapes that say something impossible
+        raise InputError.single(file, f"not YAML: {error}", "", 1) from None
+
+
+@cache
+def _kinds_1_2() -> Callable[..., Any]:
+    """Gives what tells of a plain text whether YAML 1.2 takes it for a number, a word or nothing."""
+    from ruamel.yaml import YAML as Ruamel
+
+    return lru_cache(10_000)(Ruamel(typ="safe", pure=True).resolver.resolve)
+
+
+class _Events(NamedTuple):
+    """What a parser finds in a text, the module with the classes of these events, and what it raises."""
+
+    found: Iterator[Any]
+    kinds: Any
+    errors: tuple[type[Exception], ...] = ()
+
+
+def _quick_events(text: str) -> _Events | None:
+    """Gives the events of libyaml, thirty times as fast as ruamel's; None where it is not there, or reads otherwise.
+
+    It knows YAML 1.1 only, where three more characters end a line and a text may say that it is of 1.1, and takes tabs
+    that ruamel refuses.
+    """
+    try:
+        import yaml
+        from yaml import CSafeLoader
+    except ImportError:
+        return None
+    if _READ_OTHERWISE.search(text):
+        return None
+    return _Events(yaml.parse(text, Loader=CSafeLoader), yaml.events, (yaml.YAMLError, UnicodeError))
+
+
+_READ_OTHERWISE = re.compile("[\t\x85\u2028\u2029\ufeff]|^%", re.MULTILINE)
+
+
+class _Composer:
+    """Makes a document of the parser's events."""
+
+    def __init__(
+        self, events: _Events, resolve: Callable[..., Any], file: str, limits: Limits, unique: bool = True
+    ) -> None:
+        self.unique = unique
+        self.events, self.resolve = events.found, resolve
+        self.kinds = events.kinds
+        self.file, self.limits = file, limits
+        self.clock = limits.clock(file)
+        self.anchors: dict[str, Any] = {}
+        self.open: set[int] = set()
+        self.shapes: dict[int, tuple[int, int]] = {}
+        """Of each list and map: how many values it stands for, and how deep it is."""
+        self.count = 0
+
+    def documents(self, most: int | None) -> Iterator[Any]:
+        """Each document of the text; more than `most` are refused."""
+        count = 0
+        for event in self.events:
+            if isinstance(event, self.kinds.DocumentStartEvent):
+                count += 1
+                if most is not None and count > most:
+                    message = "found a second document; only one YAML document is allowed"
+                    raise self._wrong(event, message, "remove the extra document")
+                self.anchors.clear()
+                yield self._value(next(self.events), 1)[0]
+
+    def _value(self, event: Any, depth: int) -> tuple[Any, int, int]:
+        """A value, how many values it stands for, and how deep it is."""
+        line = event.start_mark.line + 1
+        if isinstance(event, self.kinds.AliasEvent):
+            return self._alias(event, depth)
+        self._counted(1, line)
+        tag = event.tag or ""
+        if tag not in _PLAIN_TAGS:
+            raise self._wrong(event, f"unsupported YAML tag {tag.removeprefix(_TAG)!r}", "remove the tag")
+        if isinstance(event, self.kinds.ScalarEvent):
+            value = self._scalar(event, tag)
+            if event.anchor is not None:
+                self.anchors[event.anchor] = value
+            return value, 1, 0
+        if depth > self.limits.depth:
+            message = f"nests deeper than {self.limits.depth} lists and maps"
+            raise beyond(self.file, message, "depth", line)
+        holder: Map | List = Map() if isinstance(event, self.kinds.MappingStartEvent) else List()
+        if event.anchor is not None:
+            self.anchors[event.anchor] = holder
+        self.open.add(id(holder))
+        count, height = self._map(holder, depth) if isinstance(holder, Map) else self._list(holder, depth)
+        self.open.discard(id(holder))
+        self.shapes[id(holder)] = (count + 1, height + 1)
+        return holder, count + 1, height + 1
+
+    def _list(self, holder: List, depth: int) -> tuple[int, int]:
+        count = height = 0
+        while not isinstance(event := next(self.events), self.kinds.SequenceEndEvent):
+            holder.places[len(holder)] = _place(event)
+            value, values, below = self._value(event, depth + 1)
+            holder.append(value)
+            count, height = count + values, max(height, below)
+        return count, height
+
+    def _map(self, holder: Map, depth: int) -> tuple[int, int]:
+        count = height = 0
+        merged: list[tuple[Any, Any]] = []
+        while not isinstance(event := next(self.events), self.kinds.MappingEndEvent):
+            key = self._key(event)
+            merging = key == "<<" and not event.style
+            if self.unique and not merging and key in holder:
+                told = f'duplicate key "{key[:60]}"'
+                raise self._wrong(event, told, "keep one of them")
+            value, values, below = self._value(next(self.events), depth + 1)
+            if merging:
+                merged.append((event, value))
+            else:
+                holder[key], holder.places[key] = value, _place(event)
+            count, height = count + values, max(height, below)
+        for event, value in merged:
+            self._merge(holder, event, value)
+        return count, height
+
+    def _key(self, event: Any) -> str:
+        if isinstance(event, self.kinds.AliasEvent):
+            key = self.anchors.get(event.anchor)
+            if isinstance(key, (Map, List)) or event.anchor not in self.anchors:
+                raise self._wrong(event, "a key must be a scalar, not a list or a map")
+            return str(key)
+        if not isinstance(event, self.kinds.ScalarEvent):
+            raise self._wrong(event, "a key must be a scalar, not a list or a map", "write `key: value`")
+        self._counted(1, event.start_mark.line + 1)
+        if event.anchor is not None:
+            self.anchors[event.anchor] = event.value
+        return str(event.value)
+
+    def _merge(self, holder: Map, event: Any, value: Any) -> None:
+        """Takes over what a map merged with ``<<`` has and this one has not, with the places it was written at."""
+        for source in value if isinstance(value, List) else [value]:
+            if not isinstance(source, Map):
+                raise self._wrong(event, "not YAML: `<<` needs a map or a list of maps")
+            self._counted(len(source), event.start_mark.line + 1)
+            for key, item in source.items():
+                if key not in holder:
+                    holder[key], holder.places[key] = item, source.places[key]
+
+    def _alias(self, event: Any, depth: int) -> tuple[Any, int, int]:
+        line = event.start_mark.line + 1
+        if event.anchor not in self.anchors:
+            raise self._wrong(event, f"not YAML: found undefined alias {event.anchor!r}")
+        value = self.anchors[event.anchor]
+        if id(value) in self.open:
+            raise self._wrong(event, "recursive YAML alias", "replace the alias with a value")
+        count, height = self.shapes.get(id(value), (1, 0))
+        self._counted(count, line)
+        if depth + height - 1 > self.limits.depth:
+            message = f"nests deeper than {self.limits.depth} lists and maps"
+            raise beyond(self.file, message, "depth", line)
+        return value, count, height
+
+    def _scalar(self, event: Any, tag: str) -> Any:
+        from ruamel.yaml.nodes import ScalarNode
+
+        if tag not in ("", "!") or event.style:
+            return event.value
+        resolved = str(self.resolve(ScalarNode, event.value, event.implicit))
+        return _scalar(event.value, resolved.removeprefix(_TAG))
+
+    def _counted(self, values: int, line: int) -> None:
+        before = self.count
+        self.count += values
+        if self.count > self.limits.values:
+            message = f"contains more than {self.limits.values} values after expanding aliases"
+            raise beyond(self.file, message, "values", line)
+        if before >> 8 != self.count >> 8:
+            self.clock.check(line)
+
+    def _wrong(self, event: Any, message: str, hint: str = "") -> InputError:
+        return InputError([Problem(self.file, *_place(event), message, hint)])
+
+
+def _place(event: Any) -> tuple[int, int]:
+    return event.start_mark.line + 1, event.start_mark.column + 1
+
+
+def _scalar(text: str, kind: str) -> Any:
+    """A plain value; what only looks like a number (``0x``, a date) stays the text it is."""
+    try:
+        match kind:
+            case "null":
+                return None
+            case "bool":
+                return text.lower() in ("true", "yes", "on")
+            case "int":
+                return _whole(text.replace("_", ""))
+            case "float":
+                return _float(text.replace("_", "").lower())
+    except ValueError:
+        pass
+    return text
+
+
+def _whole(text: str) -> int:
+    digits = text.lstrip("+-")
+    base = {"0x": 16, "0o": 8, "0b": 2}.get(digits[:2].lower(), 10)
+    return int(text, base)
+
+
+def _float(text: str) -> float:
+    if text.endswith((".inf", ".nan")):
+        return float(text.replace(".", ""))
+    return float(text)

@@ -1,0 +1,281 @@
+"""Validate the rows of price, growth and requirement tables, and convert their units."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import date
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from meshlab.model.parsing import cells
+from meshlab.model.parsing.table import Columns, CsvTable, TableRow, normalised, raise_problems
+from meshlab.model.suggestions import near_names
+from meshlab.model.units import UNITS
+
+
+@dataclass(frozen=True)
+class Row:
+    """A figure with its range, unit, source and date. `origin` is ``file:line`` for a row that the user supplied."""
+
+    low: float
+    mid: float
+    high: float
+    unit: str
+    source: str
+    day: date | None = None
+    origin: str = ""
+
+
+SCALE = {
+    "TB": 1e12,
+    "GB": 1e9,
+    "GiB": 2.0**30,
+    "GB/day": 1e9,
+    "MB/s": 1e6,
+    "MiB/s": 2.0**20,
+    "Mbps": 1e6,
+    "Gbps": 1e9,
+    "IOPS": 1.0,
+    "cores": 1.0,
+    "cores/day": 1.0,
+    "pods/day": 1.0,
+    "/y": 1 / 365.25,
+}
+"""Factors from the units of validated rows to bytes, bits per second and counts; growth is per day."""
+RELATIVE = "/y"
+
+_COMMON: Columns = {"unit": ("units",), "date": ("as-of",), "source": ("note", "notes", "comment")}
+_RANGE: Columns = {"low": ("min",), "mid": ("value", "price", "cost", "amount"), "high": ("max",)}
+_WORKLOAD: Columns = {
+    "workload": ("name", "application", "component"),
+    "quantity": ("resource",),
+    **dict.fromkeys(("client", "mode", "since"), ()),
+}
+COLUMNS: dict[str, Columns] = {
+    "prices": {"item": ("name", "instance-type"), "region": (), "currency": (), **_RANGE, **_COMMON},
+    "growth": {**_WORKLOAD, **_RANGE, **_COMMON},
+    "requirements": {
+        **_WORKLOAD,
+        "least": ("minimum", "min", "value"),
+        "advised": ("recommended",),
+        **_COMMON,
+    },
+}
+REQUIRED = {
+    "prices": ("item", "mid"),
+    "growth": ("workload", "quantity", "mid"),
+    "requirements": ("workload", "quantity"),
+}
+_KEYS = ("workload", "quantity", "client", "mode", "since")
+_SIZE = ("GB", "GiB", "TB")
+_QUANTITIES: dict[str, dict[str, tuple[str, ...]]] = {
+    "growth": {
+        "size": _SIZE,
+        "growth": ("GB/day", RELATIVE),
+        "writes": ("GB/day",),
+        "traffic": ("Mbps",),
+        "traffic-growth": (RELATIVE,),
+        "cores-growth": (RELATIVE, "cores/day"),
+        "memory-growth": (RELATIVE, "GB/day"),
+        "replicas-growth": (RELATIVE, "pods/day"),
+    },
+    "requirements": {
+        "cores": ("cores",),
+        "memory": _SIZE,
+        "disk": _SIZE,
+        "iops": ("IOPS",),
+        "throughput": ("MB/s", "MiB/s"),
+        **dict.fromkeys(("bandwidth", "network"), ("Mbps", "Gbps")),
+    },
+}
+_PRICE_UNITS = {
+    "gp[23] io[12] st1 sc1 standard *-volume": "USD/GB-month",
+    "*-iops": "USD/IOPS-month",
+    "io2-provisioned": "IOPS",
+    "gp3-throughput": "USD/MiBps-month",
+    "inter-az inter-region egress nat-gb": "USD/GB",
+    "kms-key hosted-zone omni uplink-* *-other": "USD/month",
+    "server-life": "month",
+    "server-power-*": "kW",
+    "server-*-cores tor-switch": "USD",
+    "server-memory": "USD/GiB",
+    "colocation": "USD/kW-month",
+    "transit": "USD/Mbps-month",
+    "remote-hands": "USD/server-month",
+    "*": "USD/h",
+}
+"""The unit in which a bill reads each item."""
+_WORDS = {
+    "s sec second": ("time", 1.0),
+    "min minute": ("time", 60.0),
+    "h hr hour": ("time", 3_600.0),
+    "d day": ("time", 86_400.0),
+    "w wk week": ("time", 604_800.0),
+    "mo month": ("time", UNITS["duration"]["mo"]),
+    "y yr year": ("time", UNITS["duration"]["y"]),
+    "core cpu vcpu": ("cores", 1.0),
+    "millicore": ("cores", 1e-3),
+    "pod replica": ("pods", 1.0),
+    "kw": ("power", 1.0),
+    "watt": ("power", 1e-3),
+    "usd": ("money", 1.0),
+    "iops": ("iops", 1.0),
+    "mibps": ("throughput", 1.0),
+    "% percent": ("", 0.01),
+    "1 server machine node piece": ("", 1.0),
+}
+_TERMS = {word: term for words, term in _WORDS.items() for word in words.split()}
+_TERMS |= {unit.lower(): ("bandwidth", scale) for unit, scale in UNITS["rate"].items()}
+_CURRENCY = re.compile("(?i)aud|brl|cad|chf|cny|czk|dkk|eur|gbp|hkd|inr|jpy|krw|nok|nzd|pln|sek|sgd|zar")
+_SYMBOLS = {"$": "usd", "€": "eur", "£": "gbp", "bit/s": "bps"}
+
+
+def figures(table: CsvTable, kind: str, *, user: bool) -> dict[tuple[str, ...], Row]:
+    """Return the rows of a ``prices``, ``growth`` or ``requirements`` table by their key columns.
+
+    Raises
+    ------
+    InputError
+        Cells are invalid or rows repeat; each problem has its line.
+    """
+    found: dict[tuple[str, ...], Row] = {}
+    problems = []
+    rates: dict[str, float] = {}
+    dayfirst = cells.day_first(row["date"] for row in table.rows)
+    for row in sorted(table.rows, key=lambda row: not is_exchange_rate(row["item"])):
+        try:
+            key, units = _key(row, kind)
+            if user and key in found:
+                raise ValueError(f"this row repeats {found[key].origin}")
+            low, mid, high, unit = _amounts(table, row, kind, units, rates)
+            origin = f"{table.file}:{row.line}" if user else ""
+            day = day_of(row["date"], dayfirst) if kind == "growth" else None
+            found[key] = Row(low, mid, high, unit, source_of(row, Path(origin).name), day, origin)
+            if is_exchange_rate(row["item"]):
+                rates[key[0]] = mid
+        except ValueError as error:
+            problems.append(table.problem(row, str(error)))
+    raise_problems(problems)
+    return found
+
+
+def is_exchange_rate(item: str) -> bool:
+    """Return whether a price item is the code of a currency."""
+    return bool(_CURRENCY.fullmatch(item))
+
+
+def source_of(row: TableRow, origin: str = "") -> str:
+    """Return a row's source with its date. A user's row also names its file, and is tagged as stated."""
+    text = ", ".join(filter(None, (origin, row["source"])))
+    if origin and not re.search(r"\[[SDREMT]\]", text):
+        text += " [T]"
+    return f"{text}, {row['date']}" if row["date"] else text
+
+
+def day_of(text: str, dayfirst: bool | None = None) -> date | None:
+    """Return the date of a figure; None for an empty cell, a year or a version."""
+    if text.lower() in cells.MISSING or re.fullmatch(r"\d{4}|v[\d.]+", text):
+        return None
+    return cells.timestamp(text, dayfirst).date()
+
+
+def conversion(unit: str, target: str, rates: Mapping[str, float] | None = None) -> float | None:
+    """Return the factor from one unit to another, or None if they measure different things.
+
+    Examples
+    --------
+    >>> round(conversion("TB per week", "GB/day"), 2), conversion("GB", "USD/h")
+    (142.86, None)
+    """
+    if unit == target:
+        return 1.0
+    if target == "USD/GB-month":  # storage is billed by the GiB, which price lists call GB
+        unit = re.sub("(?i)gib?", "GB", unit)
+    unit = {("m", "cores"): "millicore", ("W", "kW"): "watt"}.get((unit, target), unit)
+    (given, scale), (wanted, other) = _dimension(unit, rates or {}), _dimension(target, {})
+    return scale / other if given == wanted else None
+
+
+def _dimension(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, int]], float]:
+    text = re.sub(r"\bper\b", "/", re.sub(r"([MG])b/s", r"\1bps", unit).lower())
+    for symbol, word in _SYMBOLS.items():
+        text = text.replace(symbol, word)
+    dimensions, scale = [], 1.0
+    for index, word in enumerate(part.strip() for part in re.split("[/-]", text)):
+        if is_exchange_rate(word) and word not in rates:
+            raise ValueError(f"bills are in USD; add a row with the item {word.upper()} and its price in USD")
+        size = cells.size_unit(word)
+        other = ("bytes", size) if size else ("money", rates[word]) if word in rates else (word, 1.0)
+        name, factor = _TERMS.get(word) or _TERMS.get(word.removesuffix("s")) or other
+        power = -1 if index else 1
+        dimensions += [(name, power)] if name else []
+        scale *= factor**power
+    return sorted(dimensions), scale
+
+
+def _key(row: TableRow, kind: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return a row's key and the units that its figure may have."""
+    name = normalised(row[REQUIRED[kind][0]])
+    if not name:
+        raise ValueError(f"`{REQUIRED[kind][0]}` is empty")
+    if kind == "prices":
+        units = (u for items, u in _PRICE_UNITS.items() if any(fnmatchcase(name, i) for i in items.split()))
+        return (name, normalised(row["region"])), ("USD" if is_exchange_rate(name) else next(units),)
+    _, quantity, client, mode, since = (normalised(row[column]) for column in _KEYS)
+    quantity, known = quantity.replace("cpu", "cores").removeprefix("storage-"), _QUANTITIES[kind]
+    if quantity not in known:
+        near = near_names(quantity, known)
+        hint = f"did you mean {near[0]!r}?" if near else f"use one of: {', '.join(known)}"
+        raise ValueError(f"unknown quantity {row['quantity']!r}; {hint}")
+    if not re.fullmatch(r"(v?\d+([.,]\d+)*)?", since):
+        raise ValueError(f"`since` must be a version such as 1.37, got {since!r}")
+    return (name, quantity, client, mode, since.lstrip("v").replace(",", ".")), known[quantity]
+
+
+def _amounts(
+    table: CsvTable, row: TableRow, kind: str, units: tuple[str, ...], rates: Mapping[str, float]
+) -> tuple[float, float, float, str]:
+    columns = ("least", "advised") if kind == "requirements" else ("mid", "low", "high")
+    values: dict[str, float] = {}
+    default, headers = row["unit"], dict(zip(table.columns, table.headers, strict=True))
+    for column in (column for column in columns if row[column].lower() not in cells.MISSING):
+        try:
+            value, own = cells.amount(row[column], table.decimal)
+        except ValueError as error:
+            raise ValueError(f"`{headers[column]}`: {error}") from None
+        unit = _unit(own, row["unit"] or table.units.get(column, default), row["currency"])
+        unit = unit or (units[0] if units[0] in ("cores", "IOPS") else "")
+        factors = ((to, conversion(unit, to, rates)) for to in ([unit] if unit in units else units))
+        target, factor = next(((to, factor) for to, factor in factors if factor), ("", 0.0))
+        if not factor:
+            expected = (
+                " or ".join(units[:2]).replace(RELATIVE, "%/year").replace("USD/h", "USD/h or USD/month")
+            )
+            problem = f"the unit {unit!r} does not apply here" if unit else f"`{headers[column]}` has no unit"
+            raise ValueError(f"{problem}; use a unit such as {expected}")
+        if not 0 <= value * factor < 1e15:
+            raise ValueError(
+                f"`{headers[column]}` is {'negative' if value < 0 else 'too large'}: {row[column]}"
+            )
+        values[column], units, default = value * factor, (target,), default or unit
+    if kind == "requirements" and values:
+        return values.get("least", 0.0), values.get("least", 0.0), values.get("advised", 0.0), units[0]
+    if "mid" not in values:
+        raise ValueError("the row has no value")
+    low, mid, high = (values.get(column, values["mid"]) for column in ("low", "mid", "high"))
+    if not low <= mid <= high:
+        raise ValueError("the values must be in the order low <= mid <= high")
+    if not low and (units[0] == "month" or is_exchange_rate(row["item"])):
+        raise ValueError(f"{row['item']} must be greater than 0")
+    return low, mid, high, units[0]
+
+
+def _unit(own: str, stated: str, currency: str) -> str:
+    """Combine the unit in a cell (``$``, ``%``) with the unit and currency columns."""
+    if currency and not stated.lower().startswith(currency.lower()):
+        stated = f"{currency}/{stated}"
+    if not own or "/" in own or "/" not in stated:
+        return own or stated
+    return f"{own}/{stated.partition('/')[2]}"

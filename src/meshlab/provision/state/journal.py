@@ -1,0 +1,560 @@
+"""The journal: the intent is durable before the call, the result after it. SQLite in WAL mode, synchronous=FULL."""
+
+from __future__ import annotations
+
+import json
+import re
+import sqlite3
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from meshlab.model import LiveError
+from meshlab.model.formats import VERSIONS, check_format
+from meshlab.provision.state import chain
+from meshlab.provision.state.records import SETTLED, Kind, Outcome, Record, checksum, dumps
+from meshlab.provision.state.stuck import end_who_blocks, mark_if_protected
+
+PATIENCE_S = 10.0
+"""How long another writer is waited for; no write of a healthy one takes a hundredth of that."""
+_SCHEMA = """
+CREATE TABLE IF NOT EXISTS records (
+    seq INTEGER PRIMARY KEY AUTOINCREMENT, run TEXT NOT NULL, step TEXT NOT NULL, kind TEXT NOT NULL,
+    attempt INTEGER NOT NULL, life INTEGER NOT NULL, token TEXT NOT NULL, natural_key TEXT NOT NULL,
+    request_id TEXT NOT NULL, time REAL NOT NULL, fence INTEGER NOT NULL, text TEXT NOT NULL, data TEXT NOT NULL,
+    digest TEXT NOT NULL);
+CREATE INDEX IF NOT EXISTS records_by_step ON records (step, kind);
+CREATE TABLE IF NOT EXISTS runs (
+    run TEXT PRIMARY KEY, plan_hash TEXT NOT NULL, purpose TEXT NOT NULL, serial INTEGER NOT NULL,
+    outcome TEXT NOT NULL, started REAL NOT NULL, finished REAL, text TEXT NOT NULL);
+CREATE TABLE IF NOT EXISTS approvals (
+    nonce TEXT PRIMARY KEY, plan_hash TEXT NOT NULL, purpose TEXT NOT NULL, person TEXT NOT NULL,
+    given REAL NOT NULL, expires REAL NOT NULL, used_by TEXT);
+CREATE TABLE IF NOT EXISTS state (name TEXT PRIMARY KEY, value TEXT NOT NULL);
+"""
+
+
+COLUMNS = (
+    "seq, run, step, kind, attempt, life, token, natural_key, request_id, time, fence, text, data, digest"
+)
+"""Of the table of records, as `read_record` wants them."""
+
+
+_SERIAL = re.compile(r"-(\d+)-[0-9a-f]{12}$")
+"""Where the name of a run (`Plan.run`) has its number."""
+
+
+class JournalError(LiveError):
+    """The journal cannot be written or read; nothing may be done on the live systems without it."""
+
+
+class JournalDamaged(JournalError):
+    """The journal is not as it was written."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(f"{message}; run `meshlab journal repair` to keep the intact records")
+
+
+class Fenced(LiveError):
+    """Another runner has taken over: this one must not act any more."""
+
+
+@dataclass(frozen=True)
+class Run:
+    """One run of a plan, as the journal knows it."""
+
+    run: str
+    plan_hash: str
+    purpose: str
+    serial: int
+    outcome: Outcome
+    started: float
+    finished: float | None
+    text: str
+
+
+class Journal:
+    """The durable memory of one cluster's runs. Rows are only added; each write checks the fence.
+
+    Parameters
+    ----------
+    path
+        The SQLite file; made if it is not there (unless read-only).
+    fence
+        The fencing token of this writer (see `lease`); 0 for viewers, which write only approvals and the hold flag.
+    clock
+        Gives Unix time; replaced in tests.
+    prepare
+        Creates the file's directory. With it, a missing journal reads as empty and is created at the first write.
+    """
+
+    def __init__(
+        self,
+        path: Path,
+        *,
+        fence: int = 0,
+        clock: Callable[[], float] = time.time,
+        read_only: bool = False,
+        prepare: Callable[[], None] | None = None,
+    ) -> None:
+        self.path = path
+        self.fence = fence
+        self._clock = clock
+        self._lock = threading.RLock()
+        self._prepare = None if prepare is None or path.exists() else prepare
+        if self._prepare is None:
+            self._open(read_only)
+        else:
+            self._db = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
+            self._db.executescript(_SCHEMA + chain.SCHEMA)
+
+    def _open_deferred(self, *, create: bool = False) -> None:
+        """Switch from the empty placeholder to the file, once it exists or is about to be written."""
+        if self._prepare is None:
+            return
+        if create:
+            self._prepare()
+        if create or (self.path.exists() and not self._db.in_transaction):
+            self.close()
+            self._open(read_only=False)
+
+    def _open(self, read_only: bool) -> None:
+        path = self.path
+        on_failure = ExitStack()
+        try:
+            if read_only and not path.exists():
+                raise JournalError(f"the journal {path.name} does not exist: no plan has been applied yet")
+            if path.exists() and not path.is_file():
+                raise JournalError(f"the journal {path.name} is not a regular file")
+            mark_if_protected(path)
+            self._db = sqlite3.connect(
+                path, timeout=PATIENCE_S, isolation_level=None, check_same_thread=False
+            )
+            on_failure.callback(self._db.close)
+            # A newer format is refused before any write.
+            version = check_format("journal", self._db.execute("PRAGMA user_version").fetchone()[0], path)
+            _write_ahead(self._db)
+            self._db.execute("PRAGMA synchronous=FULL")
+            self._db.execute("PRAGMA fullfsync=ON")  # what it takes on macOS; elsewhere it means nothing
+            self._db.execute(f"PRAGMA busy_timeout={PATIENCE_S * 1000:.0f}")
+            if not read_only:
+                path.chmod(0o600)
+                self._db.executescript(_SCHEMA + chain.SCHEMA)
+                if not self._db.execute("SELECT 1 FROM chain LIMIT 1").fetchone():
+                    with self._transaction() as db:
+                        chain.enter_all(db)
+                if version != VERSIONS["journal"]:
+                    with self._transaction() as db:
+                        db.execute(f"PRAGMA user_version={VERSIONS['journal']}")
+            on_failure.pop_all()
+        except (sqlite3.Error, OSError) as error:
+            kind = JournalDamaged if type(error) is sqlite3.DatabaseError else JournalError
+            raise kind(f"the journal {path.name} cannot be opened: {error}") from error
+        finally:
+            on_failure.close()
+
+    def close(self) -> None:
+        with self._lock:
+            self._prepare = None
+            self._db.close()
+
+    def __enter__(self) -> Journal:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    # -- records
+
+    def add(
+        self,
+        run: str,
+        step: str,
+        kind: Kind,
+        text: str = "",
+        *,
+        attempt: int = 0,
+        token: str = "",
+        natural_key: str = "",
+        request_id: str = "",
+        data: Mapping[str, Any] | None = None,
+    ) -> Record:
+        """Adds one row; when this returns, it is on disk.
+
+        Raises
+        ------
+        Fenced
+            A newer runner has taken over since.
+        JournalError
+            The row could not be made durable (disk full, read-only); nothing may be done then.
+        """
+        record = Record(
+            0, run, step, kind, attempt, self.life(), token, natural_key, request_id, self._clock(),
+            self.fence, text, dict(data or {}),
+        )  # fmt: skip
+        with self._transaction() as db:
+            self._check_fence(db)
+            seq = _insert(db, record)
+        return Record(**{**record.__dict__, "seq": seq})
+
+    def begin_with(self, records: Iterable[Record], life: int) -> None:
+        """Fills a new journal with what is left of an older one."""
+        with self._transaction() as db:
+            for record in records:
+                _insert(db, record)
+            self._write(db, "life", str(life))
+
+    def next_serial(self) -> int:
+        """Gives the number of the next run: no name is given twice, also where only the rows of a run are left."""
+        names = [str(row[0]) for row in self._rows("SELECT DISTINCT run FROM records", ())]
+        used = [int(found[1]) + 1 for found in map(_SERIAL.search, names) if found]
+        return max([len(self.runs()), *used])
+
+    def records(self, run: str | None = None, *, after: int = 0) -> list[Record]:
+        """Gives the rows after a sequence number, of one run or of all.
+
+        Raises
+        ------
+        JournalDamaged
+            A row does not match its checksum.
+        """
+        where, values = ("seq > ?", (after,)) if run is None else ("seq > ? AND run = ?", (after, run))
+        rows = self._rows(
+            f"SELECT {COLUMNS} FROM records WHERE {where} ORDER BY seq",
+            values,
+        )
+        return [read_record(row) for row in rows]
+
+    def of_step(self, step: str) -> list[Record]:
+        """Gives the rows of one step, of all runs and lives."""
+        rows = self._rows(f"SELECT {COLUMNS} FROM records WHERE step = ? ORDER BY seq", (step,))
+        return [read_record(row) for row in rows]
+
+    def settled(self, run: str) -> dict[str, Mapping[str, Any]]:
+        """Gives the durable results of a run, by step."""
+        return {record.step: record.data for record in self.records(run) if record.kind in SETTLED}
+
+    def ever(self, step: str) -> list[Record]:
+        """Gives what any run of this cluster's present life says of a step (intents, results, adoptions)."""
+        life = self.life()
+        kinds = {Kind.INTENT, Kind.RESULT, Kind.ADOPTED, Kind.NEVER_HAPPENED}
+        return [r for r in self.of_step(step) if r.life == life and r.kind in kinds]
+
+    # -- runs
+
+    def begin(self, run: str, plan_hash: str, purpose: str, serial: int) -> None:
+        """Enters a new run as pending; one that another command began in the same moment stays as it is."""
+        with self._transaction() as db:
+            cursor = db.execute(
+                "INSERT INTO runs (run, plan_hash, purpose, serial, outcome, started, text) VALUES (?,?,?,?,?,?,'')"
+                " ON CONFLICT (run) DO NOTHING",
+                (run, plan_hash, purpose, serial, str(Outcome.PENDING), self._clock()),
+            )
+            if cursor.rowcount == 1:
+                chain.enter(db, "runs", run)
+
+    def set_outcome(self, run: str, outcome: Outcome, text: str = "") -> None:
+        """Says how a run stands now."""
+        with self._transaction() as db:
+            self._check_fence(db)
+            db.execute(
+                "UPDATE runs SET outcome = ?, text = ?, finished = ? WHERE run = ?",
+                (str(outcome), text, self._clock() if outcome.final else None, run),
+            )
+            chain.enter(db, "runs", run)
+
+    def supersede(self, run: str, text: str) -> None:
+        """Closes an unfinished run for good, on a person's word. Who carried it may write no more."""
+        with self._transaction() as db:
+            self._write(db, "fence", str(self._number("fence") + 1))
+            db.execute(
+                "UPDATE runs SET outcome = ?, text = ?, finished = ? WHERE run = ?",
+                (str(Outcome.SUPERSEDED), text, self._clock(), run),
+            )
+            chain.enter(db, "runs", run)
+
+    def runs(self) -> list[Run]:
+        """Gives all runs of the cluster, oldest first."""
+        rows = self._rows(
+            "SELECT run, plan_hash, purpose, serial, outcome, started, finished, text FROM runs"
+            " ORDER BY serial, started",
+            (),
+        )
+        try:
+            return [Run(r[0], r[1], r[2], r[3], Outcome(r[4]), r[5], r[6], r[7]) for r in rows]
+        except ValueError as error:
+            raise JournalDamaged(f"the journal {self.path.name} has an invalid run record: {error}") from None
+
+    def run(self, run: str) -> Run | None:
+        """Gives one run; None where there is none of that name."""
+        return next((found for found in self.runs() if found.run == run), None)
+
+    # -- approvals
+
+    def enter_approval(self, nonce: str, plan_hash: str, purpose: str, person: str, expires: float) -> None:
+        with self._transaction() as db:
+            db.execute(
+                "INSERT INTO approvals (nonce, plan_hash, purpose, person, given, expires) VALUES (?,?,?,?,?,?)",
+                (nonce, plan_hash, purpose, person, self._clock(), expires),
+            )
+            chain.enter(db, "approvals", nonce)
+
+    def use_approval(self, nonce: str, plan_hash: str, purpose: str, run: str) -> bool:
+        """Takes an approval for a run, if it is for this plan, not used and not expired. It works once."""
+        with self._transaction() as db:
+            cursor = db.execute(
+                "UPDATE approvals SET used_by = ? WHERE nonce = ? AND plan_hash = ? AND purpose = ?"
+                " AND used_by IS NULL AND expires > ?",
+                (run, nonce, plan_hash, purpose, self._clock()),
+            )
+            if cursor.rowcount == 1:
+                chain.enter(db, "approvals", nonce)
+            return cursor.rowcount == 1
+
+    def approved(self, run: str) -> bool:
+        """Return whether a run was approved. A plan without changes runs without approval."""
+        return bool(self._rows("SELECT 1 FROM approvals WHERE purpose = 'apply' AND used_by = ?", (run,)))
+
+    def overrides(self, plan_hash: str, run: str) -> bool:
+        """Says whether the guard's refusals were overridden for this run of this plan."""
+        rows = self._rows(
+            "SELECT 1 FROM approvals WHERE plan_hash = ? AND purpose = 'override' AND used_by = ?",
+            (plan_hash, run),
+        )
+        return bool(rows)
+
+    def approved_wipes(self) -> frozenset[str]:
+        """Return the disks that the unfinished run is approved to wipe."""
+        rows = self._rows(
+            "SELECT approvals.purpose FROM approvals JOIN runs ON used_by = run"
+            " WHERE approvals.purpose LIKE 'wipe %' AND outcome NOT IN (?, ?)",
+            (str(Outcome.DONE), str(Outcome.SUPERSEDED)),
+        )
+        return frozenset(str(row[0]).removeprefix("wipe ") for row in rows)
+
+    # -- state: hold flag, fence, lease, the cluster's life
+
+    def hold(self, on: bool, by: str = "") -> None:
+        """Sets or clears the hold flag, which the runner reads between effects, and who did. Durable."""
+        with self._transaction() as db:
+            self._write(db, "hold", "1" if on else "0")
+            self._write(db, "held-by", by if on else "")
+
+    @property
+    def held(self) -> bool:
+        return self._get("hold", "0") == "1"
+
+    @property
+    def held_by(self) -> str:
+        """Who set the hold flag; "" where it is not set, or that was not said."""
+        return self._get("held-by", "")
+
+    def life(self) -> int:
+        """Gives how many times this cluster was destroyed to the end: the number of its present life."""
+        return self._number("life")
+
+    def end_life(self) -> None:
+        """Says that the cluster is gone for good: what was irreversible in that life does not bind the next."""
+        with self._transaction() as db:
+            self._check_fence(db)
+            self._write(db, "life", str(self.life() + 1))
+
+    def seize(self, take: Callable[[float], float]) -> None:
+        """Makes this writer the only one; nobody else can decide the same meanwhile.
+
+        Parameters
+        ----------
+        take
+            Is given the end of the lease that stands, and gives the end of the new one; it raises where it must not be.
+        """
+        with self._transaction() as db:
+            until = take(self.lease_until)
+            fence = self._number("fence") + 1
+            self._write(db, "fence", str(fence))
+            self._write(db, "lease", json.dumps({"fence": fence, "until": until}))
+        self.fence = fence
+
+    def beat(self, until: float) -> None:
+        """Renews this writer's lease until then, by the clock of leases."""
+        with self._transaction() as db:
+            self._check_fence(db)
+            self._write(db, "lease", json.dumps({"fence": self.fence, "until": until}))
+
+    @property
+    def lease_until(self) -> float:
+        text = self._get("lease", '{"until": 0}')
+        try:
+            return float(json.loads(text)["until"])
+        except (ValueError, KeyError, TypeError, RecursionError):
+            raise JournalDamaged(
+                f"the journal {self.path.name} has an invalid lease: {text[:60]!r}"
+            ) from None
+
+    def drop_lease(self) -> None:
+        """Ends this writer's lease, where it is still its own."""
+        with suppress(Fenced):
+            self.beat(0.0)
+
+    def head(self) -> str:
+        """Gives the head of the chain, for somebody who keeps it elsewhere."""
+        with self._lock:
+            self._open_deferred()
+            return chain.head(self._db)
+
+    def check(self, sealed: str = "") -> str:
+        """Reads everything: SQLite's own integrity check, each row's checksum, and the chain of all changes.
+
+        Gives the `head` of what was checked, whatever is written meanwhile.
+
+        Parameters
+        ----------
+        sealed
+            A `head` of earlier, which must be in the chain.
+
+        Raises
+        ------
+        JournalDamaged
+            Something does not match; the text names the first entry that does not.
+        """
+        verdict = self._rows("PRAGMA integrity_check", ())
+        if verdict != [("ok",)]:
+            raise JournalDamaged(f"the journal {self.path.name} is damaged: {verdict[0][0]}")
+        with self._transaction() as db:  # nobody writes meanwhile
+            broken, head = chain.first_break(db, sealed), chain.head(db)
+        if broken:
+            raise JournalDamaged(f"the journal {self.path.name}: {broken}")
+        self.records()
+        return head
+
+    # -- inside
+
+    @contextmanager
+    def snapshot(self) -> Iterator[None]:
+        """Let all reads in a `with` block see the same state. Writers are not blocked."""
+        with self._lock:
+            self._rows("BEGIN", ())
+            try:
+                yield
+            finally:
+                self._db.rollback()
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        with self._lock:
+            self._open_deferred(create=True)
+            try:
+                self._begin()
+                try:
+                    yield self._db
+                    self._db.execute("COMMIT")
+                except BaseException:
+                    if self._db.in_transaction:
+                        self._db.execute("ROLLBACK")
+                    raise
+            except sqlite3.Error as error:
+                raise JournalError(
+                    f"the journal {self.path.name} cannot be written ({error}); no step ran after its last record"
+                ) from error
+
+    def _begin(self) -> None:
+        try:
+            self._db.execute("BEGIN IMMEDIATE")
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode != sqlite3.SQLITE_BUSY or not end_who_blocks(self.path):
+                raise
+            self._db.execute("BEGIN IMMEDIATE")
+
+    def _check_fence(self, db: sqlite3.Connection) -> None:
+        current = self._number("fence")
+        if self.fence != current:
+            raise Fenced(
+                f"another runner has taken over (fencing token {current}; this runner has {self.fence}),"
+                " so this one stops"
+            )
+
+    def _rows(self, sql: str, values: tuple[Any, ...]) -> list[tuple[Any, ...]]:
+        with self._lock:
+            self._open_deferred()
+            try:
+                return self._db.execute(sql, values).fetchall()
+            except sqlite3.DatabaseError as error:
+                raise JournalDamaged(f"the journal {self.path.name} cannot be read: {error}") from error
+
+    def _number(self, name: str) -> int:
+        text = self._get(name, "0")
+        if not (text.isascii() and text.isdigit() and len(text) < 19):
+            raise JournalDamaged(f"the journal {self.path.name} has an invalid {name} value: {text[:60]!r}")
+        return int(text)
+
+    def _get(self, name: str, default: str) -> str:
+        rows = self._rows("SELECT value FROM state WHERE name = ?", (name,))
+        return str(rows[0][0]) if rows else default
+
+    @staticmethod
+    def _write(db: sqlite3.Connection, name: str, value: str) -> None:
+        db.execute(
+            "INSERT INTO state (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
+            (name, value),
+        )
+        if name in ("life", "fence"):
+            chain.enter(db, "state", name)
+
+
+def _insert(db: sqlite3.Connection, record: Record) -> int:
+    values = (
+        record.run,
+        record.step,
+        str(record.kind),
+        record.attempt,
+        record.life,
+        record.token,
+        record.natural_key,
+        record.request_id,
+        record.time,
+        record.fence,
+        record.text,
+        dumps(record.data),
+        record.digest(),
+    )
+    written = COLUMNS.removeprefix("seq, ")
+    cursor = db.execute(f"INSERT INTO records ({written}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?)", values)
+    seq = cursor.lastrowid or 0
+    chain.enter(db, "records", seq)
+    return seq
+
+
+def read_record(row: tuple[Any, ...]) -> Record:
+    """Gives a row with these `COLUMNS` as a record.
+
+    Raises
+    ------
+    JournalDamaged
+        It does not match its checksum, or is none.
+    """
+    digest = checksum(*row[1:9], repr(row[9]), *row[10:13])
+    if digest != row[13]:
+        raise JournalDamaged(f"row {row[0]} of the journal does not match its checksum")
+    try:
+        return Record(
+            row[0], row[1], row[2], Kind(row[3]), row[4], row[5], row[6], row[7], row[8], row[9], row[10], row[11],
+            json.loads(row[12]),
+        )  # fmt: skip
+    except (ValueError, TypeError, RecursionError) as error:
+        raise JournalDamaged(f"row {row[0]} of the journal is invalid: {error}") from None
+
+
+def _write_ahead(db: sqlite3.Connection) -> None:
+    """Lets readers and a writer work side by side; while another switches a new journal, SQLite refuses at once."""
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            db.execute("PRAGMA journal_mode=WAL")
+            return
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_BUSY or time.monotonic() >= deadline:
+                raise
+            time.sleep(0.01)

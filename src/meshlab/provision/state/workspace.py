@@ -1,0 +1,169 @@
+"""The directory of one cluster on one target: its journal, its strongbox, and one directory per run."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from meshlab.live.target import Target
+from meshlab.model.errors import InputError, MeshlabError
+from meshlab.model.parsing import read_bytes
+from meshlab.provision.state.durable import create_durably, make_folder
+from meshlab.provision.state.journal import Journal
+
+
+class ClientsRequired(MeshlabError):
+    """The run uses the user's own clients and must not continue with other credentials."""
+
+    def __init__(self, run: str) -> None:
+        super().__init__(
+            f"run {run} uses clients passed to cluster.bind() and cannot continue with other credentials:"
+            " bind them again in Python, create the same plan and call plan.run.resume()"
+        )
+
+
+def keys_root() -> Path:
+    """Gives the folder with the keys to the strongboxes of real clusters: ``$MESHLAB_KEYS``, else one of the user's."""
+    chosen = os.environ.get("MESHLAB_KEYS")
+    return Path(chosen).expanduser().absolute() if chosen else Path.home() / ".config" / "meshlab" / "keys"
+
+
+@dataclass(frozen=True)
+class Workspace:
+    """Where everything durable about one cluster is kept.
+
+    The journal spans all runs, so that what happened once in the cluster's life is known to each of them.
+    """
+
+    directory: Path
+    target: Target | None = field(default=None, compare=False, repr=False)
+    """Needed to create the workspace; None for one that is known only by its directory."""
+
+    @classmethod
+    def locate(cls, target: Target, cluster: str) -> Workspace:
+        """Return a cluster's workspace without creating it. The first write to its journal or secret store does."""
+        return cls(target.cluster_directory(cluster), target)
+
+    @classmethod
+    def of(cls, target: Target, cluster: str) -> Workspace:
+        """Return a cluster's workspace, and `create` it if it is new."""
+        workspace = cls.locate(target, cluster)
+        workspace.create()
+        return workspace
+
+    def create(self) -> None:
+        """Create the private directory. A real cluster's key is kept elsewhere, so a copy of it reveals no secret.
+
+        Raises
+        ------
+        InputError
+            The directory or the key folder cannot be created.
+        """
+        if self.target is None:
+            return
+        try:
+            make_folder(self.directory)
+            if self.target.real and not (self.strongbox.exists() or os.path.lexists(self.strongbox_key)):
+                key_file = keys_root() / f"{self.directory.name}-{secrets.token_hex(4)}.key"
+                make_folder(key_file.parent)
+                create_durably(self._key_place, os.fsencode(key_file))
+        except (OSError, ValueError) as error:
+            why = getattr(error, "strerror", None) or str(error)
+            raise InputError.single(
+                self.directory,
+                f"the folder of the cluster's journal cannot be made: {why.lower()}",
+                "choose a writable directory with `directory` in the target file, or $MESHLAB_STATE",
+            ) from None
+
+    def open_journal(self) -> Journal:
+        """Open the journal; with a `target`, a missing one is created only at the first write."""
+        return Journal(self.journal, prepare=self.create if self.target else None)
+
+    def set_key_location(self, key_file: Path) -> None:
+        """Point `strongbox_key` at another file, atomically and durably."""
+        create_durably(self._key_place, os.fsencode(key_file), replace=True)
+
+    @property
+    def journal(self) -> Path:
+        return self.directory / "journal.sqlite"
+
+    @property
+    def lock(self) -> Path:
+        return self.directory / "runner.lock"
+
+    @property
+    def strongbox(self) -> Path:
+        return self.directory / "strongbox.bin"
+
+    @property
+    def strongbox_key(self) -> Path:
+        """The file with the strongbox' key: where `strongbox.key-at` says, else beside the box."""
+        if not self._key_place.exists():
+            return self.directory / "strongbox.key"
+        location = os.fsdecode(read_bytes(self._key_place)).removeprefix("\ufeff").strip()
+        if not location or any(character < " " for character in location):
+            raise InputError.single(
+                self._key_place,
+                "does not contain the path of a key file",
+                f"write the path of this cluster's key into it; keys are in {keys_root()}",
+            )
+        return Path(location)
+
+    @property
+    def _key_place(self) -> Path:
+        return self.directory / "strongbox.key-at"
+
+    def run(self, run: str) -> RunDirectory:
+        """Gives the directory of one run."""
+        return RunDirectory(self.directory / "runs" / run)
+
+
+@dataclass(frozen=True)
+class RunDirectory:
+    """What a runner is given: the plan, the topology and the target, as files; and where its log goes."""
+
+    path: Path
+
+    @property
+    def run(self) -> str:
+        return self.path.name
+
+    @property
+    def workspace(self) -> Workspace:
+        return Workspace(self.path.parent.parent)
+
+    @property
+    def plan(self) -> Path:
+        return self.path / "plan.json"
+
+    @property
+    def topology(self) -> Path:
+        return self.path / "topology.yaml"
+
+    @property
+    def target(self) -> Path:
+        return self.path / "target.json"
+
+    @property
+    def pid(self) -> Path:
+        return self.path / "runner.pid"
+
+    @property
+    def log(self) -> Path:
+        return self.path / "runner.log"
+
+    @property
+    def stops(self) -> Path:
+        return self.path / "stops.json"
+
+    @property
+    def in_process(self) -> Path:
+        """Exists if the run uses client objects of the user's process."""
+        return self.path / "in-process"
+
+    @property
+    def end_request(self) -> Path:
+        """Created to stop an in-process runner."""
+        return self.path / "end-request"

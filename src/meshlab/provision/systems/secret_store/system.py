@@ -1,0 +1,14 @@
+"""The strongbox: the cluster's own secrets, made at the beginning and put aside at the end."""
+
+from __future__ import annotations
+
+from meshlab.provision.systems.interface import System
+from meshlab.provision.systems.secret_store import operations, succession
+from meshlab.provision.systems.secret_store.steps import strongbox_retired, strongbox_steps
+
+SYSTEM = System(
+    "strongbox",
+    operations=(*operations.OPERATIONS, *succession.OPERATIONS),
+    bring_up=strongbox_steps,
+    gone=strongbox_retired,
+)

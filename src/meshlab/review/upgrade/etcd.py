@@ -1,0 +1,111 @@
+"""Published changes of etcd, of one's own choice or brought by Talos, that a design can be concerned by."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from meshlab.model.topology import Topology
+from meshlab.review.upgrade.bundled import etcd_of, patch_with
+from meshlab.review.upgrade.configured import configured
+from meshlab.review.upgrade.interface import Change, Concern
+from meshlab.review.versions.compatibility import Version, numbers, written
+from meshlab.review.voting import etcd_groups
+
+_ARGUMENTS = "cluster.etcd.extraArgs."
+_ENDS_IT = "etcd exits on unknown flags, so each control-plane node that you upgrade loses its etcd member."
+_NOT_AT_ONCE = (
+    " If you just upgraded from 3.5, wait until each member has saved a Raft snapshot (10,000 entries): 3.7.1 panics "
+    "on log entries written by 3.5."
+)
+"""Seen with 3.5.36, 3.6.16 and 3.7.1: docs/operations.md."""
+
+
+def _before(least: Version) -> Callable[[Topology], Concern | None]:
+    """Gives what finds an etcd that must have another patch before it can go to the next minor."""
+
+    def look(topology: Topology) -> Concern | None:
+        now, talos = etcd_of(topology), numbers(topology.versions.talos)
+        if not now or now >= least[: len(now)]:
+            return None
+        own = bool(topology.versions.etcd)
+        evidence = f"etcd {written(now)}" + ("" if own else f", bundled with Talos {written(talos)}")
+        members = tuple(voter for group in etcd_groups(topology) for voter in group.voters)
+        return Concern(members, f"versions: {evidence}", first=least if own else patch_with(talos, least))
+
+    return look
+
+
+def _with_etcd(topology: Topology) -> Concern | None:
+    groups = etcd_groups(topology)
+    return (
+        Concern(tuple(g.name for g in groups), f"raft-groups {groups[0].name}: engine etcd")
+        if groups
+        else None
+    )
+
+
+CHANGES = (
+    Change(
+        "etcd-members-that-come-back",
+        "etcd",
+        (3, 6),
+        "warning",
+        "previously removed etcd members can reappear and break the quorum of {parts}",
+        "https://etcd.io/blog/2025/zombie_members_upgrade/",
+        "etcd 3.6 reads membership from a different store than 3.5, and they can disagree. 3.5.26 fixes this.",
+        "First upgrade all members to etcd 3.5.26 or later (Talos 1.10.9) and wait until they are healthy.",
+        _before((3, 5, 26)),
+    ),
+    Change(
+        "etcd-arguments-of-v2-gone",
+        "etcd",
+        (3, 6),
+        "error",
+        "etcd will not start on {parts}: the configured v2 and proxy flags were removed",
+        "https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/#flags-removed",
+        _ENDS_IT,
+        "First check for v2 data with `etcdutl check v2store` (etcd 3.5.32), then remove the flags from "
+        "`cluster.etcd.extraArgs`.",
+        lambda topology: configured(
+            topology,
+            *(_ARGUMENTS + name for name in ("enable-v2", "experimental-enable-v2v3", "proxy", "proxy-*")),
+        ),
+    ),
+    Change(
+        "etcd-too-old-for-a-rolling-upgrade",
+        "etcd",
+        (3, 7),
+        "warning",
+        "the etcd version of {parts} is too old for a rolling upgrade to 3.7",
+        "https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/#update-36",
+        "Members older than 3.6.11 may be incompatible with 3.7 members during the upgrade.",
+        "First upgrade all members to etcd 3.6.11 or later (Talos 1.12.8 or 1.13.1).",
+        _before((3, 6, 11)),
+    ),
+    Change(
+        "etcd-experimental-arguments-gone",
+        "etcd",
+        (3, 7),
+        "error",
+        "etcd will not start on {parts}: all --experimental-* flags were removed",
+        "https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/#flags-removed",
+        _ENDS_IT,
+        "While still on etcd 3.6, drop the `experimental-` prefix from each flag or use the equivalent feature gate.",
+        lambda topology: configured(topology, f"{_ARGUMENTS}experimental-*"),
+    ),
+    *(
+        Change(
+            f"etcd-{minor.replace('.', '-')}-for-good",
+            "etcd",
+            numbers(minor),
+            "info",
+            f"once all members of {{parts}} run etcd {minor}, reinstalling the old version cannot roll back",
+            f"https://etcd.io/docs/v{minor}/upgrades/upgrade_{minor.replace('.', '_')}/#rollback",
+            "etcd's storage format changes when the last member is upgraded. Until then you can roll back.",
+            "First run `talosctl etcd snapshot`, and keep the snapshot until the upgrade is verified."
+            + (_NOT_AT_ONCE if minor == "3.7" else ""),
+            _with_etcd,
+        )
+        for minor in ("3.6", "3.7")
+    ),
+)

@@ -1,0 +1,158 @@
+"""Published changes of Kubernetes that a design can be concerned by."""
+
+from __future__ import annotations
+
+from meshlab.model.topology import Topology
+from meshlab.review.upgrade.configured import configured
+from meshlab.review.upgrade.interface import Change, Concern
+
+_CHANGELOG = "https://github.com/kubernetes/kubernetes/blob/master/CHANGELOG/CHANGELOG-{}.md"
+_PUBLIC = (
+    *("docker.io", "gcr.io", "ghcr.io", "mcr.microsoft.com", "public.ecr.aws", "quay.io", "registry.k8s.io"),
+    "registry.gitlab.com",
+)
+_OF_CADVISOR = (
+    *(
+        "application-metrics-count-limit",
+        "boot-id-file",
+        "container-hints",
+        "containerd",
+        "containerd-namespace",
+    ),
+    *(
+        "enable-load-reader",
+        "event-storage-age-limit",
+        "event-storage-event-limit",
+        "global-housekeeping-interval",
+    ),
+    *("log-cadvisor-usage", "machine-id-file", "storage-driver-*"),
+)
+_ENDS_IT = "The kubelet exits on unknown flags, so the node cannot run pods."
+
+
+def _from_own_registry(topology: Topology) -> Concern | None:
+    """Pods whose image comes from a registry with a name of its own."""
+    found = {}
+    for part in topology.all_workloads:
+        registry, slash, _ = part.image.partition("/")
+        if slash and ("." in registry or ":" in registry) and registry not in _PUBLIC:
+            found[part.name] = f"{part.name}: image {part.image}"
+    return Concern(tuple(found), "; ".join(found.values())) if found else None
+
+
+CHANGES = (
+    Change(
+        "kubelet-without-cloud-config",
+        "kubernetes",
+        (1, 34),
+        "error",
+        "the kubelet will not start on {parts}: --cloud-config was removed",
+        _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
+        _ENDS_IT,
+        "First remove the flag from `machine.kubelet.extraArgs`; the cloud controller reads that file.",
+        lambda topology: configured(topology, "machine.kubelet.extraArgs.cloud-config"),
+    ),
+    Change(
+        "static-pods-alone",
+        "kubernetes",
+        (1, 34),
+        "warning",
+        "static pods on {parts} will not start if they reference a Secret, ConfigMap or service account",
+        _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
+        "The kubelet now rejects such pods. They used to run without those objects, invisible to the API server.",
+        "First check `machine.pods`, and move pods that need API objects to a DaemonSet.",
+        lambda topology: configured(topology, "machine.pods"),
+    ),
+    Change(
+        "metrics-with-other-labels",
+        "kubernetes",
+        (1, 34),
+        "info",
+        "alerts that use the old labels of the API server's cache and etcd metrics stop matching",
+        _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
+    ),
+    Change(
+        "kubelet-without-pause-image",
+        "kubernetes",
+        (1, 35),
+        "error",
+        "the kubelet will not start on {parts}: --pod-infra-container-image was removed",
+        _CHANGELOG.format("1.35") + "#urgent-upgrade-notes",
+        _ENDS_IT,
+        "First remove the flag from `machine.kubelet.extraArgs`; containerd sets the pause image.",
+        lambda topology: configured(topology, "machine.kubelet.extraArgs.pod-infra-container-image"),
+    ),
+    Change(
+        "feature-gates-depend-on-each-other",
+        "kubernetes",
+        (1, 35),
+        "warning",
+        "feature gates are set on {parts}; a component will not start if a gate depends on a disabled one",
+        _CHANGELOG.format("1.35") + "#api-change",
+        "Since 1.35, feature gate dependencies are checked at startup; AllAlpha=true alone now fails.",
+        "First compare your feature gates with the new release, and remove those now enabled by default.",
+        lambda topology: configured(
+            topology, "cluster.apiServer.extraArgs.feature-gates", "machine.kubelet.extraArgs.feature-gates"
+        ),
+    ),
+    Change(
+        "ipvs-is-on-its-way-out",
+        "kubernetes",
+        (1, 35),
+        "warning",
+        "kube-proxy's ipvs mode, configured on {parts}, is deprecated",
+        _CHANGELOG.format("1.35") + "#deprecation",
+        "kube-proxy only warns for now, but will fail to start once ipvs mode is removed.",
+        "Change `cluster.proxy.mode` to nftables while both modes are supported.",
+        lambda topology: configured(topology, "cluster.proxy.mode"),
+    ),
+    Change(
+        "cached-images-need-credentials",
+        "kubernetes",
+        (1, 35),
+        "info",
+        "pods need registry credentials for the image of {parts}, even if the node has it cached",
+        _CHANGELOG.format("1.35") + "#api-change",
+        "Pods that relied on an image pulled by another pod now fail with ErrImagePull. Public registries are "
+        "unaffected.",
+        "First set imagePullSecrets on every pod that uses a private image.",
+        _from_own_registry,
+    ),
+    Change(
+        "no-git-repo-volumes",
+        "kubernetes",
+        (1, 36),
+        "info",
+        "pods with a gitRepo volume do not start",
+        _CHANGELOG.format("1.36") + "#deprecation",
+    ),
+    Change(
+        "kubelet-without-cadvisor-arguments",
+        "kubernetes",
+        (1, 37),
+        "error",
+        "the kubelet will not start on {parts}: the configured cAdvisor flags were removed",
+        _CHANGELOG.format("1.37") + "#dependency",
+        _ENDS_IT,
+        "First remove all cAdvisor flags except housekeeping-interval from `machine.kubelet.extraArgs`.",
+        lambda topology: configured(
+            topology, *(f"machine.kubelet.extraArgs.{argument}" for argument in _OF_CADVISOR)
+        ),
+    ),
+    Change(
+        "selinux-labels-of-whole-volumes",
+        "kubernetes",
+        (1, 37),
+        "info",
+        "pods with different SELinux labels cannot share a volume on one machine",
+        "https://kubernetes.io/blog/2026/04/22/breaking-changes-in-selinux-volume-labeling/",
+    ),
+    Change(
+        "no-scheduling-v1alpha2",
+        "kubernetes",
+        (1, 37),
+        "info",
+        "scheduling.k8s.io/v1alpha2 objects must be deleted before the upgrade",
+        _CHANGELOG.format("1.37") + "#urgent-upgrade-notes",
+    ),
+)

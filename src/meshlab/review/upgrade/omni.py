@@ -1,0 +1,131 @@
+"""Published changes of Omni that a design with one of its own can be concerned by."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from meshlab.model.topology import Topology
+from meshlab.review.upgrade.interface import Change, Concern
+from meshlab.review.versions.compatibility import Version, numbers, written
+
+_RELEASE = "https://github.com/siderolabs/omni/releases/tag/v{}"
+
+
+def _own(topology: Topology) -> Concern | None:
+    omni = topology.orchestrator
+    return (
+        Concern((omni.name,), f"orchestrator {omni.name}: hosted self")
+        if omni and omni.hosted == "self"
+        else None
+    )
+
+
+def _with_talos_before(least: Version) -> Callable[[Topology], Concern | None]:
+    """Gives what finds machines that a new Omni does not want to see."""
+
+    def look(topology: Topology) -> Concern | None:
+        talos = numbers(topology.versions.talos)
+        if talos >= least:
+            return None
+        return Concern(
+            tuple(machine.name for machine in topology.machines), f"versions: talos {written(talos)}"
+        )
+
+    return look
+
+
+CHANGES = (
+    Change(
+        "omni-needs-sqlite",
+        "omni",
+        (1, 4),
+        "error",
+        "{parts} does not start without --sqlite-storage-path, which has no default",
+        _RELEASE.format("1.4.0"),
+        "Since Omni 1.4, logs, audit and discovery data share one SQLite file. The first start migrates old data.",
+        "Point --sqlite-storage-path to a persistent volume first, and keep the old storage flags for the first start.",
+        _own,
+    ),
+    Change(
+        "omni-old-storage-flags-gone",
+        "omni",
+        (1, 6),
+        "warning",
+        "{parts} will not start with storage flags from before 1.4",
+        _RELEASE.format("1.6.5"),
+        "The SQLite migration was removed along with its flags: --audit-log-dir, --secondary-storage-path, "
+        "--log-storage-path, --machine-log-…, --embedded-discovery-service-snapshot-path.",
+        "First run Omni 1.4 once to migrate its data, then remove the old storage flags.",
+        _own,
+    ),
+    Change(
+        "omni-wants-its-agreement-accepted",
+        "omni",
+        (1, 7),
+        "warning",
+        "{parts} rejects all commands until its license agreement is accepted",
+        "https://docs.siderolabs.com/omni/self-hosted/upgrading-omni",
+        "The Omni API is blocked for both users and automation until the agreement is accepted.",
+        "Pass --eula-accept-name and --eula-accept-email, or accept in the web UI after startup.",
+        _own,
+    ),
+    Change(
+        "omni-refuses-join-tokens-of-old-talos",
+        "omni",
+        (1, 8),
+        "error",
+        "Omni does not start while {parts} are connected: their Talos is older than 1.6",
+        _RELEASE.format("1.8.0"),
+        "Machines authenticate with unique tokens, which need Talos 1.6 or later.",
+        "Upgrade Talos first, or run Omni with --join-tokens-mode=legacy until Talos is upgraded.",
+        _with_talos_before((1, 6)),
+    ),
+    Change(
+        "omni-wants-newer-talos",
+        "omni",
+        (1, 11),
+        "error",
+        "Omni does not start while {parts} are registered: their Talos is older than 1.9",
+        "https://docs.siderolabs.com/omni/getting-started/talos-version-support-policy",
+        "Since 1.11, Omni enforces its minimum Talos version instead of warning.",
+        "First upgrade every machine in this Omni, including other clusters, to Talos 1.9 or later.",
+        _with_talos_before((1, 9)),
+    ),
+    Change(
+        "omni-flags-renamed",
+        "omni",
+        (1, 14),
+        "warning",
+        "{parts} will not start with the old flag names",
+        "https://github.com/siderolabs/omni/discussions/3741",
+        "Removed: --siderolink-api-…, --embedded-discovery-service-endpoint, --debug and the Image Factory settings "
+        "under `registries`.",
+        "First switch to --machine-api-…, --embedded-discovery-service-port and --log-level; see the release notes.",
+        _own,
+    ),
+    Change(
+        "omni-templates-stay-in-their-folder",
+        "omni",
+        (1, 8),
+        "info",
+        "cluster templates that include files outside their directory need --allowed-dir",
+        _RELEASE.format("1.8.0"),
+    ),
+    Change(
+        "omni-data-inside-its-container",
+        "omni",
+        (1, 8),
+        "info",
+        "an Omni installed with `docker run` between April and August 2026 may store its data in the container, and "
+        "lose it all when the container is replaced",
+        "https://docs.siderolabs.com/omni/self-hosted/upgrading-omni",
+    ),
+    Change(
+        "omni-owns-the-certificate-authority",
+        "omni",
+        (1, 10),
+        "info",
+        "Omni config patches that set the Kubernetes CA or service account key can no longer be edited",
+        _RELEASE.format("1.10.0"),
+    ),
+)

@@ -1,0 +1,14 @@
+"""All published changes that are known, by the software that they are of."""
+
+from __future__ import annotations
+
+from meshlab.review.upgrade import etcd, kubernetes, omni, talos, vaults
+from meshlab.review.upgrade.interface import Change
+
+CHANGES: tuple[Change, ...] = (
+    *omni.CHANGES,
+    *talos.CHANGES,
+    *kubernetes.CHANGES,
+    *etcd.CHANGES,
+    *vaults.CHANGES,
+)

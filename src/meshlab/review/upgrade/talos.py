@@ -1,0 +1,266 @@
+"""Published changes of Talos that a design can be concerned by."""
+
+from __future__ import annotations
+
+import re
+
+from meshlab.model.topology import Topology
+from meshlab.model.units import size
+from meshlab.review.firewall.ingress import opens, port_range, walls_around
+from meshlab.review.interface import names
+from meshlab.review.upgrade.configured import configured
+from meshlab.review.upgrade.interface import Change, Concern
+from meshlab.review.versions.compatibility import numbers
+
+_DOCS = "https://docs.siderolabs.com/talos/v1.14/"
+_NOTES = f"{_DOCS}getting-started/what's-new-in-talos"
+_UPGRADING = f"{_DOCS}configure-your-talos-cluster/lifecycle-management/upgrading-talos"
+_SOURCE = "https://github.com/siderolabs/talos/blob/v1.14.0-rc.1/internal/"
+_NVIDIA = re.compile(r"(p\d|gr?\d)(?!ad)[\w-]*\.")
+"""EC2's families with graphics cards of NVIDIA; g4ad has others."""
+
+
+def _first_to_be_killed(topology: Topology) -> Concern | None:
+    """Chain nodes that take more than half of a machine's memory: no pod beside them has as much."""
+    found = [
+        (machine, workload)
+        for workload in topology.workloads
+        for machine in topology.machines
+        if machine.name in workload.machines and workload.memory > machine.memory / 2 > 0
+    ]
+    if not found:
+        return None
+    return Concern(
+        tuple(dict.fromkeys(workload.name for _, workload in found)),
+        "; ".join(f"{w.name} requests {size(w.memory)} of {m.name}'s {size(m.memory)}" for m, w in found),
+        tuple((part, "memory") for pair in found for part in pair),
+    )
+
+
+def _with_nvidia(topology: Topology) -> Concern | None:
+    found = [machine for machine in topology.machines if _NVIDIA.match(machine.instance_type)]
+    evidence = "; ".join(
+        f"machines {machine.name}: instance-type {machine.instance_type}" for machine in found
+    )
+    return Concern(tuple(machine.name for machine in found), evidence) if found else None
+
+
+def _etcd_too_old(topology: Topology) -> Concern | None:
+    own = numbers(topology.versions.etcd)
+    if not own or own >= (3, 6):
+        return None
+    return Concern(tuple(m.name for m in topology.control_plane), f"versions: etcd {topology.versions.etcd}")
+
+
+def _metrics_from_outside(topology: Topology) -> Concern | None:
+    """Others than the masters themselves are let in on etcd's port for clients, and not on its new one for metrics."""
+    if configured(topology, "cluster.etcd.extraArgs.listen-metrics-urls"):
+        return None
+    walls = dict.fromkeys(
+        wall for machine in topology.control_plane for wall in walls_around(topology, machine)
+    )
+    found = []
+    for wall in walls:
+        moved = {source for rule in wall.rules if opens(rule, "tcp", 2383) for source in rule.sources}
+        for rule in wall.rules:
+            others = sorted({*rule.sources} - {wall.name} - moved)
+            if opens(rule, "tcp", 2379) and others:
+                found.append(
+                    (wall.name, f"firewalls {wall.name}: tcp {port_range(rule)} from {names(others)}")
+                )
+    if not found:
+        return None
+    return Concern(tuple(dict.fromkeys(name for name, _ in found)), "; ".join(text for _, text in found))
+
+
+def _without_omni(topology: Topology) -> Concern | None:
+    if topology.orchestrator:
+        return None
+    return Concern(tuple(machine.name for machine in topology.machines), "orchestrator: none")
+
+
+def _time_from_the_default(topology: Topology) -> Concern | None:
+    """Racked machines without a time server of their own; EC2 brings one."""
+    own = topology.networks.time_servers or configured(topology, "machine.time", "TimeSyncConfig")
+    sites = [
+        site for site in topology.sites if site.place == "datacentre" and topology.machines_in(site.name)
+    ]
+    if own or not sites:
+        return None
+    machines = tuple(machine.name for site in sites for machine in topology.machines_in(site.name))
+    return Concern(machines, "networks: no time-servers", tuple((site, "place") for site in sites))
+
+
+def _old_omni(topology: Topology) -> Concern | None:
+    omni, version = topology.orchestrator, numbers(topology.versions.omni)
+    if omni is None or omni.hosted != "self" or not version or version >= (1, 11):
+        return None
+    return Concern((omni.name,), f"versions: omni {topology.versions.omni}")
+
+
+def _some_omni(topology: Topology) -> Concern | None:
+    omni = topology.orchestrator
+    if omni is None or omni.hosted != "self" or topology.versions.omni:
+        return None
+    return Concern((omni.name,), "versions: no omni")
+
+
+CHANGES = (
+    Change(
+        "talos-ends-pods-when-memory-is-short",
+        "talos",
+        (1, 12),
+        "info",
+        "Talos now kills pods under memory pressure, starting with {parts} if no memory limit is set",
+        f"{_DOCS}configure-your-talos-cluster/system-configuration/oom",
+        "The Talos OOM handler acts before the kernel's and kills the largest pod without a memory limit. A killed "
+        "blockchain node may have to repair or resync its database.",
+        "First set memory limits equal to requests, as meshlab's manifests do, or add an OOMConfig.",
+        _first_to_be_killed,
+    ),
+    Change(
+        "nvidia-device-plugin-first-out",
+        "talos",
+        (1, 13),
+        "warning",
+        "GPU pods on {parts} will not start until the old NVIDIA device plugin is removed",
+        f"{_UPGRADING}#nvidia-gpu-users",
+        "Talos now exposes devices through CDI, which conflicts with the old RuntimeClass and device plugin.",
+        "First uninstall the nvidia-device-plugin Helm release and delete the nvidia RuntimeClass. After the upgrade, "
+        "install the GPU Operator.",
+        _with_nvidia,
+    ),
+    Change(
+        "kernel-arguments-are-dropped",
+        "talos",
+        (1, 14),
+        "warning",
+        "the upgrade may silently drop the kernel arguments configured on {parts}",
+        _UPGRADING,
+        "The upgrade API in Talos 1.13+ does not pass kernel arguments to the installer. This affects GRUB machines "
+        "with a configuration from before 1.12.",
+        "Add the kernel arguments to the Image Factory schematic and set grubUseUKICmdline, or use "
+        "`talosctl upgrade --legacy`.",
+        lambda topology: configured(topology, "machine.install.extraKernelArgs"),
+    ),
+    Change(
+        "etcd-too-old-for-talos",
+        "talos",
+        (1, 14),
+        "error",
+        "Talos 1.14 needs etcd 3.6 or later, but an older version runs on {parts}",
+        f"{_NOTES}#etcd",
+        "Talos 1.14 starts etcd with flags that 3.5 does not support.",
+        "First upgrade to etcd 3.6, or unpin etcd to use the version bundled with Talos.",
+        _etcd_too_old,
+    ),
+    Change(
+        "etcd-metrics-moved",
+        "talos",
+        (1, 14),
+        "warning",
+        "etcd metrics and health checks move from port 2379 to 2383, which is blocked by {parts}",
+        f"{_NOTES}#etcd",
+        "Scrapes from outside the control plane will fail, and alerts on etcd metrics will not fire.",
+        "First open TCP 2383 to the sources allowed on 2379. After the upgrade, scrape 2383 with the "
+        "same client certificate.",
+        _metrics_from_outside,
+    ),
+    Change(
+        "etcd-arguments-refused",
+        "talos",
+        (1, 14),
+        "error",
+        "etcd will not start on {parts}: some configured flags are no longer allowed",
+        f"{_SOURCE}app/machined/pkg/system/services/etcd.go",
+        "Talos now sets these flags itself, and TLS 1.3 ciphers are not configurable. Any such flag stops etcd, so "
+        "each control-plane node that you upgrade loses its etcd member.",
+        "First remove these flags from `cluster.etcd.extraArgs`.",
+        lambda topology: configured(
+            topology,
+            *(
+                f"cluster.etcd.extraArgs.{name}"
+                for name in (
+                    "cipher-suites",
+                    "feature-gates",
+                    "listen-client-http-urls",
+                    "tls-min-version",
+                    "watch-progress-notify-interval",
+                )
+            ),
+        ),
+    ),
+    Change(
+        "api-server-argument-refused",
+        "talos",
+        (1, 14),
+        "error",
+        "the API server will not start on {parts}: its configuration sets tls-min-version",
+        f"{_SOURCE}app/machined/pkg/controllers/k8s/control_plane_final.go",
+        "Talos now enforces TLS 1.3 and does not create the API server pod if this is overridden.",
+        "First remove `tls-min-version` from `cluster.apiServer.extraArgs`.",
+        lambda topology: configured(topology, "cluster.apiServer.extraArgs.tls-min-version"),
+    ),
+    Change(
+        "installer-not-on-ghcr",
+        "talos",
+        (1, 14),
+        "warning",
+        "`ghcr.io/siderolabs/installer` has no Talos 1.14 image, so upgrading {parts} from it fails",
+        f"{_UPGRADING}#talosctl-upgrade",
+        "Installer images now come only from Image Factory, with the extensions in their schematic.",
+        "Run `talosctl upgrade --image factory.talos.dev/metal-installer/SCHEMATIC:VERSION` with the machine's "
+        "original schematic.",
+        _without_omni,
+    ),
+    Change(
+        "time-needs-tcp-4460",
+        "talos",
+        (1, 14),
+        "warning",
+        "time sync now uses NTS, and fails on {parts} unless outbound TCP 4460 is open",
+        f"{_SOURCE}app/machined/pkg/controllers/network/timeserver_config.go",
+        "Unless the configuration or DHCP sets a time server, Talos uses time.cloudflare.com with NTS, so UDP 123 "
+        "alone is not enough. Without time sync, etcd and the kubelet do not start.",
+        "First allow outbound TCP 4460, or set your own `time-servers`.",
+        _time_from_the_default,
+    ),
+    Change(
+        "omni-does-not-offer-talos",
+        "talos",
+        (1, 14),
+        "error",
+        "{parts} does not offer Talos 1.14",
+        "https://github.com/siderolabs/omni/blob/v1.10.4/client/pkg/constants/constants.go",
+        "Omni 1.10 and earlier support Talos only up to 1.13.",
+        "Upgrade Omni first: `--to omni=1.11,…`.",
+        _old_omni,
+    ),
+    Change(
+        "omni-may-not-offer-talos",
+        "talos",
+        (1, 14),
+        "info",
+        "{parts} must be 1.11 or later to offer Talos 1.14, but its version is not specified",
+        "https://github.com/siderolabs/omni/blob/v1.10.4/client/pkg/constants/constants.go",
+        "Omni 1.10 and earlier support Talos only up to 1.13.",
+        "Check your Omni version and set `versions: {omni: …}`.",
+        _some_omni,
+    ),
+    Change(
+        "tls-1-3-only",
+        "talos",
+        (1, 14),
+        "info",
+        "the API server and etcd reject clients without TLS 1.3",
+        f"{_NOTES}#tls-1-3-minimum-version",
+    ),
+    Change(
+        "no-flexvolume",
+        "talos",
+        (1, 14),
+        "info",
+        "FlexVolume volumes are no longer mounted",
+        f"{_NOTES}#flexvolume-host-path-removed",
+    ),
+)

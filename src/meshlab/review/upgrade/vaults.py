@@ -1,0 +1,83 @@
+"""Published changes of OpenBao and Vault that a design can be concerned by."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from meshlab.model.components import Workload
+from meshlab.model.topology import Topology
+from meshlab.review.upgrade.interface import Change, Concern
+
+_OPENBAO = "https://openbao.org/community/release-notes/2-{}-0/"
+
+
+def _pods(said: Callable[[Workload], str]) -> Callable[[Topology], Concern | None]:
+    """Gives what finds Vault's workloads of which there is something to say."""
+
+    def look(topology: Topology) -> Concern | None:
+        pods = [workload for workload in topology.workloads if workload.role == "vault" and said(workload)]
+        evidence = "; ".join(f"workloads {workload.name}: {said(workload)}" for workload in pods)
+        return Concern(tuple(workload.name for workload in pods), evidence) if pods else None
+
+    return look
+
+
+CHANGES = (
+    Change(
+        "openbao-audit-devices-by-configuration",
+        "openbao",
+        (2, 3, 2),
+        "warning",
+        "{parts} accepts new audit devices only from its configuration, no longer through the API",
+        _OPENBAO.format(3),
+        "The audit API was restricted because it let callers write files on the server. Scripts that "
+        "enable an audit device after init will fail.",
+        "First declare the audit devices in the server configuration.",
+        _pods(lambda pods: f"audit-devices {', '.join(pods.audit_devices)}" if pods.audit_devices else ""),
+    ),
+    Change(
+        "openbao-rekey-needs-a-login",
+        "openbao",
+        (2, 5),
+        "warning",
+        "rekeying {parts} now needs a token: unauthenticated sys/rekey is disabled",
+        _OPENBAO.format(5),
+        "Key shares alone are no longer enough to rekey, and a token may not be available in an emergency.",
+        "Use `sys/rotate/root` with an authorised token, and update the runbook.",
+        _pods(lambda pods: "seal shamir" if pods.seal == "shamir" else ""),
+    ),
+    Change(
+        "openbao-images-for-all-architectures",
+        "openbao",
+        (2, 6),
+        "error",
+        "the image for {parts} will not exist: architecture-specific tags are no longer published",
+        _OPENBAO.format(6),
+        "The pod will be stuck in ImagePullBackOff.",
+        "Use the multi-architecture image tag, without the architecture suffix.",
+        _pods(lambda pods: f"image {pods.image}" if pods.image.endswith(("-amd64", "-arm64")) else ""),
+    ),
+    Change(
+        "openbao-kms-seal-is-a-plugin",
+        "openbao",
+        (2, 7),
+        "error",
+        "{parts} stays sealed: the awskms seal is no longer built in",
+        _OPENBAO.format(7),
+        "Without the KMS plugin, OpenBao cannot unseal its data and does not start.",
+        'While still on OpenBao 2.6, install openbao-plugin-kms-aws and declare it as `plugin "kms" "awskms"`.',
+        _pods(lambda pods: "seal awskms" if pods.seal == "awskms" else ""),
+    ),
+    Change(
+        "vault-wants-disable-mlock-said",
+        "vault",
+        (1, 20),
+        "warning",
+        "{parts} will not start unless disable_mlock is set explicitly",
+        "https://github.com/hashicorp/web-unified-docs/blob/main/content/vault/v1.20.x/content/docs/updates/"
+        "important-changes.mdx",
+        "With integrated storage, disable_mlock no longer has a default.",
+        "First set disable_mlock in the server configuration; use `true` on machines without swap.",
+        _pods(lambda pods: f"group {pods.group}" if pods.group else ""),
+    ),
+)

@@ -1,0 +1,119 @@
+"""Help without Python types, former flag names, and what the quiet progress display must still show."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from command_line import Done
+
+from meshlab import reference
+from meshlab.api.provisioning.options import request_from
+from meshlab.commands.helptext import FORMER_OPTIONS
+from meshlab.model import InputError
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.request import Asked
+from meshlab.provision.run.attach import Progress
+from meshlab.provision.run.progress import SLOW_S, PhaseTelling
+from meshlab.provision.state.records import Kind
+
+
+@pytest.mark.parametrize("command", ["", "apply", "pause", "latency", "incident", "emulate", "emulate up"])
+def test_help_shows_no_python_types_or_former_names(meshlab: Callable[..., Done], command: str) -> None:
+    text = meshlab(*command.split(), "--help").stdout
+    assert "Usage:" in text and not re.search(r"<\w|x>=", text)
+    assert not set(text.split()) & {*FORMER_OPTIONS.values(), "--save", "hold", "weather", "narrow", "say"}
+
+
+@pytest.mark.parametrize(
+    ("new", "old", "value"),
+    [
+        ("wipe_ephemeral", "make_room", "master-1"),
+        ("snapshot", "save", "vault"),
+        ("repair_members", "mend_members", True),
+        ("sync_clocks", "mend_clocks", True),
+        ("migrate_seal", "reseal", True),
+    ],
+)
+def test_both_names_select_the_same_operation(
+    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, new: str, old: str, value: str | bool
+) -> None:
+    requests = []
+
+    def record(self: Asked, *_: object) -> None:
+        requests.append(self)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(Asked, "plan", record)
+    monkeypatch.setattr("meshlab.commands.bringup.plans.target_of", lambda _, topology: topology)
+    for name in (old, new):
+        words = ["apply", "reference", "--" + name.replace("_", "-"), *([] if value is True else [value])]
+        meshlab(*words)
+        requests.append(request_from(reference(), {name: value}))
+    assert requests == [Asked(**{old: value})] * 4
+    assert requests[0].command("reference").split() == ["meshlab", *words]
+
+
+def test_snapshot_names_a_file_only_in_a_recovery() -> None:
+    assert Asked(recover="etcd", snapshot=Path("etcd")).snapshot == Path("etcd")
+    with pytest.raises(InputError, match="--recover"):
+        Asked(snapshot=Path("etcd.db"))
+
+
+def test_capacity_hides_distant_limits(meshlab: Callable[..., Done]) -> None:
+    words = ("capacity", "reference", "--samples", "100")
+    brief, full = meshlab(*words).stdout, meshlab(*words, "--verbose").stdout
+    hidden = int(re.findall(r"(\d+) .*--verbose", brief)[0])
+    assert len(re.findall(r"\d%", full)) - len(re.findall(r"\d%", brief)) == hidden > 0
+
+
+def quiet(operation: str = "aws.vpc") -> tuple[PhaseTelling, list[str], list[str]]:
+    steps = tuple(Step(id=n, system="aws", title=f"Step {n}", why="", operation=operation) for n in "ab")
+    plan, lines, status = Plan("Test", "bring-up", "hybrid", "embedded", "direct", steps), [], []
+    return PhaseTelling(plan, (), lines.append, status.append, dict.fromkeys("ab", "Network")), lines, status
+
+
+def test_a_healthy_run_prints_one_line_per_phase() -> None:
+    telling, lines, status = quiet()
+    telling.tell(Progress(1, 0.0, "a", Kind.PROGRESS, "polling"))
+    telling.refresh(0.0)
+    assert "Step a" in status[-1]
+    telling.tell(Progress(2, 0.0, "a", Kind.RESULT, ""))
+    telling.tell(Progress(3, 0.0, "b", Kind.ADOPTED, "exists"))
+    telling.refresh(float("inf"))
+    telling.flush()
+    assert lines == ["2 of 2 steps  Network: done"]
+
+
+def test_retries_are_reported_once_per_step() -> None:
+    telling, lines, _ = quiet()
+    for number, step in enumerate("aab"):
+        telling.tell(Progress(number, 0.0, step, Kind.FAILED, f"timeout {number}"))
+    assert [line[-1] for line in lines] == ["0", "2"]
+
+
+def test_a_slow_step_reports_its_latest_reason_once() -> None:
+    telling, lines, _ = quiet()
+    for reason in ("first", "latest"):
+        telling.tell(Progress(1, 0.0, "a", Kind.PROGRESS, reason))
+    for now in [time.monotonic() + SLOW_S[1]] * 2:
+        telling.refresh(now)
+    assert len(lines) == 1 and lines[0].endswith("Step a: latest")
+
+
+@pytest.mark.parametrize(
+    ("operation", "kind", "text"),
+    [
+        *(("aws.vpc", kind, "details") for kind in (Kind.FAILED, Kind.REFUSED, Kind.NEEDS_YOU, Kind.RESULT)),
+        ("aws.vpc", Kind.PROGRESS, "FAILED: a check"),
+        ("kubernetes.pod-network", Kind.PROGRESS, "install cilium"),
+    ],
+)
+def test_problems_results_and_manual_steps_always_show(operation: str, kind: Kind, text: str) -> None:
+    telling, lines, _ = quiet(operation)
+    telling.tell(Progress(1, 0.0, "a", kind, text))
+    assert len(lines) == 1 and lines[0].endswith(text)

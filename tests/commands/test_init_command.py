@@ -1,0 +1,145 @@
+"""Starting without a checkout: `meshlab init`, `meshlab lab` and bundled names in an empty folder."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from command_line import Done
+
+from meshlab.commands import road
+from meshlab.importers import import_design
+from meshlab.model.spec import data_file, dump, load
+from meshlab.model.spec.write import document
+from meshlab.review import review
+from meshlab.review.interface import stated
+from meshlab.simulate import load_scenario
+
+DESIGN = str(Path(__file__).parents[1] / "data/design.md")
+Run = Callable[..., Done]
+
+
+@pytest.fixture(autouse=True)
+def empty_folder(meshlab: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def contents() -> dict[Path, bytes | None]:
+    return {path: path.read_bytes() if path.is_file() else None for path in Path().rglob("*")}
+
+
+def values(data: Any) -> Any:
+    if isinstance(data, dict):
+        return {key: values(part) for key, part in data.items() if key not in ("gaps", "source")}
+    return [values(part) for part in data] if isinstance(data, list) else data
+
+
+def test_the_starter_project(meshlab: Run) -> None:
+    result = meshlab("init", "a b/prod", "--json").document
+    folder = Path("a b/prod")
+    assert {folder / name for name in result["created"]} == set(folder.rglob("*.*"))
+    assert list(result["skipped_scenarios"]) == ["solana-halt"] and result["next"][0] == "cd 'a b/prod'"
+    cluster = load(folder / "cluster.yaml")
+    assert "error" not in {finding.severity for finding in review(cluster)}
+    rated = (*cluster.sites, *cluster.zones, *cluster.machines, *cluster.links, cluster.orchestrator)
+    assert all(component.reliability for component in rated)
+    assert len([load_scenario(file, cluster) for file in folder.glob("scenarios/*")]) == 16
+
+
+def test_notebooks_load_the_project_spec_and_have_no_outputs(meshlab: Run) -> None:
+    meshlab("init")
+    notebooks = sorted(Path("notebooks").iterdir())
+    assert len(notebooks) == 5
+    for file in notebooks:
+        cells = json.loads(file.read_text(encoding="utf-8"))["cells"]
+        assert not any(cell.get("outputs") or cell.get("execution_count") for cell in cells)
+        lines = [line for cell in cells for line in cell["source"] if line.startswith("SPEC = ")]
+        expected = [] if file.stem == "04-model-validation" else ['"../cluster.yaml"']  # 04 loads no cluster
+        assert [line.split()[2] for line in lines] == expected, file
+
+
+def test_an_import_is_short_and_keeps_its_values_and_assumptions(meshlab: Run) -> None:
+    result = meshlab("init", "--from", DESIGN, "--json").document
+    full, short = import_design(DESIGN).topology, load("cluster.yaml")
+    assert Path("cluster.yaml").read_text().count("\n") < dump(full).count("\n") / 4
+    assert values(document(short)) == values(document(full))
+    assert {"address", "fails", "memory", "loss", "talos"} <= set(result["assumed"])
+    for component in full.machines + full.links + full.services + full.workloads:
+        for field in result["assumed"]:
+            assert stated(short[component.name], field) == stated(component, field), (component.name, field)
+    assert review(short) == review(full)
+
+
+@pytest.mark.parametrize(
+    "words", [". --from a.yaml b.yaml", "--from a.yaml b.yaml", "--from a.yaml --from b.yaml ."]
+)
+def test_several_files_are_merged(meshlab: Run, words: str) -> None:
+    for name, control_plane in (("a", "true"), ("b", "false")):
+        node = f"  - hostname: {name}\n    controlPlane: {control_plane}\n"
+        Path(f"{name}.yaml").write_text(f"clusterName: home\nnodes:\n{node}")
+    assert meshlab("init", *words.split()).returncode == 0
+    assert [machine.name for machine in load("cluster.yaml").machines] == ["a", "b"]
+
+
+def test_a_spec_is_copied_and_a_second_run_only_restores_missing_files(meshlab: Run) -> None:
+    meshlab("init", "--from", "reference")
+    assert Path("cluster.yaml").read_bytes() == data_file("reference.yaml").read_bytes()
+    Path("scenarios/lose-zone.yaml").write_text("edited")
+    before = contents()
+    Path("scenarios/solana-halt.yaml").unlink()
+    assert meshlab("init", "--json").document["created"] == ["scenarios/solana-halt.yaml"]
+    assert meshlab("init", "--from", "starter").returncode == 2
+    assert contents() == before
+
+
+@pytest.mark.parametrize(
+    ("words", "culprit"),
+    [
+        ("new --from missing.yaml", "missing.yaml"),
+        ("new --from invalid.yaml", "invalid.yaml"),
+        ("new --from reference starter", "reference.yaml"),
+        ("new invalid.yaml", "invalid.yaml"),
+        ("invalid.yaml", "invalid.yaml"),
+        (".", "notebooks"),
+    ],
+)
+def test_an_error_leaves_nothing_behind(meshlab: Run, words: str, culprit: str) -> None:
+    Path("invalid.yaml").write_text("meshlab: v1\n")
+    Path("notebooks").write_text("a file, found only after the spec and the scenarios are written")
+    before = contents()
+    done = meshlab("init", *words.split(), "--json")
+    assert done.returncode == 2 and Path(done.document["problems"][0]["file"]).name == culprit
+    assert contents() == before
+
+
+def test_bundled_specs_load_by_name(meshlab: Run) -> None:
+    Path("reference").mkdir()
+    assert meshlab("review", "reference", "--json").document["findings"]
+    for wrong in ("data/reference.yaml", "refrence"):
+        assert "reference" in meshlab("review", wrong, "--json").document["problems"][0]["hint"]
+
+
+@pytest.mark.parametrize(
+    ("terminal", "reply", "starts"), [(True, "y", True), (True, "n", False), (False, "y", False)]
+)
+def test_lab_offers_to_create_a_project(
+    meshlab: Run, monkeypatch: pytest.MonkeyPatch, terminal: bool, reply: str, starts: bool
+) -> None:
+    started = []
+    monkeypatch.setattr(
+        road.subprocess, "run", lambda words, **_: started.append(words) or SimpleNamespace(returncode=0)
+    )
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    monkeypatch.setattr(sys, "stdin", io.StringIO(f"{reply}\n"))
+    for stream in (sys.stdin, sys.stderr):
+        monkeypatch.setattr(stream, "isatty", lambda: terminal)
+    done = meshlab("lab")
+    assert (done.returncode, bool(started), bool(contents())) == (0 if starts else 2, starts, starts)
+    assert "meshlab init" in " ".join(done.stderr.split())

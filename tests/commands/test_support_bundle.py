@@ -1,0 +1,158 @@
+"""A support bundle without a spec: state, episode selection, derived topology, replay and counterfactuals."""
+
+from __future__ import annotations
+
+import json
+import shutil
+
+import pytest
+import yaml
+
+from meshlab import load_incident
+from meshlab.incident.report.from_logs.content import excerpt
+from meshlab.incident.store.topology import assumptions
+from meshlab.model import MeshlabError, State
+
+NODES = {"ash": "10.8.1.21", "birch": "10.8.2.21", "cedar": "10.8.3.21", "control-room": "10.8.1.22"}
+
+
+def etcd(time, message, level="warn", **fields):
+    return json.dumps({"level": level, "ts": f"2026-05-02T{time}.000Z", "msg": message, **fields})
+
+
+SLOW = [etcd(f"09:1{n}:00", "slow fdatasync", took="4s", note="<img src=x> ``` \x1b[2J") for n in range(4)]
+FULL = [
+    etcd("03:10:00", "alarm raised", alarm="NOSPACE"),
+    etcd("03:15:00", "alarm disarmed", alarm="NOSPACE"),
+]
+ROUTINE = [etcd(f"{hour:02}:00:00", "compact tree index", "info") for hour in range(21)]
+
+
+def node(name, address):
+    labels = {"topology.kubernetes.io/zone": "eu-west-1" + " abc"[int(address.split(".")[2])]}
+    labels |= {} if name == "control-room" else {"node-role.kubernetes.io/control-plane": ""}
+    status = {
+        "addresses": [{"type": "InternalIP", "address": address}],
+        "conditions": [{"type": "Ready", "status": "True", "lastHeartbeatTime": "2026-05-02T20:00:00Z"}],
+        "nodeInfo": {"kubeletVersion": "v1.32.1", "osImage": "Talos (v1.10.2)"},
+    }
+    return {"metadata": {"name": name, "labels": labels}, "status": status}
+
+
+def resource(kind, identity, **spec):
+    return {"metadata": {"type": f"{kind}.talos.dev", "id": identity}, "spec": spec}
+
+
+def bundle_of(folder, documents):
+    files = {name: yaml.safe_dump_all(content) for name, content in documents.items()}
+    lines = sorted([*SLOW, *FULL, *ROUTINE], key=lambda line: json.loads(line)["ts"])
+    for name, text in {**files, "10.8.1.21/service-logs/etcd.log": "\n".join(lines)}.items():
+        (folder / "files" / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / "files" / name).write_text(text)
+    return shutil.make_archive(str(folder / "support"), "zip", folder / "files")
+
+
+@pytest.fixture(scope="module")
+def store(tmp_path_factory):
+    folder, nodes = tmp_path_factory.mktemp("bundle"), {"items": [node(*pair) for pair in NODES.items()]}
+    nodes["metadata"] = {"resourceVersion": "7"}  # A list without it looks truncated.
+    load_incident(bundle_of(folder, {"kubernetesResources/nodes.yaml": [nodes]}), store=folder / "store")
+    return str(folder / "store")
+
+
+def test_the_topology_comes_from_node_objects_and_lists_its_assumptions(store):
+    topology = load_incident(store).topology
+    assert {machine.name: machine.address for machine in topology.machines} == NODES
+    assert topology.raft_group("etcd").voters == ("ash", "birch", "cedar")
+    assert (topology.machine("birch").zone, topology.versions.talos) == ("eu-west-1b", "v1.10.2")
+    assumed = {gap.partition(":")[0] for gap in assumptions(topology)}
+    assert {"voters", "overlay", "latency"} <= assumed and not {"role", "address", "talos"} & assumed
+
+
+def test_talos_resources_suffice_when_kubernetes_is_down(tmp_path):
+    roles = {"ash": "controlplane", "control-room": "worker"}
+    resources = {
+        "members": [
+            resource("Members.cluster", n, addresses=[NODES[n]], machineType=r) for n, r in roles.items()
+        ],
+        "peers": [resource("KubeSpanPeerStatuses.kubespan", "key", label="control-room", state="up")],
+        "platform": [
+            resource("PlatformMetadatas", "p", platform="aws", region="eu-west-1", zone="eu-west-1a")
+        ],
+        "infos": [resource("Infos.cluster", "current", clusterName="forest")],
+    }
+    files = {f"10.8.1.21/resources/{name}.yaml": content for name, content in resources.items()}
+    topology = load_incident(bundle_of(tmp_path, files)).topology
+    assert (topology.name, topology.raft_group("etcd").voters) == ("forest", ("ash",))
+    assert topology.machine("ash").zone == "eu-west-1a" and topology.machine("control-room").role == "worker"
+    assert topology.overlay and not any(gap.startswith("overlay") for gap in topology.overlay.gaps)
+
+
+def test_one_log_is_not_taken_for_a_cluster_of_one_node(tmp_path):
+    incident = load_incident(bundle_of(tmp_path, {}))
+    assert incident.topology is None and incident.counterfactuals().to_frame().empty
+    with pytest.raises(MeshlabError, match="cluster="):
+        incident.widget("replay")
+
+
+def test_impact_replay_and_counterfactuals_follow_the_picker(store):
+    incident = load_incident(store, at="2026-05-02 09:11")
+    assert incident.ongoing is False and incident.state()["healthy"].tolist() == [True] * 4
+    assert incident.outages().to_frame()["observed_at_least_s"].isna().all()
+    picker, diagnosis = incident.widget("episodes").widget().children[-2:]
+    assert "&lt;img" in diagnosis.value and "<img" not in diagnosis.value
+    picker.value = 0
+    assert "NOSPACE" in diagnosis.value and incident.episodes()["selected"].tolist() == [True, False]
+    downtime = incident.outages().to_frame().loc["etcd", ["observed_at_least_s", "predicted_p50_s"]]
+    assert downtime.tolist() == pytest.approx([300, 300], abs=1)
+    assert incident.counterfactuals().to_frame()["saved_p50_s"].max() == pytest.approx(300, abs=1)
+    replay = incident.widget("replay")
+    assert replay.at(5)["etcd"] == (None, State.UP) and not {None, State.UP} & set(replay.at(100)["etcd"])
+
+
+def test_a_selection_keeps_the_temporary_store_alive():
+    assert len(load_incident("slow-disk").select(1).logs(cause=1))
+
+
+@pytest.mark.parametrize(
+    ("options", "kind", "lines"),
+    [
+        (("--episode", "1"), "nospace", FULL),
+        (("--at", "2026-05-02 09:11:00"), "slow-disk", SLOW),
+        (("--at", "2026-05-02T05:12:00+02:00"), "nospace", FULL),
+        (("--since", "2026-05-02T08:00:00Z"), "slow-disk", SLOW),
+    ],
+)
+def test_a_narrow_screen_keeps_the_line_and_the_commands_whole(
+    meshlab, store, monkeypatch, options, kind, lines
+):
+    monkeypatch.setenv("COLUMNS", "50")
+    document, done = meshlab("triage", store, *options, "--json").document, meshlab("triage", store, *options)
+    screen = [line.strip() for line in done.stdout.splitlines()]
+    assert document["causes"][0]["kind"] == kind and done.stderr == ""
+    assert any(line in shown for line in lines for shown in screen[:40])
+    assert document["advice"][0]["commands"][0] in screen
+
+
+@pytest.mark.parametrize("options", [("--episode", "3"), ("--at", "noon"), ("--episode", "1", "--at", "1h")])
+def test_a_bad_selection_names_its_option(meshlab, store, options):
+    done = meshlab("triage", store, *options)
+    assert done.returncode == 2 and options[0] in done.stderr
+
+
+def test_a_bad_rule_is_reported_by_file_and_line(meshlab, store, tmp_path):
+    (tmp_path / "own.yaml").write_text("a: b\nc: d: e\n")
+    done = meshlab("triage", store, "--rules", str(tmp_path))
+    assert done.returncode == 2 and "own.yaml:2" in done.stderr
+
+
+def test_reports_quote_the_line_as_text(meshlab, store, tmp_path):
+    assert meshlab("incident", store, "--episode", "2", "--report", str(tmp_path / "r.html")).returncode == 0
+    html, markdown = (tmp_path / "r.html").read_text(), (tmp_path / "r.md").read_text()
+    assert "figure-topology" in html and "&lt;img src=x" in html and "<img src=x" not in html
+    assert any(f"````\n{line}\n````" in markdown for line in SLOW)
+
+
+def test_a_long_line_keeps_both_ends():
+    text = excerpt("sync failed: " + "wrapped: " * 500 + "permission denied")
+    assert text.startswith("sync failed") and text.endswith("permission denied") and len(text) < 700

@@ -1,0 +1,224 @@
+"""`triage`, and `incident` on what was read from files: facts and causes at once, and never that nothing failed."""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from command_line import Done
+
+from fakes.saved_night import saved
+from meshlab.incident.pipeline import gather
+from support.clock import PATIENCE_S, until
+
+
+@pytest.fixture
+def night(tmp_path: Path) -> Path:
+    return saved(tmp_path / "night")
+
+
+@pytest.fixture
+def folder(night: Path, tmp_path: Path) -> Path:
+    gather([night], tmp_path / "incident")
+    return tmp_path / "incident"
+
+
+def test_triage_says_what_is_known_and_what_is_not(meshlab: Callable[..., Done], night: Path) -> None:
+    said = meshlab("triage", str(night)).stdout
+    lines = {line[:12].strip(): line[12:] for line in said.splitlines() if line[:1].strip()}
+    assert list(lines)[1:4] == ["state", "episode", "causes"]
+    assert "10:00:02" in lines["episode"] and "cp-2" in lines["causes"]
+    assert "cp-1, cp-2" in lines["members"] and "leader: cp-2" in lines["members"]
+    assert any("vault-1 sealed" in line and "10:01:03" in line for line in said.splitlines())
+    assert lines["no logs for"] == "cp-1"
+    assert lines["missing"].startswith("riddle.txt: 1 of 1 ")
+
+
+def test_triage_leaves_nothing_behind(
+    meshlab: Callable[..., Done], night: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "passing").mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "passing"))
+    before = sorted(tmp_path.rglob("*"))
+    assert meshlab("triage", str(night), "--json").document["findings"]
+    assert sorted(tmp_path.rglob("*")) == before
+
+
+def test_triage_leaves_nothing_behind_when_it_is_ended(tmp_path: Path) -> None:
+    passing = tmp_path / "passing"
+    passing.mkdir()
+    command = [sys.executable, "-m", "meshlab", "triage", "-"]
+    with subprocess.Popen(
+        command, stdin=subprocess.PIPE, env={**os.environ, "TMPDIR": str(passing)}
+    ) as running:
+        until(lambda: list(passing.glob("meshlab-*/incident/*")), "the folder that is made in passing")
+        running.terminate()
+        assert running.wait(PATIENCE_S) == 128 + signal.SIGTERM
+    assert list(passing.iterdir()) == []
+
+
+def test_triage_of_an_incidents_folder_is_its_screen(meshlab: Callable[..., Done], folder: Path) -> None:
+    done = meshlab("triage", str(folder))
+    assert done.stdout == meshlab("incident", str(folder)).stdout
+    assert done.stderr == ""  # nothing was read again
+
+
+def test_the_cause_is_what_lines_name_and_silence_is_no_evidence(
+    meshlab: Callable[..., Done], folder: Path
+) -> None:
+    done = meshlab("incident", str(folder), "--json").document
+    assert done["causes"][0]["kind"] == "slow-disk"
+    assert done["causes"][0]["for"][0]["file"] == "etcd-cp-2.log"
+    every = [
+        *(cause["probability"] for cause in done["causes"]),
+        done["none_of_these"],
+        done["nothing_failed"],
+    ]
+    assert sum(every) == pytest.approx(1.0)
+    assert done["impact"]["etcd"]["away"] is None and done["simulation"]["assumed"]
+    said = " ".join(meshlab("incident", str(folder)).stdout.split())
+    assert done["causes"][0]["name"] in said and f"{done['causes'][0]['confidence']} confidence" in said
+    assert "nothing failed" not in said
+
+
+def test_the_report_of_files_is_a_page_and_markdown_beside_it(
+    meshlab: Callable[..., Done], folder: Path, tmp_path: Path
+) -> None:
+    assert meshlab("incident", str(folder), "--report", str(tmp_path / "night.html")).returncode == 0
+    assert "the disk of cp-2 is slow" in (tmp_path / "night.html").read_text()
+    assert "(incident/sources/etcd-cp-2.log#L1)" in (tmp_path / "night.md").read_text()
+
+
+@pytest.mark.parametrize("command", [("triage",), ("incident", "ingest")])
+def test_files_that_cannot_be_read_are_no_quiet_night(
+    meshlab: Callable[..., Done], command: tuple[str, ...], tmp_path: Path
+) -> None:
+    (tmp_path / "core").write_bytes(bytes(range(256)) * 20)
+    more = ("-o", str(tmp_path / "made")) if "ingest" in command else ()
+    done = meshlab(*command, str(tmp_path / "core"), str(tmp_path / "gone.log"), *more)
+    assert done.returncode == 2
+    assert "core: is a binary" in done.stderr and "gone.log: does not exist" in done.stderr
+
+
+def test_nothing_is_learnt_from_times_of_which_nothing_is_known(
+    meshlab: Callable[..., Done], folder: Path, tmp_path: Path
+) -> None:
+    """A machine of which nobody saved a log counted as one that did not fail, for as long as there was evidence."""
+    out = str(tmp_path / "learnt.yaml")
+    done = meshlab("calibrate", "data/reference.yaml", "--from", str(folder), "-o", out)
+    assert (done.returncode, "imported from logs" in done.stderr) == (2, True)
+
+
+def test_an_incident_is_served_in_place_of_no_file_and_no_server(
+    meshlab: Callable[..., Done], folder: Path, tmp_path: Path
+) -> None:
+    own = tmp_path / "config"
+    own.write_text("my clusters")
+    refused = meshlab("incident", "serve", str(folder), "-o", str(own))
+    assert (refused.returncode, own.read_text()) == (2, "my clusters")
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        taken = meshlab("incident", "serve", str(folder), "-o", str(tmp_path / "new"), "--port", str(port))
+    assert taken.returncode != 0 and f"cannot listen on 127.0.0.1:{port}" in taken.stderr
+
+
+def advised(meshlab: Callable[..., Done], *options: str) -> Any:
+    return meshlab("advise", "data/reference.yaml", *options, "--json").document
+
+
+def test_advice_is_for_how_a_part_stands_and_never_takes_no_time(meshlab: Callable[..., Done]) -> None:
+    sealed = advised(meshlab, "--state", "master-2=sealed")
+    etcd, vault = sealed["groups"]
+    assert (etcd["margin"], vault["margin"], vault["actions"]) == (1, 0, [])
+    assert "unseal master-2" in sealed["advice"][0]["do"]
+    removed = advised(meshlab, "--state", "master-2=removed")
+    assert [group["margin"] for group in removed["groups"]] == [0, 1]
+    assert "do not bootstrap" in removed["advice"][0]["never"]
+
+    etcd, vault = advised(meshlab, "--down", "vault,etcd")["groups"]
+    assert etcd["actions"][0]["exposed_s"] is None
+    assert vault["actions"][0]["exposed_s"]["mid"] > 600
+    both = advised(meshlab, "--down", "master-2", "--state", "master-2=sealed")
+    assert all(group["actions"] for group in both["groups"])
+    refused = meshlab("advise", "data/reference.yaml", "--state", "master-2=seald")
+    assert refused.returncode == 2 and "master-2=sealed" in refused.stderr
+    twice = meshlab("advise", "data/reference.yaml", "--incident", "then", "--target", "embedded")
+    assert twice.returncode == 2 and "combined with --incident" in twice.stderr
+
+
+def test_advice_for_an_incident_knows_what_was_wrong_when_it_ended(
+    meshlab: Callable[..., Done], tmp_path: Path
+) -> None:
+    (tmp_path / "vault-master-1.log").write_text("2026-05-02T03:00:05.000Z [INFO]  core: vault is sealed\n")
+    folder = str(tmp_path / "incident")
+    assert (
+        meshlab("incident", "ingest", str(tmp_path), "-o", folder, "--spec", "data/reference.yaml").returncode
+        == 0
+    )
+    assert advised(meshlab, "--incident", folder)["states"] == {"master-1": "sealed"}
+
+
+@pytest.mark.parametrize(
+    ("refusing", "states", "doubt"),
+    [(["vault-1"], {"master-2": "no-vault"}, "ordinal"), (["vault-1", "vault-2"], {}, "not counted")],
+)
+def test_advice_counts_a_pod_of_vault_whose_machine_no_line_names_or_says_that_it_does_not(
+    meshlab: Callable[..., Done], tmp_path: Path, refusing: list[str], states: dict[str, str], doubt: str
+) -> None:
+    (tmp_path / "vault-0.log").write_text(
+        "".join(
+            f"2026-05-02T03:00:{second}.000Z [ERROR] storage.raft: failed to appendEntries to:"
+            f' peer="{{Voter {pod} {pod}.vault-internal:8201}}" error="dial tcp: connect: connection refused"\n'
+            for second in (10, 30, 50)
+            for pod in refusing
+        )
+    )
+    folder = str(tmp_path / "incident")
+    meshlab("incident", "ingest", str(tmp_path), "-o", folder, "--spec", "data/reference.yaml")
+    told = advised(meshlab, "--incident", folder)
+    (said,) = told["doubts"]
+    assert (told["states"], told["groups"][1]["margin"]) == (states, 1 - len(states)) and doubt in said
+
+
+def test_advice_is_told_of_several_dead_voters_and_says_whom_to_wake(meshlab: Callable[..., Done]) -> None:
+    told = advised(meshlab, "--state", "etcd=dead-voter:2,vault=sealed")
+    etcd, vault = told["groups"]
+    assert (len(etcd["voters"]), etcd["margin"], vault["up"]) == (5, 0, [])
+    assert any("unseal keys" in one["who"] and one["at_once"] for one in told["wake"])
+    refused = meshlab("advise", "data/reference.yaml", "--state", "master-2=dead-voter")
+    assert refused.returncode == 2 and "etcd=dead-voter" in refused.stderr
+
+
+@pytest.mark.parametrize(
+    ("option", "kinds"), [("--since", {"sealed"}), ("--until", {"slow-disk"})], ids=["since", "until"]
+)
+def test_only_lines_of_the_time_that_is_asked_for_are_judged(
+    meshlab: Callable[..., Done], night: Path, option: str, kinds: set[str]
+) -> None:
+    asked = ("triage", str(night), option, "2026-05-01T12:00:30+02:00")
+    told = meshlab(*asked, "--json").document
+    assert {one["kind"] for one in told["causes"]} & {"sealed", "slow-disk"} == kinds
+    assert told["cut"] and "requested period" in " ".join(meshlab(*asked).stdout.split())
+
+
+def test_a_time_of_which_no_line_tells_is_refused_and_not_called_quiet(
+    meshlab: Callable[..., Done], night: Path
+) -> None:
+    done = meshlab("triage", str(night), "--since", "2026-05-02T00:00:00Z")
+    assert done.returncode == 2 and "2026-05-01T10:00" in done.stderr
+
+
+def test_a_time_that_is_refused_leaves_no_facts_of_the_incident_before(
+    meshlab: Callable[..., Done], night: Path, folder: Path
+) -> None:
+    done = meshlab("incident", "ingest", str(night), "-o", str(folder), "--since", "2026-05-02T00:00:00Z")
+    told = meshlab("triage", str(folder), "--json").document
+    assert (done.returncode, told["cut"], told["causes"]) == (2, True, [])

@@ -1,0 +1,164 @@
+"""The vendor's own client drives the emulated Omni, and finds no difference to what our client made there."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from fakes.omni_site import Joined, in_a_class, joined, patiently
+from fakes.talos_site import call, until
+from meshlab.emulate.omni.kinds import KINDS
+from meshlab.live.omni import clusters, labelled, template
+from meshlab.live.omni.client import OmniClient, OmniError
+from meshlab.live.omni.resources import INSTALL_DISK
+from meshlab.live.omni.signature import ServiceAccount
+from meshlab.live.target import Target
+from meshlab.model.spec import data_file, load
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.systems.omni import rendering
+from support import needs
+from support.clock import PATIENCE_S
+
+OMNICTL = needs.vendor("omnictl")
+pytestmark = [pytest.mark.vendor, pytest.mark.skipif(not OMNICTL, reason=needs.lacking("omnictl"))]
+
+
+class Omnictl:
+    """The program, signed in as the service account of an emulated Omni."""
+
+    def __init__(self, here: Joined, home: Path) -> None:
+        self.home = home
+        self.file = home / "cluster.yaml"
+        self.file.write_text(here.template)
+        key = here.account.environment_value().reveal()
+        self._environment = {
+            "OMNI_ENDPOINT": here.omni.url,
+            "OMNI_SERVICE_ACCOUNT_KEY": key,
+            "HOME": str(home),
+        }
+
+    async def run(self, *arguments: str) -> str:
+        """Gives what it prints; fails where it fails."""
+        process = await asyncio.create_subprocess_exec(
+            str(OMNICTL), *arguments, env=self._environment, stdout=asyncio.subprocess.PIPE, stderr=-2
+        )
+        async with asyncio.timeout(PATIENCE_S):
+            said, _ = await process.communicate()
+        assert process.returncode == 0, f"omnictl {' '.join(arguments)}: {said.decode()}"
+        return said.decode()
+
+    async def template(self, verb: str, *more: str) -> str:
+        """Does something with the cluster template."""
+        return await self.run("cluster", "template", verb, "-f", str(self.file), *more)
+
+
+def test_omnictl_makes_a_cluster_lists_everything_and_gives_it_up(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with joined(tmp_path, 45) as here:
+            omnictl = Omnictl(here, tmp_path)
+            await omnictl.template("validate")
+            assert "+++ Clusters.omni.sidero.dev(default/reference)" in await omnictl.template("diff")
+            await omnictl.template("sync")
+            assert await call(clusters.changes, here.client, here.template) == []
+            assert "Ready (2/2)" in await omnictl.template("status", "--wait", f"{PATIENCE_S:.0f}s")
+            exported = await omnictl.run("cluster", "template", "export", "-c", "reference")
+            assert [one.id for one in template.read(exported)] == [
+                one.id for one in template.read(here.template)
+            ]
+            for kind in sorted(set(KINDS) - {INSTALL_DISK.name}):  # which 1.10 does not have
+                await omnictl.run("get", kind.lower())
+            assert "initial token" in await omnictl.run("jointoken", "list")
+            await omnictl.run("talosconfig", str(tmp_path / "talosconfig"), "-c", "reference")
+            assert here.account.identity in (tmp_path / "talosconfig").read_text()
+            who = ("--service-account", "--user", "someone")
+            await omnictl.run("kubeconfig", str(tmp_path / "kubeconfig"), "-c", "reference", "--force", *who)
+            assert "token: " in (tmp_path / "kubeconfig").read_text()
+            assert "ConfigPatches.omni.sidero.dev" in await omnictl.run("audit-log")
+            assert "talos-time" in await omnictl.run("machine-logs", here.worker.hardware.uuid)
+            await omnictl.template("delete")
+            await until(
+                lambda: here.worker.stage == "maintenance" and here.worker.config is None, "it is free"
+            )
+
+    asyncio.run(story())
+
+
+def test_omnictl_finds_no_difference_to_what_we_made(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with joined(tmp_path, 46) as here:
+            omnictl = Omnictl(here, tmp_path)
+            wanted = await call(clusters.changes, here.client, here.template)
+            await call(clusters.sync, here.client, wanted, patiently)
+            assert await omnictl.template("diff") == ""
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize("by", ["omnictl", "meshlab"])
+def test_omnictl_and_we_make_the_same_of_classes_backups_extensions_and_strategies(
+    by: str, tmp_path: Path
+) -> None:
+    cluster, target = load(data_file("reference.yaml")), Target.for_loopback(tmp_path)
+    wishes = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
+    wishing = in_a_class(cluster).with_component(replace(cluster["omni"], **wishes))
+    settings = dict(plan_bringup(wishing, target, mode="omni", looked=False)["omni/cluster"].settings)
+
+    async def story() -> None:
+        async with joined(tmp_path, 46) as here:
+            machines = {one.name: one.hardware.uuid for one in (here.master, here.worker)}
+            settings["nodes"] = {name: settings["nodes"][name] for name in machines}
+            text, more = rendering.template(settings, machines), rendering.beside(settings, machines)
+            omnictl = Omnictl(here, tmp_path)
+            omnictl.file.write_text(text)
+            await omnictl.template("validate")
+            if by == "omnictl":
+                (tmp_path / "classes.yaml").write_text(labelled.as_yaml(more))
+                await omnictl.run("apply", "-f", str(tmp_path / "classes.yaml"))
+                await omnictl.template("sync")
+            else:
+                await call(
+                    clusters.sync,
+                    here.client,
+                    await call(clusters.changes, here.client, text, more),
+                    patiently,
+                )
+            await until(lambda: here.worker.ready and here.master.ready, "both run")
+            assert await omnictl.template("diff") == ""
+            assert await call(clusters.changes, here.client, text, more) == []
+
+    asyncio.run(story())
+
+
+def test_omnictl_makes_a_service_account_and_ends_it(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with joined(tmp_path, 48) as here:
+            omnictl = Omnictl(here, tmp_path)
+            said = await omnictl.run("serviceaccount", "create", "ci")
+            assert "meshlab" in await omnictl.run("serviceaccount", "list")
+            (key,) = re.findall(r"OMNI_SERVICE_ACCOUNT_KEY=(\S+)", said)
+            with OmniClient(here.omni.url, ServiceAccount.from_environment_value(key)) as as_ci:
+                assert len(await call(as_ci.machines)) == 2
+                await omnictl.run("serviceaccount", "destroy", "ci")
+                with pytest.raises(OmniError) as refused:
+                    await call(as_ci.machines)
+            assert refused.value.code == "UNAUTHENTICATED"
+
+    asyncio.run(story())
+
+
+def test_omnictl_rotates_an_authority_and_waits_for_the_end(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with joined(tmp_path, 46) as here:
+            await here.bring_up()
+            before = here.worker.config.trusted("machine")
+            said = await Omnictl(here, tmp_path).run(
+                "cluster", "secret", "rotate", "talos-ca", "--name", "reference"
+            )
+            assert "rotation for TALOS_CA is completed" in said
+            assert before not in here.worker.config.trusted("machine")
+
+    asyncio.run(story())

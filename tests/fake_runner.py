@@ -1,0 +1,13 @@
+"""The real runner with the operations of the fake world, and a kill where the test asks for one."""
+
+from __future__ import annotations
+
+import sys
+
+from fakes import fake_world
+from meshlab.gc_tuning import look_seldom
+from meshlab.provision.run.runner import main
+
+if __name__ == "__main__":
+    look_seldom()
+    raise SystemExit(main(sys.argv[1:], fake_world.boundary))

@@ -1,0 +1,93 @@
+"""Files of the tools that make clusters by their own templates: the Cluster API and topf."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from meshlab.importers import import_design
+from meshlab.importers.interface import Imported
+from meshlab.model import InputError
+from support.cluster_templates import CLUSTER, TOPF
+
+
+def imported(folder: Path, files: dict[str, str]) -> Imported:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    return import_design(folder / next(iter(files)))
+
+
+def test_the_cluster_api_tells_how_many_machines_there_are_of_what_and_where(tmp_path: Path) -> None:
+    values = "export NAME=fjord\nexport MASTERS=3\n"
+    found = imported(tmp_path, {"capi.yaml": CLUSTER, "capi.env": values})
+    cluster = found.topology
+    assert (cluster.name, cluster.networks.pods, cluster.versions.kubernetes) == (
+        "fjord",
+        "10.60.0.0/16",
+        "v1.35.2",
+    )
+    assert [m.zone for m in cluster.control_plane] == ["eu-north-1a", "eu-north-1b", "eu-north-1a"]
+    assert {(m.instance_type, m.disks[0].size) for m in cluster.machines} == {("c7g.large", 80 * 2.0**30)}
+    assert cluster.overlay is not None
+    assert len(cluster.workers) == 1
+    assert any(gap.field == "machines" and "replica count" in gap.text for gap in found.gaps)
+    assert any("WORKERS" in line and "capi.env" in line for line in cluster.left_out)
+
+
+def test_a_provider_that_is_another_cloud_is_no_region_of_aws(tmp_path: Path) -> None:
+    text = CLUSTER.replace("AWS", "HCloud").replace("region: eu-north-1, ", "")
+    [site] = imported(tmp_path, {"capi.yaml": text}).topology.sites
+    assert (site.place, site.provider) == ("cloud", "hetzner")
+
+
+def test_topf_puts_patches_over_all_then_a_role_then_a_node_and_fills_in_fields(tmp_path: Path) -> None:
+    patches = {
+        "all/01.yaml.tpl": 'cluster: {network: {podSubnets: ["{{ .Data.pods }}"]}}\n',
+        "all/02.yaml": "machine: {sysctls: {vm.swappiness: 10}}\n",
+        "worker/01.yaml": "machine: {sysctls: {vm.swappiness: 20}}\n",
+        "node/kelp/01.yaml.tpl": "machine:\n  nodeLabels:\n    topology.kubernetes.io/region: {{ .Node.Data.rack }}\n",
+        "control-plane/01.yaml.tpl": (
+            "cluster:\n  apiServer:\n    certSANs:\n{{ range .Data.names }}      - {{ . }}\n{{ end }}"
+            "  allowSchedulingOnControlPlanes: true\n"
+        ),
+    }
+    cluster = imported(tmp_path, {"topf.yaml": TOPF, **patches}).topology
+    assert (cluster.name, cluster.networks.pods, cluster.settings.allow_scheduling) == (
+        "reef",
+        "10.70.0.0/16",
+        True,
+    )
+    assert {m.name: (m.role, m.address, m.sysctls) for m in cluster.machines} == {
+        "coral": ("control-plane", "10.7.0.11", ("vm.swappiness=10",)),
+        "kelp": ("worker", "10.7.0.12", ("vm.swappiness=20",)),
+    }
+    assert cluster.machine("kelp").site == "west"
+    assert any("control-plane/01.yaml.tpl" in line and "topf render" in line for line in cluster.left_out)
+
+
+@pytest.mark.parametrize("node", ["host: kelp, role: elsewhere", "host: ../elsewhere, role: worker"])
+def test_a_node_of_topf_names_no_folder_beyond_its_patches(node: str, tmp_path: Path) -> None:
+    text = TOPF[: TOPF.index("  - ")] + f"  - {{{node}, ip: 10.7.0.12}}\n"
+    patches = {"elsewhere/01.yaml": "machine: {sysctls: {vm.swappiness: 20}}\n", "node/kelp/02.yaml": ""}
+    assert imported(tmp_path, {"topf.yaml": text, **patches}).topology.machines[0].sysctls == ()
+
+
+def test_variables_that_hold_each_other_many_times_are_beyond_the_limit(tmp_path: Path) -> None:
+    lines = "".join(f"A{i}={f'${{A{i - 1}}}' * 100}\n" for i in range(1, 6))
+    with pytest.raises(InputError, match="variable substitution"):
+        imported(tmp_path, {"capi.yaml": CLUSTER, "capi.env": f"A0=1234567890\n{lines}NAME=${{A5}}\n"})
+
+
+def test_the_platform_of_an_installer_tells_a_cloud_from_a_rack_with_the_same_labels(tmp_path: Path) -> None:
+    text = """machine:
+  type: worker
+  install: {{image: "factory.talos.dev/{0}-installer/0123abcd:v1.12.4"}}
+  nodeLabels: {{topology.kubernetes.io/region: eu-west-1}}
+"""
+    places = [
+        imported(tmp_path, {f"{p}.yaml": text.format(p)}).topology.sites[0].place
+        for p in ("metal", "aws", "hcloud")
+    ]
+    assert places == ["datacentre", "aws-region", "cloud"]

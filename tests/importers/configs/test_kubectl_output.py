@@ -1,0 +1,117 @@
+"""What a running cluster tells: nodes with sizes and places, and what runs on them, each controller once."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from fakes.amber import listed, node, pod, running
+from meshlab.importers import import_design
+from meshlab.importers.configs.kubectl import Kubectl
+from meshlab.importers.configs.kubernetes.objects import quantity
+from meshlab.importers.partial_spec import Stated
+from meshlab.model import InputError
+from meshlab.model import components as c
+
+
+@pytest.fixture(scope="module")
+def found() -> Stated:
+    return read(running())
+
+
+def read(text: str) -> Stated:
+    assert Kubectl().recognises("k.json", text)
+    return Kubectl().read(text, "k.json", {})
+
+
+def test_nodes_are_machines_with_roles_sizes_and_places(found: Stated) -> None:
+    machines = {m.name: m for m in found.of(c.Machine)}
+
+    first = machines["ip-10-30-1-11.eu-central-1.compute.internal"]
+    assert (first.get("role"), first.get("zone"), first.ids["instance"]) == (
+        "control-plane",
+        "eu-central-1a",
+        "i-0",
+    )
+    assert (first.get("cores"), first.get("memory")) == (2, 7936 * 2.0**20)
+    assert machines["hall-1"].get("site") == "hall"
+    assert {site.name: site.get("place") for site in found.of(c.Site)}["hall"] == "datacentre"
+
+
+def test_versions_cni_and_ranges_are_those_that_run(found: Stated) -> None:
+    assert found.versions == {"kubernetes": "v1.36.1", "talos": "v1.13.2", "cni": "cilium"}
+    assert found.networks == {"pods": "10.80.0.0/16"}
+    assert found.settings == {"allow_scheduling": False}
+
+
+def test_chains_and_vault_are_workloads_and_the_rest_applications(found: Stated) -> None:
+    geth, vault = found.of(c.Workload)
+    (shop,) = (one for one in found.of(c.Application) if one.name == "shop")
+
+    assert (vault.name, vault.get("role"), vault.get("replicas")) == ("vault-server", "vault", 3)
+    assert (geth.get("role"), geth.get("machines"), geth.get("storage")) == (
+        "ethereum",
+        ("hall-1",),
+        3 * 2.0**40,
+    )
+    assert shop.said == {
+        "namespace": "kube-system",
+        "controller": "statefulset",
+        "image": "example.org/shop:1",
+        "replicas": 2,
+        "machines": ("hall-1", "hall-2"),
+        "cores": 2.0,
+        "memory": 4 * 2.0**30,
+    }
+
+
+def test_a_local_volume_does_not_invent_a_disk(found: Stated) -> None:
+    hall = next(m for m in found.of(c.Machine) if m.name == "hall-1")
+
+    assert [disk.system for disk in hall.get("disks")] == [True]
+    assert hall.doubts[0].startswith("disks:")
+
+
+def test_pods_of_one_namespace_only_are_told_so() -> None:
+    one = pod("shop-1", "ReplicaSet/shop-5d8", "a", "shop:1")
+    one["metadata"] |= {"namespace": "shop", "labels": {"pod-template-hash": "5d8"}}
+    found = read(listed(node("a", "10.0.0.1", {}), one))
+
+    assert [app.name for app in found.of(c.Application)] == ["shop"]
+    assert any(gap.startswith("workloads:") and "shop" in gap for gap in found.doubts)
+
+
+def test_a_single_object_is_read_as_well() -> None:
+    text = json.dumps({"apiVersion": "v1", **node("a", "10.0.0.1", {})})
+
+    assert [m.name for m in read(text).of(c.Machine)] == ["a"]
+
+
+def test_a_list_of_other_things_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "k.json").write_text(listed({"kind": "Service", "metadata": {"name": "x"}}))
+    with pytest.raises(InputError, match="no machines"):
+        import_design(tmp_path / "k.json")
+
+
+@pytest.mark.parametrize(("text", "value"), [("500m", 0.5), ("16Gi", 2.0**34), ("2", 2.0), ("1e3", 1e3)])
+def test_quantities_are_read_as_kubernetes_writes_them(text: str, value: float) -> None:
+    assert quantity(text) == value
+
+
+def test_lists_after_each_other_are_one_answer_as_a_dump_has_them() -> None:
+    nodes = json.dumps(
+        {"kind": "NodeList", "apiVersion": "v1", "items": [node("a", "10.0.0.1", {})]}, indent=4
+    )
+    events = json.dumps({"kind": "EventList", "apiVersion": "v1", "items": []}, indent=4)
+
+    assert [m.name for m in read(f"{nodes}\n{events}\n==== START logs ====\nhello\n").of(c.Machine)] == ["a"]
+
+
+def test_kubespan_is_not_assumed_where_no_machine_runs_talos() -> None:
+    other = node("a", "10.0.0.1", {})
+    other["status"]["nodeInfo"]["osImage"] = "Ubuntu 24.04.1 LTS"
+
+    assert read(listed(other)).absent == {c.Overlay, c.Discovery}
+    assert not read(listed(other, node("b", "10.0.0.2", {}))).absent

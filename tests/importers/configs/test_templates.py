@@ -1,0 +1,158 @@
+"""Templates that make Talos configurations: Omni's, which knows no names, and talhelper's."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from fakes.amber import TALCONFIG, TEMPLATE
+from meshlab.importers.configs.omni_template import OmniTemplate
+from meshlab.importers.configs.talconfig import Talconfig
+from meshlab.importers.partial_spec import Stated
+from meshlab.model import InputError
+from meshlab.model import components as c
+
+
+def omni(text: str, folder: Path = Path()) -> Stated:
+    assert OmniTemplate().recognises("t.yaml", text)
+    return OmniTemplate().read(text, str(folder / "t.yaml"), {})
+
+
+def talhelper(folder: Path, text: str = TALCONFIG) -> Stated:
+    assert Talconfig().recognises("talconfig.yaml", text)
+    return Talconfig().read(text, str(folder / "talconfig.yaml"), {})
+
+
+def test_omni_knows_machines_by_uuid_or_by_their_number() -> None:
+    machines = omni(TEMPLATE).of(c.Machine)
+
+    assert [(m.name, m.get("role"), m.named) for m in machines] == [
+        ("control-plane-1", "control-plane", False),
+        ("control-plane-2", "control-plane", False),
+        ("control-plane-3", "control-plane", False),
+        ("chains-1", "worker", False),
+        ("chains-2", "worker", False),
+    ]
+    assert machines[1].ids == {"uuid": "0e0f52a8-0000-4000-8000-000000000002"}
+    assert machines[1].doubts == (
+        "name: the template identifies this machine only as 0e0f52a8-0000-4000-8000-000000000002",
+    )
+
+
+def test_a_machine_class_is_a_group_of_so_many_machines() -> None:
+    group = omni(TEMPLATE).one(c.MachineGroup)
+
+    assert group
+    assert (group.name, group.get("technology"), group.get("machines")) == (
+        "big-iron",
+        "machine-class",
+        ("chains-1", "chains-2"),
+    )
+
+
+def test_versions_features_and_patches_of_a_template_are_taken_and_the_rest_is_listed() -> None:
+    found = omni(TEMPLATE)
+
+    overlay, manager = found.one(c.Overlay), found.one(c.Orchestrator)
+    assert overlay and manager
+    assert found.versions == {"kubernetes": "v1.36.1", "talos": "v1.13.2"}
+    assert overlay.said == {"mtu": 1380, "endpoint_filters": ("0.0.0.0/0", "!10.0.0.0/8")}
+    assert manager.said == {"disk_encryption": True}
+    assert found.left_out == ("t.yaml:7: Cluster.features.enableWorkloadProxy",)
+    assert found.of(c.Machine)[-1].get("sysctls") == ("vm.max_map_count=1000000",)
+
+
+def test_a_machines_own_patch_stands_over_that_of_the_cluster(tmp_path: Path) -> None:
+    (tmp_path / "all.yaml").write_text("machine: {network: {hostname: same}}\n")
+    text = """kind: Cluster
+name: small
+patches: [{file: all.yaml}]
+---
+{kind: ControlPlane, machines: [a, b]}
+---
+{kind: Machine, name: b, patches: [{name: own, inline: {machine: {network: {hostname: other}}}}]}
+"""
+    assert [m.name for m in omni(text, tmp_path).of(c.Machine)] == ["same", "other"]
+
+
+def test_a_patch_that_is_not_there_leaves_open_what_it_may_say() -> None:
+    text = "kind: Cluster\nname: x\npatches: [{file: gone.yaml}]\n---\n{kind: ControlPlane, machines: [a]}\n"
+    found = omni(text)
+
+    assert found.left_out == ("t.yaml:3: the patch gone.yaml, which cannot be read",)
+    assert not found.absent
+    assert omni(text.replace("patches: [{file: gone.yaml}]\n", "")).absent == {c.Overlay, c.Discovery}
+    assert omni(text.replace("gone.yaml", "kubespan.yaml")).one(c.Overlay)
+    assert not omni(text.replace("gone.yaml", "no-kubespan.yaml")).one(c.Overlay)
+
+
+def test_a_template_without_machines_is_refused() -> None:
+    with pytest.raises(InputError, match="no machines found"):
+        omni("kind: Cluster\nname: x\n")
+
+
+def test_talhelpers_nodes_have_names_addresses_and_places(tmp_path: Path) -> None:
+    (tmp_path / "talenv.yaml").write_text("talosVersion: v1.13.2\n")
+    (tmp_path / "env.yaml").write_text(
+        "- op: add\n  path: /cluster/allowSchedulingOnControlPlanes\n  value: true\n"
+    )
+    found = talhelper(tmp_path)
+
+    labels = (("topology.kubernetes.io/region", "hall"),)
+    assert {m.name: m.said for m in found.of(c.Machine)} == {
+        "hall-1": {"labels": labels, "role": "worker", "address": "10.50.0.11", "site": "hall"},
+        "hall-2": {
+            "role": "worker",
+            "address": "10.50.0.12",
+            "other_addresses": ("10.51.0.12",),
+            "labels": labels,
+            "site": "hall",
+        },
+    }
+    assert found.versions == {"talos": "v1.13.2", "kubernetes": "v1.36.1", "cni": "none"}
+    assert found.settings == {"allow_scheduling": True}
+    assert found.one(c.Overlay)
+    assert found.left_out == ("talconfig.yaml:31: worker.schematic",)
+
+
+def test_a_value_that_another_tool_fills_in_is_open(tmp_path: Path) -> None:
+    found = talhelper(tmp_path)
+
+    assert "talos" not in found.versions
+    assert "talconfig.yaml:2: talosVersion is filled in by another tool" in found.left_out
+
+
+def test_the_group_of_a_node_gives_it_a_firewall(tmp_path: Path) -> None:
+    wall = talhelper(tmp_path).one(c.Firewall)
+
+    assert wall
+    assert wall.get("machines") == ("hall-1", "hall-2")
+    assert wall.get("rules") == (c.FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",), "kubespan"),)
+
+
+def test_patches_where_older_talhelper_had_them_are_read(tmp_path: Path) -> None:
+    text = """clusterName: old
+nodes:
+  - hostname: a
+    controlPlane: true
+    configPatches:
+      - {op: add, path: /cluster/allowSchedulingOnControlPlanes, value: true}
+controlPlane:
+  inlinePatch: {machine: {network: {kubespan: {enabled: true, mtu: 1300}}}}
+"""
+    file = tmp_path / "talconfig.yaml"
+    file.write_text(text)
+    found = Talconfig().read(text, str(file), {})
+
+    assert found.settings == {"allow_scheduling": True}
+    assert [part.said for part in found.of(c.Overlay)] == [{"mtu": 1300}]
+    assert found.left_out == ()
+
+
+def test_a_template_of_very_many_nodes_meets_the_limit_of_time(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MESHLAB_LIMITS", "time=0.000001s")  # few nodes stand for many
+    with pytest.raises(InputError, match="takes longer than"):
+        talhelper(tmp_path, "clusterName: reef\nnodes:\n  - hostname: coral\n    ipAddress: 10.7.0.11\n")

@@ -1,0 +1,238 @@
+"""Terraform's view of AWS: the same from a shown state and a state file, a plan by its references."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from fakes.amber import CANARY, resource, shown, state
+from meshlab.importers.configs.terraform import Terraform
+from meshlab.importers.partial_spec import Stated
+from meshlab.model import components as c
+
+
+def read(text: str) -> Stated:
+    assert Terraform().recognises("tf.json", text)
+    return Terraform().read(text, "tf.json", {})
+
+
+def test_instances_are_machines_in_their_zones() -> None:
+    found = read(shown(state()))
+
+    first = found.of(c.Machine)[0]
+    assert (first.name, first.ids["instance"]) == ("master-1", "i-0")
+    assert first.said == {
+        "role": "control-plane",
+        "site": "eu-central-1",
+        "zone": "eu-central-1a",
+        "address": "10.30.1.11",
+        "instance_type": "m6i.large",
+        "disks": (c.Disk("xvda", 100 * 2.0**30, "gp3", system=True, iops=3000),),
+        "public_address": True,
+    }
+    site = found.one(c.Site)
+    assert site and site.get("network") == "10.30.0.0/16"
+    assert [zone.get("subnet") for zone in found.of(c.Zone)] == [
+        "10.30.1.0/24",
+        "10.30.2.0/24",
+        "10.30.3.0/24",
+    ]
+
+
+def test_what_lets_connections_in_is_taken_with_its_machines() -> None:
+    found = read(shown(state()))
+    masters = ("master-1", "master-2", "master-3")
+
+    balancer, wall = found.one(c.LoadBalancer), found.one(c.Firewall)
+    assert balancer and wall
+    assert balancer.said == {
+        "technology": "aws-nlb",
+        "ports": (443,),
+        "targets": masters,
+        "keeps_client_address": True,
+    }
+    assert wall.said == {
+        "machines": masters,
+        "rules": (
+            c.FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",), "mesh"),
+            c.FirewallRule("tcp", (6443, 6443), ("10.30.0.0/16", "masters-sg")),
+        ),
+    }
+
+
+def test_what_is_beside_the_cluster_is_listed() -> None:
+    assert read(shown(state())).left_out == (
+        "tf.json: aws_instance.bastion: the name suggests it is not a cluster node",
+        "tf.json: 1 of aws_db_instance",
+    )
+
+
+def test_a_state_file_says_what_the_shown_state_says() -> None:
+    kept: dict[str, dict[str, Any]] = {}
+    for one in state():
+        base = {"mode": "managed", "type": one["type"], "name": one["name"], "instances": []}
+        instance = {"attributes": one["values"], "sensitive_attributes": []}
+        if one["address"].endswith("]"):
+            instance["index_key"] = int(one["address"][-2])
+        kept.setdefault(one["address"].partition("[")[0], base)["instances"].append(instance)
+    text = json.dumps({"version": 4, "terraform_version": "1.13.0", "resources": list(kept.values())})
+
+    found, again = read(text), read(shown(state()))
+    assert sorted(found.parts, key=str) == sorted(again.parts, key=str)
+
+
+def test_a_plan_ties_resources_by_its_configuration() -> None:
+    """Before anything is made there are no ids: `subnet_id` is known only as a reference with the same index."""
+    nets = [{"cidr_block": f"10.0.{i}.0/24", "availability_zone": f"us-east-1{'ab'[i]}"} for i in (0, 1)]
+    planned = [
+        *(resource("aws_subnet", "net", net, i) for i, net in enumerate(nets)),
+        *(resource("aws_instance", "worker", {"instance_type": "c6i.large"}, i) for i in (0, 1)),
+        resource("aws_autoscaling_group", "more", {"name": "pool", "desired_capacity": 2}),
+    ]
+    refers = {"subnet_id": {"references": ["aws_subnet.net", "count.index"]}}
+    spread = {"vpc_zone_identifier": {"references": ["aws_subnet.net"]}}
+    configuration = [
+        {"address": "aws_instance.worker", "expressions": refers},
+        {"address": "aws_autoscaling_group.more", "expressions": spread},
+    ]
+    text = json.dumps(
+        {
+            "terraform_version": "1.13.0",
+            "planned_values": {"root_module": {"resources": planned}},
+            "configuration": {"root_module": {"resources": configuration}},
+        }
+    )
+    found = read(text)
+
+    assert [(m.name, m.get("role"), m.get("zone"), m.named) for m in found.of(c.Machine)] == [
+        ("worker-0", "worker", "us-east-1a", True),
+        ("worker-1", "worker", "us-east-1b", True),
+        ("pool-1", None, "us-east-1a", False),
+        ("pool-2", None, "us-east-1b", False),
+    ]
+    group = found.one(c.MachineGroup)
+    assert group and group.get("technology") == "autoscaling-group"
+
+
+def test_what_a_plan_ties_through_a_local_value_is_told_as_left_out() -> None:
+    """A plan names `local.groups` and does not say what that is. One that came to nothing hides nothing."""
+    planned = [
+        resource("aws_security_group", "nodes", {"name": "nodes"}),
+        *(resource("aws_instance", "worker", {}, i) for i in (0, 1)),
+        resource("aws_instance", "master", {"vpc_security_group_ids": []}),
+    ]
+    refers = {"vpc_security_group_ids": {"references": ["local.groups"]}}
+    configuration = [
+        {"address": f"aws_instance.{name}", "expressions": refers} for name in ("worker", "master")
+    ]
+    plan = {
+        "terraform_version": "1.13.0",
+        "planned_values": {"root_module": {"resources": planned}},
+        "configuration": {"root_module": {"resources": configuration}},
+    }
+    (told,) = read(json.dumps(plan)).left_out
+    assert "aws_instance.worker: vpc_security_group_ids is local.groups," in told
+
+
+def test_what_a_module_gets_from_another_ties_resources_too() -> None:
+    """`subnet_id = var.subnet`, which the root module fills with an output of the module that has the network."""
+    net = resource("aws_subnet", "net", {"cidr_block": "10.0.7.0/24", "availability_zone": "eu-north-1c"})
+    modules = [
+        {"resources": [net | {"address": "module.vpc.aws_subnet.net"}]},
+        {
+            "resources": [
+                resource("aws_instance", "worker", {}) | {"address": "module.pool.aws_instance.worker"}
+            ]
+        },
+    ]
+    subnet = {"references": ["aws_subnet.net.id", "aws_subnet.net"]}
+    calls = {
+        "vpc": {"module": {"outputs": {"subnet": {"expression": subnet}}}},
+        "pool": {
+            "expressions": {"subnet": {"references": ["module.vpc.subnet", "module.vpc"]}},
+            "module": {
+                "resources": [
+                    {
+                        "address": "aws_instance.worker",
+                        "expressions": {"subnet_id": {"references": ["var.subnet"]}},
+                    }
+                ]
+            },
+        },
+    }
+    text = json.dumps(
+        {
+            "terraform_version": "1.13.0",
+            "planned_values": {"root_module": {"child_modules": modules}},
+            "configuration": {"root_module": {"module_calls": calls}},
+        }
+    )
+    machine = read(text).one(c.Machine)
+    assert machine and machine.get("zone") == "eu-north-1c"
+
+
+def test_modules_that_are_counted_take_the_subnet_of_their_own_index() -> None:
+    """The instance in each has the index 0: so terraform-aws-modules/ec2-instance makes it."""
+    made = [
+        resource("aws_subnet", "net", {"availability_zone": f"eu-north-1{letter}"})
+        | {"address": f"aws_subnet.net[{i}]"}
+        for i, letter in enumerate("abc")
+    ]
+    made += [
+        resource("aws_instance", "this", {}) | {"address": f"module.master[{i}].aws_instance.this[0]"}
+        for i in range(3)
+    ]
+    inner = {"address": "aws_instance.this", "expressions": {"subnet_id": {"references": ["var.subnet"]}}}
+    call = {
+        "expressions": {"subnet": {"references": ["aws_subnet.net", "count.index"]}},
+        "module": {"resources": [inner]},
+    }
+    plan = {
+        "terraform_version": "1.11.5",
+        "planned_values": {"root_module": {"resources": made}},
+        "configuration": {"root_module": {"module_calls": {"master": call}}},
+    }
+    zones = [machine.get("zone") for machine in read(json.dumps(plan)).of(c.Machine)]
+    assert zones == ["eu-north-1a", "eu-north-1b", "eu-north-1c"]
+
+
+def test_a_group_that_wants_processors_is_not_taken_for_as_many_machines() -> None:
+    """`desired_capacity` counts what `desired_capacity_type` says: units, vcpu or memory-mib."""
+    override = {"override": [{"instance_type": "c7g.large"}, {"instance_type": "m7g.large"}]}
+    policy = [{"launch_template": [override]}]
+    wants = {"desired_capacity": 64, "desired_capacity_type": "vcpu", "mixed_instances_policy": policy}
+    [machine] = read(shown([resource("aws_autoscaling_group", "pool", wants)])).of(c.Machine)
+    assert machine.get("instance_type") == "c7g.large"
+    assert any("64 vcpu" in doubt for doubt in machine.doubts)
+    assert any("m7g.large" in doubt for doubt in machine.doubts)
+
+
+def test_volumes_and_elastic_addresses_belong_to_their_instance() -> None:
+    found = read(
+        shown(
+            [
+                resource("aws_instance", "node", {"id": "i-1", "availability_zone": "us-east-1a"}),
+                resource("aws_ebs_volume", "data", {"id": "vol-1", "size": 500, "type": "io2", "iops": 9000}),
+                resource(
+                    "aws_volume_attachment",
+                    "data",
+                    {"volume_id": "vol-1", "instance_id": "i-1", "device_name": "/dev/sdf"},
+                ),
+                resource("aws_eip", "node", {"id": "eip-1", "instance": "i-1", "public_ip": "198.51.100.7"}),
+            ]
+        )
+    )
+    machine = found.one(c.Machine)
+
+    assert machine
+    assert machine.get("disks") == (c.Disk("sdf", 500 * 2.0**30, "io2", iops=9000),)
+    assert (machine.get("public_address"), machine.ids["address"]) == (True, "198.51.100.7")
+
+
+def test_a_value_marked_sensitive_is_not_read() -> None:
+    named = resource(
+        "aws_instance", "node", {"id": "i-1", "private_ip": CANARY, "instance_type": "m6i.large"}
+    )
+
+    machine = read(shown([named])).one(c.Machine)
+    assert machine and "address" not in machine.said

@@ -1,0 +1,96 @@
+"""Which diagrams a Markdown document has, and what is left of its words."""
+
+from __future__ import annotations
+
+import pytest
+
+from meshlab.importers.markdown import diagrams
+
+DRAWN = "flowchart TD\n  a --> b\n"
+
+
+@pytest.mark.parametrize(
+    ("document", "line"),
+    [
+        ("```mermaid\nflowchart TD\n  a --> b\n```\n", 2),
+        ("words\n\n~~~ mermaid\nflowchart TD\n  a --> b\n~~~\n", 4),
+        ("`````mermaid\nflowchart TD\n  a --> b\n`````\n", 2),
+        ('```mermaid title="Machines" {#one}\nflowchart TD\n  a --> b\n```\n', 2),
+        ("```{.mermaid width=400}\nflowchart TD\n  a --> b\n```\n", 2),
+        ("1. The machines:\n\n   ```mermaid\n   flowchart TD\n     a --> b\n   ```\n", 4),
+        ("> ```mermaid\n> flowchart TD\n>   a --> b\n> ```\n", 2),
+        ("# Open\n```mermaid\nflowchart TD\n  a --> b\n", 3),
+        ("a\r\n\r\n```mermaid\r\nflowchart TD\r\n  a --> b\r\n```\r\n", 4),
+    ],
+)
+def test_a_fence_is_found_as_commonmark_has_it(document: str, line: int) -> None:
+    [found] = diagrams(document, "design.md").diagrams
+
+    assert (found.text, found.line, found.kind) == (DRAWN, line, "flowchart")
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        "# Words\n\nNo drawing; graph theory is another thing.\n",
+        "```text\nflowchart TD\n```\n",
+        "```mermaid-example\nflowchart TD\n```\n",
+        "<!--\n```mermaid\nflowchart TD\n```\n-->\n",
+        "    ```mermaid\n    flowchart TD\n    ```\n",
+        "graph theory is what this is about, not mermaid\n",
+    ],
+)
+def test_what_is_no_mermaid_fence_stays_among_the_words(document: str) -> None:
+    found = diagrams(document, "design.md")
+
+    assert found.diagrams == ()
+    assert found.words == document
+
+
+def test_every_diagram_has_its_kind_and_the_words_keep_their_lines() -> None:
+    document = """First
+```mermaid
+%% who
+sequenceDiagram
+```
+between
+```mermaid
+architecture-beta
+```
+```mermaid
+---
+title: x
+---
+C4Context
+```
+last"""
+
+    found = diagrams(document, "design.md")
+
+    assert [(d.kind, d.line) for d in found.diagrams] == [
+        ("sequenceDiagram", 3),
+        ("architecture-beta", 8),
+        ("C4Context", 11),
+    ]
+    assert [(n, line) for n, line in enumerate(found.words.split("\n"), 1) if line] == [
+        (1, "First"),
+        (6, "between"),
+        (16, "last"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "file", "kind"),
+    [
+        ("flowchart TD\na\n", "design.md", "flowchart"),
+        ("graph LR; a-->b", "design.txt", "flowchart"),
+        ('%%{init: {"theme": "dark"}}%%\nflowchart-elk\na\n', "", "flowchart"),
+        ("---\ntitle: x\n---\narchitecture-beta\n", "", "architecture-beta"),
+        ("Not a diagram, but named like one", "design.mmd", ""),
+    ],
+)
+def test_a_file_that_is_a_diagram_is_one(text: str, file: str, kind: str) -> None:
+    found = diagrams(text, file)
+
+    assert [(d.text, d.line, d.kind) for d in found.diagrams] == [(text, 1, kind)]
+    assert found.words == ""

@@ -1,0 +1,177 @@
+"""Several files make one design: a machine is itself under any name, and disagreements name both places."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from fakes import amber
+from meshlab.importers import import_design
+from meshlab.importers.partial_spec import Part, Stated, merge
+from meshlab.live.target import Target
+from meshlab.model import InputError
+from meshlab.model import components as c
+from meshlab.model.spec import dump, parse
+from meshlab.model.topology import Topology
+from meshlab.provision.bringup import plan_bringup
+from meshlab.review import review
+
+FILES = {
+    "template.yaml": amber.TEMPLATE,
+    "running.json": amber.running(),
+    "state.json": amber.shown(amber.state()),
+    "talconfig.yaml": amber.TALCONFIG,
+    "old.yaml": amber.OLD_FORM,
+    "new.yaml": amber.NEW_FORM,
+}
+
+
+def one_design(folder: Path, *names: str) -> Topology:
+    for name in names:
+        (folder / name).write_text(FILES[name], encoding="utf-8")
+    return import_design(*(folder / name for name in names)).topology
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Topology:
+    return one_design(tmp_path_factory.mktemp("amber"), "state.json", "template.yaml", "running.json")
+
+
+def test_template_state_and_running_cluster_are_five_machines(cluster: Topology) -> None:
+    """The template knows UUIDs and a number of machines, Terraform instance ids, Kubernetes both."""
+    assert [m.name for m in cluster.machines] == ["master-1", "master-2", "master-3", "hall-1", "hall-2"]
+    assert {g.name: g.machines for g in cluster.of(c.MachineGroup)} == {"big-iron": ("hall-1", "hall-2")}
+    assert cluster.raft_group("vault").voters == ("master-1", "master-2", "master-3")
+
+
+def test_what_one_file_leaves_open_another_says(cluster: Topology) -> None:
+    master = cluster.machine("master-1")
+
+    assert (master.instance_type, master.cores, master.zone) == ("m6i.large", 2, "eu-central-1a")
+    assert cluster.versions == c.Versions("v1.13.2", "v1.36.1", "cilium")
+    assert not any(gap.startswith(("name", "disks", "cores")) for gap in master.gaps)
+
+
+def test_the_design_is_a_sound_spec_and_can_be_reviewed(cluster: Topology) -> None:
+    assert parse(dump(cluster)).components == cluster.components
+    assert "omni-kms-reboot" in {finding.rule for finding in review(cluster)}
+
+
+def test_the_design_can_be_planned(cluster: Topology, tmp_path: Path) -> None:
+    plan = plan_bringup(cluster, Target("rack", tmp_path), "direct", looked=False)
+    assert {"aws/master-1", "talos/hall-2-config", "chains/geth"} <= {step.id for step in plan.steps}
+
+
+def test_machines_outside_the_ranges_of_a_cloud_are_somewhere_else(tmp_path: Path) -> None:
+    (tmp_path / "w.yaml").write_text(
+        "machine: {type: worker, network: {hostname: w, interfaces: [{addresses: [10.99.0.5/24]}]}}\n"
+    )
+    (tmp_path / "state.json").write_text(FILES["state.json"])
+    found = import_design(tmp_path / "state.json", tmp_path / "w.yaml").topology
+
+    assert found.machine("w").site == "dc-1"
+
+
+def test_a_machine_that_two_files_have_in_two_regions_is_in_the_first(tmp_path: Path) -> None:
+    (tmp_path / "old.mmd").write_text('flowchart TD\nsubgraph a["AWS us-east-1"]\nmaster-1\nmaster-2\nend\n')
+    (tmp_path / "state.json").write_text(FILES["state.json"])
+    first = import_design(tmp_path / "old.mmd", tmp_path / "state.json").topology.machine("master-1")
+
+    assert first.site == "us-east-1"
+    assert (
+        "site: old.mmd:3 has us-east-1, state.json: aws_instance.node[0] has eu-central-1; using the first"
+        in (first.gaps)
+    )
+
+
+def test_files_of_two_clusters_are_not_made_one(tmp_path: Path) -> None:
+    for name in ("reef", "fjord"):
+        text = f"clusterName: {name}\nendpoint: https://{name}.example:6443\nnodes:\n"
+        (tmp_path / f"{name}.yaml").write_text(text + f"  - {{hostname: {name}-1, controlPlane: true}}\n")
+    with pytest.raises(InputError, match=r"2 clusters: reef \(reef.yaml\), fjord \(fjord.yaml\)"):
+        import_design(tmp_path / "reef.yaml", tmp_path / "fjord.yaml")
+
+
+def test_documents_that_disagree_are_both_named() -> None:
+    first = Stated(
+        (Part(c.Machine, "a", {"cores": 4}, "x.yaml:3"),), {"talos": "v1.13.1"}, places={"talos": "x.yaml:1"}
+    )
+    second = Stated(
+        (Part(c.Machine, "A", {"cores": 8}, "y.json"),), {"talos": "v1.12.0"}, places={"talos": "y.json"}
+    )
+    found = merge([first, second])
+
+    assert found.parts[0].doubts == ("cores: x.yaml:3 has 4, y.json has 8; using the first",)
+    assert found.doubts == ("talos: x.yaml:1 has v1.13.1, y.json has v1.12.0; using the first",)
+
+
+def test_what_is_known_stands_over_what_is_guessed() -> None:
+    guess = Part(c.Machine, "a", {"role": "worker"}, "x", ("role: by its name",))
+    found = merge([Stated((guess,)), Stated((Part(c.Machine, "a", {"role": "control-plane"}, "y"),))])
+
+    assert (found.parts[0].get("role"), found.parts[0].doubts) == ("control-plane", ())
+
+
+def test_two_machines_of_one_file_stay_two_whatever_they_share() -> None:
+    two = Stated(tuple(Part(c.Machine, name, {"address": "10.0.0.1"}) for name in "ab"))
+
+    assert [
+        part.name for part in merge([two, Stated((Part(c.Machine, "c", {"address": "10.0.0.1"}),))]).parts
+    ] == ["a", "b"]
+
+
+def test_pods_on_a_machine_that_no_file_has_are_left_to_the_scheduler(tmp_path: Path) -> None:
+    items = amber.node("a", "10.0.0.1", {}), amber.pod("shop-0", "StatefulSet/shop", "gone", "shop:1")
+    (tmp_path / "k.json").write_text(amber.listed(*items))
+    found = import_design(tmp_path / "k.json").topology
+
+    assert found.left_out == ("k.json:37: Pod shop-0: shop on gone: no imported file defines these machines",)
+    assert found["shop"].bound == ("",)
+
+
+def test_files_without_a_machine_say_what_is_missing(tmp_path: Path) -> None:
+    (tmp_path / "patch.yaml").write_text("cluster:\n  allowSchedulingOnControlPlanes: true\n")
+    with pytest.raises(InputError, match="no machines found"):
+        import_design(tmp_path / "patch.yaml")
+
+
+def test_no_key_or_token_reaches_the_spec(tmp_path: Path) -> None:
+    for name, text in FILES.items():
+        assert amber.CANARY in text
+        assert amber.CANARY not in dump(one_design(tmp_path, name)), name
+
+
+@pytest.mark.parametrize("name", ["template.yaml", "talconfig.yaml", "old.yaml", "new.yaml", "state.json"])
+def test_no_key_or_token_reaches_an_error(name: str, tmp_path: Path) -> None:
+    """Files that break off, at a key and inside of it."""
+    text = FILES[name]
+    at = text.index(amber.CANARY)
+    for broken in (
+        text[:at],
+        f"{text[:at]}*{text[at:]}",
+        f"{text[:at]}!{text[at:]}",
+        text[: at + 9] + "\n\t]: {",
+        text[: at + 16] + ': "' + text[at + 16 :],
+    ):
+        (tmp_path / name).write_text(broken)
+        try:
+            import_design(tmp_path / name)
+        except InputError as error:
+            assert amber.CANARY[:9] not in str(error)
+
+
+def test_a_range_that_cannot_be_is_a_gap_and_the_rest_is_taken(tmp_path: Path) -> None:
+    file = tmp_path / "a.yaml"
+    file.write_text(
+        "machine: {type: controlplane, network: {hostname: a}}\n"
+        "cluster:\n  network: {podSubnets: [10.1.0.0/16], serviceSubnets: [10.1.4.0/22]}\n"
+        "  etcd: {extraArgs: {heartbeat-interval: 500, election-timeout: 900}}\n"
+    )
+    found = import_design(file)
+
+    assert found.topology.networks.services == "10.96.0.0/12"
+    told = {gap.field: gap.text for gap in found.gaps if gap.component in ("kubernetes-api", "etcd")}
+    assert told["services"].startswith("a.yaml:3 specifies 10.1.4.0/22, which is invalid: ")
+    assert "five heartbeats" in told["election"]
+    assert found.topology.raft_group("etcd").election == 1.0

@@ -1,0 +1,50 @@
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from meshlab.importers import import_design
+from meshlab.importers.condensed import condensed_spec
+from meshlab.importers.told import told
+from meshlab.model.spec import parse, reference
+from meshlab.review.interface import stated
+
+DRAWING = """flowchart TD
+    subgraph dc["Data centre Lyon 10.40.0.0/16"]
+        {}
+    end
+    backup["Tape robot"]
+"""
+
+
+def lines(folder: Path, machines: int) -> list[str]:
+    file = folder / "design.mmd"
+    file.write_text(DRAWING.format("\n        ".join(f'w{i}["worker-{i}"]' for i in range(machines))))
+    return list(told(import_design(file)))
+
+
+def test_a_person_reads_each_assumption_once_however_many_machines_it_is_of(tmp_path: Path) -> None:
+    few, many = lines(tmp_path, 2), lines(tmp_path, 60)
+    assert len(few) == len(many)
+    assert "found in lyon: 60 workers (worker-0, worker-1, worker-2 and 57 more)" in many
+    assert any(line.startswith("left out: design.mmd:") and "Tape robot" in line for line in many)
+    assert any("worker-0, worker-1, worker-2 and 57 more, address: not specified" in line for line in many)
+
+
+@pytest.mark.parametrize(
+    ("gap", "fields"),
+    [
+        ("nat: not specified; assuming the machine is behind NAT", ("nat",)),
+        ("role: the design does not say; a worker is assumed", ("role",)),
+        ("zone: the design names none; us-east-1a is assumed", ("zone",)),
+        (
+            "cores: the design gives no cores or memory; assumed as in meshlab's reference cluster",
+            ("cores", "memory"),
+        ),
+    ],
+)
+def test_gaps_are_understood_in_current_and_released_wording(gap: str, fields: tuple[str, ...]) -> None:
+    machine = replace(reference().machine("master-1"), gaps=(gap,))
+    assert not any(stated(machine, field) for field in fields)
+    assert stated(machine, "disks")
+    assert parse(condensed_spec(reference().with_component(machine), "x"))["master-1"].gaps == fields

@@ -1,0 +1,74 @@
+"""Faults on two systems that are not ours, by the road of `meshlab incident`. NEZHA names its data."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from statistics import fmean
+
+import pytest
+from marks import Mark, calibration_error, reliability, share
+from nezha import Labelled, labelled, topology_of, write_clock, write_incident
+
+from meshlab.incident.cases import entries_of
+from meshlab.incident.pipeline import gather
+from support.needs import lacking
+
+NEZHA = os.environ.get("NEZHA")
+theirs = pytest.mark.skipif(not NEZHA, reason=lacking("the data of Nezha"))
+SORTS = {"cpu_contention": "processor", "cpu_consumed": "processor", "network_delay": "network"}
+
+
+def marked(fault: Labelled, folder: Path) -> Mark:
+    """Gives where the service stands in the ranking, and the probability of what stands first."""
+    folder.mkdir()
+    write_incident(fault, folder / "prometheus.json")
+    known = gather([folder / "prometheus.json"], folder / "read", topology=topology_of(fault.day)).known
+    entries = entries_of(known["ranking"])
+    place = next((n for n, one in enumerate(entries, 1) if one["components"] == [fault.service]), None)
+    sort, first = SORTS.get(fault.kind, "code"), entries[0]
+    return Mark(
+        fault.day.name, sort, place, place == 1, first["probability"], first["name"], 1, 1, baseline=False
+    )
+
+
+def hours_behind(faults: Sequence[Labelled], folder: Path) -> tuple[float, float]:
+    write_clock(faults, folder / "clock")
+    clocks = gather([folder / "clock"], folder / "read").known["clocks"]
+    (clock,) = (one for one in clocks if one["clock"] == "injector.log")
+    return clock["offset_s"][0] / 3600, clock["offset_s"][1] / 3600
+
+
+def test_a_day_in_their_layout_is_read_with_its_clock(tmp_path: Path) -> None:
+    day, at = tmp_path / "rca_data/2026-01-01", 1_767_225_600
+    (day / "metric").mkdir(parents=True)
+    for pod, most in (("shop-6f-abcde", 100), ("cart-7a-fghij", 30)):
+        rows = (f"{at + 60 * minute},{most if 5 <= minute < 8 else 20}" for minute in range(12))
+        (day / f"metric/{pod}_metric.csv").write_text("\n".join(("TimeStamp,CpuUsageRate(%)", *rows)))
+    said = {"inject_time": "2026-01-01 00:05:00", "inject_timestamp": at + 300 - 8 * 3600}
+    said |= {"inject_pod": "shop-6f-abcde", "inject_type": "cpu_consumed"}
+    (day / "2026-01-01-fault_list.json").write_text(json.dumps({"00": [said]}))
+
+    (fault,) = labelled(tmp_path)
+
+    assert marked(fault, tmp_path / "incident").place == 1
+    low, high = hours_behind([fault], tmp_path)
+    assert low <= 8.0 <= high < low + 0.01
+
+
+@theirs
+@pytest.mark.timeout(1200)
+def test_faults_of_processors_and_networks_come_first(tmp_path: Path) -> None:
+    faults = list(labelled(Path(str(NEZHA))))
+    marks = [marked(fault, tmp_path / str(number)) for number, fault in enumerate(faults)]
+    for day, sort in sorted({(one.name, one.sort) for one in marks}):
+        own = [one for one in marks if (one.name, one.sort) == (day, sort)]
+        first, three = (round(share(own, most) * len(own)) for most in (1, 3))
+        print(f"| {day} | {sort} | {len(own)} | {first} | {three} | {fmean(one.said for one in own):.2f} |")
+    print("hours behind:", hours_behind([one for one in faults if one.day.name == "2023-01-29"], tmp_path))
+    ours = [one for one in marks if one.sort != "code"]
+    print(f"ECE {calibration_error(marks):.3f}, without faults in code {calibration_error(ours):.3f}")
+    print(reliability(marks))
+    assert share(ours, 1) > 0.8

@@ -1,0 +1,202 @@
+"""Secrets do not come into an incident; what only looks like one does, and every byte keeps its place."""
+
+from __future__ import annotations
+
+import base64
+import json
+import time
+from collections import Counter
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from meshlab.incident.collect.files.masking import masked as module
+from meshlab.incident.collect.files.masking.masked import masked
+
+KEY = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEEIBq3pT9d\nm2Zt0A==\n-----END EC PRIVATE KEY-----\n"
+CERTIFICATE = "-----BEGIN CERTIFICATE-----\nMIIBxTCCAWugAwIB\n-----END CERTIFICATE-----\n"
+SECRET = {"apiVersion": "v1", "data": {"pin": "MTIzNA=="}, "kind": "Secret", "metadata": {"name": "a"}}
+
+
+def base64_of(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
+def mask(text: str, found: Counter[str] | None = None) -> str:
+    data = text.encode()
+    out = b"".join(masked([data], Counter() if found is None else found))
+    assert len(out) == len(data)
+    return out.decode()
+
+
+# What stands between « and » is secret.
+SECRETS = {
+    "PEM": f"{KEY[:31]}«{KEY[31:57]}»{KEY[57:]}",
+    "PEM in a line of JSON": '{"key":"-----BEGIN PRIVATE KEY-----«\\nMC4CAQ\\n»-----END PRIVATE KEY-----\\n","id":7}',
+    "PEM that is cut": f"-----BEGIN PRIVATE KEY-----\n«{'MC4CAQAw' * 8}\nMC4CAQ»",
+    "talosconfig": f"    crt: {base64_of(CERTIFICATE)}\n    key: «{base64_of(KEY)}»\n",
+    "a certificate and its key": f"tls.pem: «{base64_of(CERTIFICATE + KEY)}»\n",
+    "kubeconfig": "  user:\n    token: «k3s-abc»\n    client-certificate-data: abc\n",
+    "machine configuration": "cluster:\n    id: abc\n    secret: «b0ZvaTFvbjJ4Z2RXcVpjRXZkQlNYbzVHZz09»\n",
+    "encryption": "    secretboxEncryptionSecret: «Zm9vYmFyYmF6cXV4»\n",
+    "WireGuard": "wireguard: {privateKey: «aGVsbG8gd29ybGQgaGVsbG8gd29ybGQgaGVsbG8gd28=»}\n",
+    "registry": '"auth":"«YWRtaW46aHVudGVyMg==»","identityToken":"«abc»"',
+    "kernel command line": "siderolink.api=https://omni.example.org?jointoken=«w7uVu» console=ttyS0",
+    "Vault": "login ok hvs.«CAESIJzW8sd7f6sd87f6s8d7» renewed",
+    "AWS": '{"accessKeyId":"AKIA«Q3EGRIFZ7XBGT5P2»","SecretAccessKey":"«8Jk/2m+dHq»","x":1}',
+    "AWS, as its console gives it": "id,secret\nAKIA«Q3EGRIFZ7XBGT5P2,8Jk/2mdHqT9pLw3sV5xYb1nC7rF4gK6jM0zAeU+d»\n",
+    "header": "curl -H 'Authorization: Bearer «0a1b2c3d4e5f6a7b»' https://x",
+    "JSON web token": "got «eyJhbGciOiJFUzI1NiJ9.eyJpc3MiOiJrOHMifQ.c2ln» from a pod",
+    "address": "dial postgres://vault:«hunter2»@db-1:5432/vault failed",
+    "option": "running --password=«hunter2» --verbose",
+    "passphrase of several words": "  passphrase: «correct horse battery staple» # of the disk\n  provider: luks2\n",
+    "text of several lines": "a:\n- token: |-\n    «abc»\n\n    «def ghi»\n  user: b\n",
+    "quotes": '{"password": "«a\\"b»", "user": "x"}',
+    "JSON in JSON": '{"msg":"{\\"password\\":\\"«hunter2»\\",\\"a\\":1}"}',
+    "environment": "- name: DB_PASSWORD\n  value: «hunter2»\n- name: MODE\n  value: fast\n",
+    "environment in JSON": '{"name": "API_TOKEN",\n "value": "«abc»"}, {"name":"MODE","value":"fast"}',
+    "unseal keys": "Unseal Key 1: «q83vEjRWeJCrze8SNFZ4kKvN»\nInitial Root Token: «s.8dQ2kPzR5vXw1nLm4tYb7cHf»\n",
+    "Secret, as kubectl sorts it": "data:\n  pin: «MTIzNA==»\n  user: «YQ==»\nkind: Secret\ntype: Opaque\n",
+    "Secret, as people write it": "kind: Secret\nmetadata:\n  name: a\nstringData:\n  a: |\n    «pin» «1»\n  b: «2»\n",
+    "Secret in a list": "- data:\n    pin: «MTIzNA==»\n  kind: Secret\n- data:\n    mode: ipvs\n  kind: ConfigMap\n",
+    "Secret in JSON": json.dumps(SECRET, indent=4).replace("MTIzNA==", "«MTIzNA==»"),
+    "Secret in an audit log": '{"responseObject":{"kind":"Secret","metadata":{"managedFields":[{"a":"b"},{"c":1}]},'
+    '"data":{"pin":"«MTIzNA==»"}},"annotations":{"data":"x"}}',
+    "Secret as last applied": f'{{"last":{json.dumps(json.dumps(SECRET))}}}'.replace(
+        "MTIzNA==", "«MTIzNA==»"
+    ),
+}
+
+NO_SECRETS = (
+    CERTIFICATE,
+    f"ca: {base64_of(CERTIFICATE)}\n",
+    "tls: failed to find -----BEGIN PRIVATE KEY----- in /etc/vault/tls.key, giving up\n",
+    'kubelet: MountVolume.SetUp failed for volume "tls" : secret "vault-tls" not found\n',
+    'klog: "Unable to get secret" secret="kube-system/vault-tls" err="timeout"\n',
+    "volumes:\n- secret:\n    secretName: vault-tls\n    optional: false\n",
+    "invalid bearer token: token has expired; wrong password: denied\n",
+    '{"initial-cluster-token":"etcd-cluster-1","auth-token":"simple"}\n',
+    "--initial-cluster-token=etcd-1 --tls-private-key-file=/etc/kubernetes/pki/apiserver.key\n",
+    '{"client_token":"hmac-sha256:0c1a4f","tokens":12,"token":5,"password":null,"secret":""}\n',
+    "vault: password: denied for the user\nNo token: none was given\n",
+    "password: ${VAULT_PASSWORD}\ntoken: <redacted>\nsecret: ********\n",
+    "https://[fd00::1]:2379,https://10.20.1.11:2379 admin@example.org\n",
+    "apiVersion: v1\ndata:\n  mode: ipvs\nkind: ConfigMap\n",
+    '{"status":"success","data":{"resultType":"matrix","result":[{"values":[[1,"2"]]}]}}\n',
+    '{"items":[{"kind":"Secret","metadata":{"name":"a"}},{"data":{"mode":"ipvs"},"kind":"ConfigMap"}]}\n',
+    "publicKey: q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQq83vEjRWeJA=\nkey: /registry/pods/a\n",
+)
+
+
+def hidden(text: str) -> str:
+    """Gives a text with what stands between « and » masked."""
+    before, *rest = text.split("«")
+    parts = [part.partition("»") for part in rest]
+    return before + "".join(
+        "".join(c if c.isspace() else "x" for c in secret) + after for secret, _, after in parts
+    )
+
+
+@pytest.mark.parametrize("name", SECRETS)
+def test_a_secret_is_masked_and_nothing_beside_it(name: str) -> None:
+    found: Counter[str] = Counter()
+    text = SECRETS[name]
+    assert mask(text.replace("«", "").replace("»", ""), found) == hidden(text)
+    assert found.total() >= 1
+
+
+@pytest.mark.parametrize("text", NO_SECRETS)
+def test_what_is_no_secret_stays(text: str) -> None:
+    found: Counter[str] = Counter()
+    assert mask(text, found) == text
+    assert not found
+
+
+def test_what_is_masked_already_is_not_counted_again() -> None:
+    plain = "".join(text.replace("«", "").replace("»", "") + "\n" for text in SECRETS.values())
+    once = mask(plain)
+    found: Counter[str] = Counter()
+    assert mask(once, found) == once
+
+
+def test_masked_json_and_yaml_can_still_be_read() -> None:
+    from meshlab.model.parsing import parse_yaml
+
+    assert json.loads(mask(json.dumps(SECRET)))["data"] == {"pin": "x" * 8}
+    assert parse_yaml(mask("a:\n  password: '1: 2'\n  token: |\n    abc\n"), "f").get("a")
+
+
+def test_a_secret_far_larger_than_what_is_read_at_once_is_masked() -> None:
+    """A Helm release is a Secret of up to 1 MiB."""
+    release = "A1b2" * 300_000
+    text = f"apiVersion: v1\ndata:\n  release: {release}\nkind: Secret\n" + "after\n" * 300_000
+    data = text.encode()
+    parts = [data[at : at + 1_000_000] for at in range(0, len(data), 1_000_000)]
+    out = b"".join(masked(parts, Counter())).decode()
+    assert out == text.replace(release, "x" * len(release))
+
+
+LINES = [text.replace("«", "").replace("»", "") + "\n" for text in SECRETS.values()]
+LINES += [*NO_SECRETS, "2026-01-12T16:40:33Z etcd: slow fdatasync\n", "x" * 700, "\n"]
+
+
+@settings(max_examples=60)
+@given(
+    st.lists(st.sampled_from(LINES), min_size=5, max_size=60),
+    st.lists(st.integers(30, 4_000), min_size=1, max_size=6),
+    st.sampled_from([0, 1 << 15]),
+)
+def test_it_does_not_matter_how_a_stream_is_cut(texts: list[str], sizes: list[int], short: int) -> None:
+    data = "".join(texts).encode()
+    whole_found, found = Counter[str](), Counter[str]()
+    whole = b"".join(masked([data], whole_found))
+    parts, at = [], 0
+    while at < len(data):
+        size = sizes[len(parts) % len(sizes)]
+        parts.append(data[at : at + size])
+        at += size
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in {"_AT_ONCE": 1, "_NEAR": 1_500, "LONGEST": 6_000, "_SHORT": short}.items():
+            patch.setattr(module, name, value)
+        assert b"".join(masked(parts, found)) == whole
+    assert found == whole_found
+
+
+@settings(max_examples=100)
+@given(st.lists(st.one_of(st.binary(max_size=60), st.sampled_from([line[:90].encode() for line in LINES]))))
+def test_any_bytes_come_out_as_long_as_they_went_in(parts: list[bytes]) -> None:
+    assert len(b"".join(masked(parts, Counter()))) == sum(map(len, parts))
+
+
+@pytest.mark.parametrize(
+    "piece",
+    [
+        b'"kind":"Secret",{',
+        b'"data":{',
+        b'"data":{"a":"b",',
+        b"-----BEGIN PRIVATE KEY-----",
+        b"data:\n ",
+        b"password=",
+        b'\\"',
+    ],
+)
+def test_no_text_takes_more_than_its_length(piece: bytes) -> None:
+    """Eight times as much takes some eight times as long, whatever it is made of; a square would be sixty-four."""
+
+    def seconds(count: int) -> float:
+        begun = time.process_time()
+        b"".join(masked([piece * count], Counter()))
+        return time.process_time() - begun
+
+    seconds(100)
+    small = min(seconds(2_000) for _ in range(3))
+    assert min(seconds(16_000) for _ in range(3)) < 30 * small + 0.2
+
+
+def test_what_people_type_holds_secrets_too() -> None:
+    typed = b"$ vault operator unseal abcDEF123xyz==\n$ vault login --token abc123\n$ vault operator unseal -status\n"
+    found: Counter[str] = Counter()
+    told = b"".join(masked([typed], found))
+    assert len(told) == len(typed)
+    assert b"abc" not in told and b"unseal -status" in told

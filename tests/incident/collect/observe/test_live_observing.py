@@ -1,0 +1,157 @@
+"""The live probes against emulated Talos machines with real etcd: the leader loses its power, or its process."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from fakes.talos_site import call, until
+from fakes.talos_site import cluster as machines
+from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.processes.processes import ProcessTable
+from meshlab.emulate.processes.tasks import again_and_again, end
+from meshlab.emulate.talos.machine import Machine
+from meshlab.incident.collect.collection import collect
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.collect.observe.connections import Connections
+from meshlab.incident.collect.observe.observed import initial_leaders, observed
+from meshlab.incident.collect.observe.observer import Observer
+from meshlab.incident.rank.simulation.explain import explain
+from meshlab.live.talos.client import TalosClient
+from meshlab.live.talos.secrets_bundle import SecretsBundle
+from meshlab.model import State, Timeline, Topology
+from support.clock import PATIENCE_S
+
+
+def masters_only(topology: Topology, addresses: dict[str, str]) -> Topology:
+    """The three masters of the reference, at the addresses of this test."""
+    made = topology.without("dc-1")
+    for name, address in addresses.items():
+        made = made.with_component(replace(made.machine(name), address=address))
+    return made
+
+
+@dataclass(frozen=True)
+class Watch:
+    """Three masters that run, and an observer who asks them."""
+
+    masters: list[Machine]
+    processes: ProcessTable
+    topology: Topology
+    observer: Observer
+    talos: Callable[[str], TalosClient]
+
+    @property
+    def seen(self) -> Timeline:
+        return observed(self.observer.samples(), self.topology)
+
+    async def until(self, holds: Callable[[], bool]) -> None:
+        await asyncio.to_thread(self.observer.watch, PATIENCE_S, None, holds)
+
+    def etcd_is(self, state: State) -> bool:
+        seen = self.seen
+        return seen.state_at("etcd", seen.horizon - 0.3) is state
+
+
+@contextlib.asynccontextmanager
+async def watched(
+    folder: Path, cluster: Topology, subnet: int, *, silent_s: float = 3.0
+) -> AsyncIterator[Watch]:
+    """Brings three masters up and watches them until etcd is whole; the watch goes on.
+
+    Who gives no answer within `silent_s` is unreachable.
+    """
+    bundle = SecretsBundle.generate()
+    async with machines(folder / "site", bundle, subnet) as site:
+        masters = await site.control_planes(3)
+        await until(lambda: all(m.services.get("etcd") for m in masters), "etcd prepares everywhere")
+        await until(lambda: masters[0].services.get("apid").state == "Running", "the Talos API of master-1")
+        await call(site.client(11).bootstrap)
+        for master in masters:
+            await master.wait_for("running", PATIENCE_S)
+        names = {f"master-{n}": site.address(10 + n) for n in (1, 2, 3)}
+        topology = masters_only(cluster, names)
+
+        def talos(machine: str) -> TalosClient:
+            return TalosClient(names[machine], site.talosconfig, timeout_s=silent_s, dial=loopback)
+
+        with Connections(topology, talos) as connections:
+            observer = Observer(connections.probes(), folder / "samples.jsonl", interval_s=0.2)
+            observer.start()
+            watch = Watch(masters, site.hooks.processes, topology, observer, talos)
+            await watch.until(lambda: _voters(observer.samples().of("etcd")) == 3)
+            await watch.until(lambda: watch.etcd_is(State.UP))
+            assert watch.etcd_is(State.UP)
+            yield watch
+
+
+@pytest.mark.long
+def test_the_leaders_power_loss_is_seen_dated_and_survived(tmp_path: Path, cluster: Topology) -> None:
+    async def story() -> None:
+        async with watched(tmp_path, cluster, 117) as watch:
+            observer, leader = watch.observer, leader_of(watch.seen)
+            struck_at = observer.now
+            await next(m for m in watch.masters if m.name == leader).power_off()
+            gone_at = observer.now
+            await watch.until(
+                lambda: any(e.kind == "election" and e.time > struck_at for e in watch.seen.events)
+            )
+            await watch.until(lambda: watch.etcd_is(State.DEGRADED))
+            observer.stop()
+            sources = Sources(watch.topology, quiet=frozenset({leader}), talos=watch.talos)
+            collected = await asyncio.to_thread(collect, sources, tmp_path / "logs")
+        seen = watch.seen
+        lost = next(i for i in seen.of(leader) if i.state is State.UNREACHABLE and i.end > struck_at)
+        asked = observer.samples().of("machine")[leader]
+        last = max(s.sent for s in asked if s.answered)
+        first = min(s.got for s in asked if not s.answered and s.sent > last)
+        assert last <= lost.start <= first and last <= gone_at
+        assert any(i.state is State.NO_LEADER and i.end > last for i in seen.of("etcd"))
+        assert any(i.state is State.DEGRADED for i in seen.of("etcd") if i.start > struck_at)
+        assert any(leader in what for what in collected.missing)
+
+    asyncio.run(story())
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_an_etcd_process_that_ended_on_a_machine_that_lives_is_named_first(
+    tmp_path: Path, cluster: Topology
+) -> None:
+    """Talos starts it anew every five seconds, in vain for a while; the machine answers all the time."""
+
+    async def story() -> None:
+        # Nobody falls silent here, so that no time-out is needed, and a busy machine looks like no lost one.
+        async with watched(tmp_path, cluster, 118, silent_s=PATIENCE_S) as watch:
+            leader = leader_of(watch.seen)
+            struck_at = watch.observer.now
+            ending = asyncio.create_task(again_and_again(partial(watch.processes.kill, f"etcd-{leader}")))
+            await watch.until(lambda: watch.observer.now > struck_at + 15 and not watch.etcd_is(State.UP))
+            await end(ending)
+            await watch.until(lambda: watch.etcd_is(State.UP))
+            watch.observer.stop()
+        seen = watch.seen
+        assert all(i.state is not State.UNREACHABLE for i in seen.of(leader) if i.start > struck_at)
+        found = explain(watch.topology, seen)
+        assert found.best.name == f"etcd on {leader} exited"
+        assert found.best.fault.at == pytest.approx(struck_at, abs=2.0)
+
+    asyncio.run(story())
+
+
+def leader_of(timeline: Timeline) -> str:
+    """Who leads etcd at the end of what was seen: the first leader, or who was elected last."""
+    elected = [e.text.split()[0] for e in timeline.events if e.kind == "election" and e.component == "etcd"]
+    return elected[-1] if elected else initial_leaders(timeline)["etcd"]
+
+
+def _voters(asked: dict) -> int:
+    """Members that answer, know a leader and are voters by their last answer."""
+    last = [samples[-1] for samples in asked.values()]
+    return sum(s.answered and s.answer["leader"] != "0" and not s.answer["learner"] for s in last)

@@ -1,0 +1,87 @@
+"""What AWS remembers of a machine that somebody terminated, asked of the emulated cloud through ordinary boto3."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+from fakes.awslab import Lab, lab, make_lab
+from meshlab.incident.collect.collection import Outcome, collect
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.store.events import rows
+from meshlab.incident.store.ingest import ingest
+from meshlab.live.aws import keys, trail
+from meshlab.live.aws.session import AwsSession
+from meshlab.model import Topology
+
+__all__ = ["lab", "make_lab"]
+
+
+def test_who_ended_a_machine_is_known_from_what_aws_remembers(
+    lab: Lab, cluster: Topology, tmp_path: Path
+) -> None:
+    begun = time.time() - 1
+    tags = [{"Key": "meshlab:cluster", "Value": cluster.name}, {"Key": "Name", "Value": "master-1"}]
+    of_instance = [{"ResourceType": "instance", "Tags": tags}]
+    instance = lab.launch(lab.net(), TagSpecifications=of_instance)
+    lab.end(instance)
+    session = AwsSession("us-east-1", endpoint_url=lab.cloud.endpoint, credentials=lab.cloud.credentials)
+    found = collect(Sources(cluster, begun, aws=lambda: session), tmp_path / "bundle")
+    session.close()
+    outcomes = {one.file: one.outcome for one in found.results}
+    assert outcomes == {
+        "aws/cloudtrail.json": Outcome.GOT,
+        "aws/scaling-activities.json": Outcome.EMPTY,
+        "aws/instances.json": Outcome.GOT,
+        "aws/instance-status.json": Outcome.GOT,
+        f"aws/console-{instance}.json": outcomes[f"aws/console-{instance}.json"],
+    }
+    read = ingest([tmp_path / "bundle"], tmp_path / "incident", topology=cluster)
+    assert not any(tally.not_understood for tally in read.tallies.values())
+    ended = [row for row in rows(tmp_path / "incident") if "TerminateInstances" in row.text]
+    assert [(row.component, row.actor, row.keys["actor"]) for row in ended] == [
+        ("master-1", "cloudtrail", "meshlab")
+    ]
+
+
+def test_of_what_groups_of_instances_did_no_page_too_many_is_asked_for() -> None:
+    now = datetime(2026, 11, 28, 3, tzinfo=UTC)
+    given: list[int] = []
+
+    class Session:
+        def each_row(self, *of: str, **params: Any) -> Iterator[dict[str, Any]]:
+            yield {
+                "ActivityId": "stuck",
+                "StartTime": now - timedelta(days=1),
+                "StatusCode": "MidLifecycleAction",
+            }
+            for hours in range(1, 9):
+                given.append(hours)
+                yield {
+                    "ActivityId": str(hours),
+                    "StartTime": now - timedelta(hours=hours),
+                    "StatusCode": "Successful",
+                }
+
+    found = trail.activities(Session(), now - timedelta(hours=2.5))  # type: ignore[arg-type]
+    assert [one["ActivityId"] for one in found] == ["stuck", "1", "2"]
+    assert given == [1, 2, 3]
+
+
+def test_iam_and_route53_events_are_collected_from_us_east_1_exactly_once(lab: Lab) -> None:
+    window = datetime.now(UTC) - timedelta(hours=1), datetime.now(UTC) + timedelta(hours=1)
+    virginia, frankfurt = (
+        AwsSession(region, endpoint_url=lab.cloud.endpoint, credentials=lab.cloud.credentials)
+        for region in ("us-east-1", "eu-central-1")
+    )
+    frankfurt.call("route53", "create_hosted_zone", Name="example.net", CallerReference="one")
+    keys.create_role(frankfurt, "role", {"of": "test"})
+    keys.create_key(frankfurt, "regional", {"of": "test"})
+    virginia.call("ec2", "create_internet_gateway")
+    for session, regional in ((frankfurt, "CreateKey"), (virginia, "CreateInternetGateway")):
+        events = [event["EventName"] for event in trail.changes(session, *window)]
+        session.close()
+        assert events == [regional, "CreateRole", "CreateHostedZone"]

@@ -1,0 +1,119 @@
+"""A real Prometheus reads three real etcd, of which one is killed: what the collector gets, and what is made of it."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from meshlab.emulate.network.ports import free_port
+from meshlab.incident.collect.collection import Collected, Outcome, collect
+from meshlab.incident.collect.collectors import prometheus
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.pipeline import gather
+from meshlab.model import Topology
+from meshlab.prometheus.client import Prometheus
+from meshlab.prometheus.transport import PrometheusError
+from meshlab.validation.etcd.group import EtcdProcesses
+from meshlab.validation.experiment import Setting
+from support import needs
+from support.clock import until
+
+pytestmark = pytest.mark.vendor
+PAUSE_S = 15.0
+
+
+@contextmanager
+def reading(program: str, targets: dict[str, tuple[str, int]], folder: Path) -> Iterator[tuple[str, int]]:
+    """Gives address and process id of a Prometheus that reads some targets every second, each under a name."""
+    static = [{"targets": [f"{at[0]}:{at[1]}"], "labels": {"instance": name}} for name, at in targets.items()]
+    job = {"job_name": "etcd", "scrape_interval": "1s", "static_configs": static}
+    (folder / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
+    address = f"127.0.0.1:{free_port()}"
+    # Debian's build looks elsewhere than in its folder, unless it is told.
+    own = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--query.lookback-delta=3s"]
+    argv = [program, f"--web.listen-address={address}", *own]
+    with subprocess.Popen(argv, cwd=folder, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield f"http://{address}", process.pid
+        finally:
+            process.kill()
+
+
+def holds(url: str, query: str) -> bool:
+    try:
+        return bool(Prometheus(url).query_range(query, time.time(), time.time(), 1.0).series)
+    except PrometheusError:
+        return False
+
+
+async def collected_after_a_kill(program: str, cluster: Topology, folder: Path) -> tuple[str, Collected]:
+    """Gives whose etcd was killed, a follower's, and what was collected then."""
+    masters, group, since = cluster.control_plane, EtcdProcesses(Setting(), folder), time.time()
+    try:
+        await group.start()
+        targets = {f"{master.address}:2381": group.client_address(i) for i, master in enumerate(masters)}
+        with reading(program, targets, folder) as (url, _):
+            all_read = "count(min_over_time(up[4s]) and up offset 4s == 1) == 3"
+            await asyncio.to_thread(until, lambda: holds(url, all_read), "all three", pause_s=0.2)
+            follower = ((await group.settled())[0] + 1) % len(masters)
+            await group.kill(follower)
+            missed = "count(etcd_network_disconnected_peers_total offset 3s) >= 2 and on() up offset 3s == 0"
+            await asyncio.to_thread(until, lambda: holds(url, missed), "the others", pause_s=0.2)
+            sources = Sources(cluster, since, time.time(), prometheus=url)
+            return masters[follower].name, await asyncio.to_thread(collect, sources, folder / "bundle")
+    finally:
+        await group.close()
+
+
+def test_a_real_prometheus_takes_every_query_and_its_answers_name_the_member_that_was_killed(
+    cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program = needs.vendor("prometheus") or needs.skip("Prometheus")
+    monkeypatch.setattr(prometheus, "FINEST_S", 1.0)
+    killed, collected = asyncio.run(collected_after_a_kill(program, cluster, tmp_path))
+    assert len(collected.results) == len(prometheus.QUERIES)
+    assert {one.outcome for one in collected.results} == {Outcome.GOT, Outcome.EMPTY}
+    known = gather([collected.folder], tmp_path / "incident", topology=cluster)
+    assert [(one.kind, one.component) for one in known.findings] == [("peer-lost", killed)]
+
+
+async def collected_after_a_pause(program: str, cluster: Topology, folder: Path) -> Collected:
+    """Gives what was collected of a Prometheus that stood still for `PAUSE_S`, beside an etcd that was well."""
+    group, since = EtcdProcesses(Setting(), folder), time.time()
+    try:
+        await group.start()
+        targets = {
+            f"{one.address}:2381": group.client_address(i) for i, one in enumerate(cluster.control_plane)
+        }
+        with reading(program, targets, folder) as (url, pid):
+            all_read = "count(up == 1 and up offset 4s == 1) == 3"
+            await asyncio.to_thread(until, lambda: holds(url, all_read), "all three", pause_s=0.2)
+            os.kill(pid, signal.SIGSTOP)
+            await asyncio.sleep(PAUSE_S)  # the fault itself
+            os.kill(pid, signal.SIGCONT)
+            await asyncio.to_thread(until, lambda: holds(url, all_read), "all three again", pause_s=0.2)
+            sources = Sources(cluster, since, time.time(), prometheus=url)
+            return await asyncio.to_thread(collect, sources, folder / "bundle")
+    finally:
+        await group.close()
+
+
+def test_a_real_prometheus_that_stood_still_leaves_a_gap_and_no_outage(
+    cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program = needs.vendor("prometheus") or needs.skip("Prometheus")
+    monkeypatch.setattr(prometheus, "FINEST_S", 1.0)
+    collected = asyncio.run(collected_after_a_pause(program, cluster, tmp_path))
+    known = gather([collected.folder], tmp_path / "incident", topology=cluster)
+    assert [(one.kind, one.component, one.state) for one in known.findings] == [
+        ("observation-gap", "etcd", None)
+    ]

@@ -1,0 +1,279 @@
+"""Ethereum's clients say the same things in ten formats; they are read as the same things."""
+
+from __future__ import annotations
+
+import io
+import json
+from datetime import UTC, datetime
+
+import pytest
+from hypothesis import given
+
+from fakes.spoiled_lines import misfitting, spoiled
+from meshlab.incident.parse.parsers.chains.ethereum import Ethereum
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.records import Pieces
+
+
+def said(line: str) -> LogRecord:
+    found = Ethereum().line(line)
+    assert found is not None
+    return found
+
+
+@pytest.mark.parametrize(
+    ("line", "program", "when", "lacks", "level"),
+    [
+        ("WARN [03-05|07:01:09.250] hm", "geth", "2000-03-05 07:01:09.25", "year", "warning"),
+        ("ERROR[03-05|07:01:09] hm", "geth", "2000-03-05 07:01:09.00", "year", "error"),
+        ("[EROR] [03-05|07:01:09.250] hm", "erigon", "2000-03-05 07:01:09.25", "year", "error"),
+        ("t=2026-03-05T09:01:09+0200 lvl=eror msg=hm", "geth", "2026-03-05 07:01:09.00", "", "error"),
+        ("Mar 05 07:01:09.250 ERRO hm", "lighthouse", "2000-03-05 07:01:09.25", "year", "error"),
+        ("Mar 05 07:01:09.250 ERROR hm", "lighthouse", "2000-03-05 07:01:09.25", "year", "error"),
+        ("2026-03-05T07:01:09.250000Z  WARN hm", "reth", "2026-03-05 07:01:09.25", "", "warning"),
+        ("2026-03-05T07:01:09.250000Z ERROR engine::tree: hm", "reth", "2026-03-05 07:01:09.25", "", "error"),
+        (
+            "2026-03-05T07:01:09.250000Z ERROR vector::sink: hm",
+            "vector",
+            "2026-03-05 07:01:09.25",
+            "",
+            "error",
+        ),
+        ("2026-03-05 07:01:09.2500|WARN|17|hm", "nethermind", "2026-03-05 07:01:09.25", "zone", "warning"),
+        ("2026-03-05 07:01:09.2500|hm", "nethermind", "2026-03-05 07:01:09.25", "zone", ""),
+        ("05 Mar 07:01:09 | hm", "nethermind", "2000-03-05 07:01:09.00", "year", ""),
+        (
+            "2026-03-05 08:01:09.250+01:00 | main | WARN  | X | hm",
+            "besu",
+            "2026-03-05 07:01:09.25",
+            "",
+            "warning",
+        ),
+        (
+            "2026-03-05 07:01:09.250+0000 | a-0 | INFO  | teku-status-log | hm",
+            "teku",
+            "2026-03-05 07:01:09.25",
+            "",
+            "info",
+        ),
+        ("07:01:09.250 ERROR - hm", "teku", "2000-01-01 07:01:09.25", "date", "error"),
+        ("2026-03-05 07:01:09.250 INFO  - hm", "teku", "2026-03-05 07:01:09.25", "zone", "info"),
+        ("[2026-03-05 07:01:09]  WARN p2p: hm", "prysm", "2026-03-05 07:01:09.00", "zone", "warning"),
+        ('time="2026-03-05 07:01:09" level=error msg=hm', "prysm", "2026-03-05 07:01:09.00", "zone", "error"),
+        ("NTC 2026-03-05 08:01:09.250+01:00 hm", "nimbus", "2026-03-05 07:01:09.25", "", "notice"),
+    ],
+)
+def test_each_client_has_its_own_way_to_write_a_time(line, program, when, lacks, level):
+    found = said(line)
+    assert (found.program, found.level, found.text) == (program, level, "hm")
+    assert found.stamp is not None
+    assert f"{datetime.fromtimestamp(found.stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:22] == when
+    assert found.stamp.lacks == lacks
+
+
+GETH = "WARN [03-05|07:01:09.250] "
+LIGHTHOUSE = "Mar 05 07:01:09.250 WARN "
+LINES = {
+    GETH + "Unclean shutdown detected                booted=2026-03-01T07:01:09+0100 age=4d1h": (
+        "unclean-stop",
+        {"age_s": 4 * 86400 + 3600},
+    ),
+    GETH + "Head state missing, repairing            number=21,300,400 hash=ab..cd": (
+        "rewind",
+        {"from_block": 21_300_400},
+    ),
+    GETH + "Loaded most recent local block           number=21,300,100 hash=ab..cd age=1h": (
+        "chain-behind",
+        {"block": 21_300_100, "behind_s": 3600},
+    ),
+    GETH + "Block state missing, rewinding further   number=21,299,900 hash=ab..cd elapsed=8.0s": (
+        "rewind",
+        {"to_block": 21_299_900},
+    ),
+    GETH + "Forkchoice requested sync to new head    number=21,300,400 hash=ab..cd": (
+        "chain-behind",
+        {"head": 21_300_400, "block": None},
+    ),
+    GETH + 'NewPayloadV1: inserting block failed     error="missing withdrawalsHash"': (
+        "bad-block",
+        {"too_old": "fork"},
+    ),
+    GETH + 'Failed to open table                     err="open 7.ldb: too many open files"': (
+        "overload",
+        {"limit": "open files"},
+    ),
+    "2026-03-05T07:01:09.250000Z  INFO Status connected_peers=31 latest_block=21300400": (
+        "state",
+        {"block": 21_300_400, "peers": 31},
+    ),
+    GETH + "Post-merge network, but no beacon client seen. Please launch one": ("chain-stands", {}),
+    GETH + "Looking for peers                        peercount=0 tried=44 static=0": (
+        "chain-stands",
+        {"peers": 0},
+    ),
+    GETH
+    + "Low disk space. Gracefully shutting down Geth to prevent database corruption. available=1.00GiB": (
+        "nospace",
+        {},
+    ),
+    GETH + 'Failed to flush state                    err="write /x: no space left on device"': (
+        "nospace",
+        {"error": "write /x: no space left on device"},
+    ),
+    "CRIT [03-05|07:01:09.250] Failed to store block body               err=closed": ("crash", {}),
+    "Fatal: Failed to register the Ethereum service: database is held": ("crash", {}),
+    LIGHTHOUSE + 'Syncing                                       peers: "7", distance: "1200 slots (4 hrs)"': (
+        "chain-behind",
+        {"behind": 1200, "peers": 7},
+    ),
+    LIGHTHOUSE
+    + 'Execution engine call failed  error: Error { url: "http://a, b: c", source: TimedOut }, service: exec': (
+        "timeout",
+        {"error": 'Error { url: "http://a, b: c", source: TimedOut }', "service": "exec"},
+    ),
+    LIGHTHOUSE
+    + "Execution engine call failed  error: tcp connect error: Connection refused (os error 111)": (
+        "chain-stands",
+        {},
+    ),
+    LIGHTHOUSE + "Error decoding gossip block   error: UnknownFork([1, 2, 3, 4]), service: network": (
+        "bad-block",
+        {"error": "UnknownFork([1, 2, 3, 4])", "too_old": "fork"},
+    ),
+    "[WARN] [03-05|07:01:09.250] [4/9 Execution] Wrong trie root of block 21300400: ab": (
+        "bad-block",
+        {"block": 21_300_400},
+    ),
+    "2026-03-05 07:01:09.250+0000 | x | WARN  | EngineQosTimer | Execution engine not called in 120 seconds, "
+    "consensus client may not be connected": ("chain-stands", {}),
+    "07:01:09.250 WARN  - Syncing     *** Slot: 900, Head slot: 700, Remaining slots: 200, Connected peers: 12": (
+        "chain-behind",
+        {"slot": 700, "head": 900, "behind": 200, "peers": 12},
+    ),
+    "2026-03-05 07:01:09.2500|Corrupted DB detected on path /db. Please restart": ("corrupt", {}),
+    'INF 2026-03-05 07:01:09.250+00:00 Slot start   topics="beacnde" slot=9 sync="03h (4%)" peers=31': (
+        "chain-behind",
+        {"slot": 9, "peers": 31},
+    ),
+}
+
+
+@pytest.mark.parametrize(("line", "kind", "fields"), [(line, *told) for line, told in LINES.items()])
+def test_what_decides_has_a_kind_and_its_numbers(line, kind, fields):
+    found = said(line)
+    assert found.kind == kind
+    assert {name: found.fields.get(name) for name in fields} == fields
+
+
+@pytest.mark.parametrize("comma", ["  ", ", "])
+def test_a_file_of_lighthouse_has_a_comma_where_a_terminal_has_blanks(comma):
+    found = said(f"{LIGHTHOUSE}Syncing{comma}est_time: --, distance: 9 slots (1 min), peers: 3")
+    assert (found.kind, found.fields["behind"], found.fields["peers"]) == ("chain-behind", 9, 3)
+
+
+def test_what_reth_was_at_stands_in_front_of_a_message():
+    found = said(
+        "2026-03-05T07:01:09.250000Z  WARN a{b=1 c=0x2}:d e{f=3}: engine::tree: Encountered invalid block number=7"
+    )
+    assert (found.program, found.kind, found.fields) == ("reth", "bad-block", {"block": 7})
+
+
+def test_an_imported_block_is_of_note_only_while_it_is_old():
+    line = (
+        "INFO [03-05|07:01:09.250] Imported new chain segment               number=21,300,400 elapsed=2.500s"
+    )
+    assert (said(line).kind, said(line).fields) == ("", {"block": 21_300_400})
+    old = said(line + " age=3m20s")
+    assert (old.kind, old.fields["behind_s"], old.took) == ("chain-behind", 200.0, 2.5)
+
+
+def test_a_block_that_geth_refuses_is_one_record_of_many_lines():
+    text = (
+        "ERROR[03-05|07:01:09.250] \n"
+        "########## BAD BLOCK #########\n"
+        "Block: 21300400 (0xab)\n"
+        "Error: invalid gas used (remote: 1 local: 2)\n"
+        "##############################\n\n"
+        "INFO [03-05|07:01:10.250] hm\n"
+    )
+    bad, other = Pieces([Ethereum()]).read(io.BytesIO(text.encode()))
+    assert (bad.said.kind, bad.lines, other.said.text) == ("bad-block", 5, "hm")
+    assert bad.said.fields == {"block": 21_300_400, "error": "invalid gas used (remote: 1 local: 2)"}
+
+
+JSON_LINES = [
+    {"t": "2026-03-05T08:01:09+01:00", "lvl": "warn", "msg": "Head state missing, repairing", "number": "9"},
+    {"lvl": "WRN", "ts": "2026-03-05 08:01:09.250+01:00", "msg": "Execution client not in sync"},
+    {"msg": "Low peer count", "level": "WARN", "ts": "2026-03-05T08:01:09+01:00", "peer_count": "0"},
+    {
+        "level": "error",
+        "msg": "Could not connect to execution endpoint",
+        "prefix": "x",
+        "time": "2026-03-05T07:01:09Z",
+    },
+    {
+        "timestamp": "2026-03-05T07:01:09Z",
+        "level": "WARN",
+        "fields": {"message": "Encountered invalid block"},
+    },
+]
+
+
+@pytest.mark.parametrize(
+    ("place", "program", "kind"),
+    [
+        (0, "geth", "rewind"),
+        (1, "nimbus", "chain-behind"),
+        (2, "lighthouse", "chain-stands"),
+        (3, "prysm", "unhealthy"),
+        (4, "reth", "bad-block"),
+    ],
+)
+def test_a_log_as_json_says_the_same(place, program, kind):
+    (found,) = Ethereum().item(JSON_LINES[place]) or ()
+    assert (found.program, found.kind) == (program, kind)
+    assert found.stamp is not None
+    assert int(found.stamp.seconds) == 1_772_694_069
+
+
+def test_the_json_of_lighthouse_is_not_taken_for_that_of_etcd():
+    (piece,) = Pieces(READERS).read(io.BytesIO(json.dumps(JSON_LINES[2]).encode()))
+    assert piece.said.program == "lighthouse"
+
+
+def test_an_answer_of_the_api_says_where_the_node_is_and_has_no_time():
+    def answer(result: object) -> LogRecord:
+        (found,) = Ethereum().item({"jsonrpc": "2.0", "id": 1, "result": result}) or ()
+        assert found.stamp is None
+        return found
+
+    syncing = answer({"startingBlock": "0x0", "currentBlock": "0x10", "highestBlock": "0x30"})
+    assert (syncing.kind, syncing.fields) == ("chain-behind", {"block": 16, "head": 48, "behind": 32})
+    assert answer("0x30").fields == {"result": 48}
+    (beacon,) = Ethereum().item({"data": {"head_slot": "7", "sync_distance": "3", "is_syncing": True}}) or ()
+    assert (beacon.kind, beacon.fields["slot"], beacon.fields["behind"]) == ("chain-behind", 7, 3)
+
+
+@given(
+    spoiled(
+        [*LINES, "2026-03-05T07:01:09.250000Z  WARN a::b: hm k=v", 'time="2026-03-05 07:01:09" level=x msg="']
+    )
+)
+def test_no_line_is_too_spoiled_to_be_read(line):
+    Ethereum().line(line)
+
+
+@given(
+    misfitting([*JSON_LINES, {"jsonrpc": "2.0", "result": {"currentBlock": "0x1", "highestBlock": "0x2"}}])
+)
+def test_no_object_is_too_spoiled_to_be_read(item):
+    list(Ethereum().item(item) or ())
+
+
+def test_a_call_of_the_other_client_says_whom_it_asked() -> None:
+    url = 'Url { scheme: "http", host: Some(Ipv4(192.0.2.7)), port: Some(8551), path: "/" }'
+    found = said(
+        f"Mar 05 07:01:09.250 ERRO Execution engine call failed  error: Error {{ url: {url}, source: TimedOut }}"
+    )
+    assert (found.kind, found.fields["peer"]) == ("timeout", "192.0.2.7:8551")

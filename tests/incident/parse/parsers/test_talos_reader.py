@@ -1,0 +1,317 @@
+"""Talos machines in their own words, and what talosctl prints of them."""
+
+from __future__ import annotations
+
+import io
+import json
+from typing import Any
+
+import pytest
+from hypothesis import given
+
+from fakes.spoiled_lines import misfitting, spoiled
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.parsers.talos import Talos
+from meshlab.incident.parse.records import Piece, Pieces
+
+NODE = "10.8.0.4"
+KERNEL = f"{NODE}: user: warning: [2026-05-02T03:04:05.250118Z]: [talos] "
+
+
+def pieces(text: str) -> list[Piece]:
+    reading = Pieces(READERS)
+    found = list(reading.read(io.BytesIO(text.encode())))
+    assert reading.tally.listed == []
+    return found
+
+
+def read(text: str) -> list[LogRecord]:
+    return [piece.said for piece in pieces(text)]
+
+
+@pytest.mark.parametrize(
+    ("message", "kind"),
+    [
+        ("service[etcd](Running): Health check failed: context deadline exceeded", "unhealthy"),
+        ("service[etcd](Running): Started task etcd (PID 71) for container etcd", "started"),
+        (
+            "service[etcd](Waiting): Error running Containerd(etcd), going to restart forever: exit code 2",
+            "crash",
+        ),
+        ("service[etcd](Waiting): Waiting for time sync", ""),
+        (
+            "retrying error: etcdserver: can only promote a learner member which is in sync with leader",
+            "learner-stuck",
+        ),
+        ("reboot sequence: 14 phase(s)", "stopped"),
+        ("task stopAllPods (1/1): failed: timed out", "crash"),
+        ("reboot via API received. actor id: 0c1d", "change"),
+        ("booting Talos v1.13.9", "started"),
+        ('adjusting time (jump) by -4m2.5s via 10.9.9.9 {"controller": "time.SyncController"}', "clock-step"),
+        ('peer address overlap {"this_peer": "a", "other_peer": "b"}', "mesh"),
+        ('controller failed {"controller": "x", "error": "dial tcp 10.8.0.5:6443: i/o timeout"}', "timeout"),
+    ],
+)
+def test_what_talos_says_is_known_by_kind(message: str, kind: str) -> None:
+    (said,) = read(KERNEL + message)
+    assert (said.kind, said.of, said.program) == (kind, NODE, "talos")
+
+
+def test_all_of_talos_words_have_the_priority_warning_so_it_says_nothing() -> None:
+    (said,) = read(KERNEL + "phase var (9/16): 1 tasks(s)")
+    assert said.level == "info"
+
+
+def test_the_out_of_memory_controller_kills_what_the_kernel_does_not() -> None:
+    own = '{"component": "controller-runtime", "controller": "runtime.OOMController", "cgroup": "/kubepods/podx"}'
+    killed, kernel = read(
+        f"{KERNEL}Sending SIGKILL to cgroup {own}\n"
+        "kern:     err: [2026-05-02T03:04:09.1Z]: Out of memory: Killed process 311 (validator) total-vm:9kB, "
+        "anon-rss:8kB\n"
+    )
+    assert (killed.kind, killed.fields["controller"]) == ("killed", "runtime.OOMController")
+    assert (kernel.kind, kernel.fields["process"], kernel.program) == ("oom-kill", "validator", "kernel")
+    assert kernel.fields["rss"] == 8192
+
+
+def test_the_kernels_escapes_are_undone() -> None:
+    (said,) = read(KERNEL + r'controller failed {"error": "Get \x5c"https://127.0.0.1:7445\x5c": EOF"}')
+    assert said.fields["error"] == 'Get "https://127.0.0.1:7445": EOF'
+
+
+def test_a_message_cut_by_the_kernel_keeps_what_there_is_of_its_error() -> None:
+    (said,) = read(
+        KERNEL + 'controller failed {"controller": "x", "error": "x509: certificate has expired or...'
+    )
+    assert (said.kind, said.fields["controller"]) == ("certificate", "x")
+
+
+def test_a_machine_without_a_clock_has_no_time_in_1970() -> None:
+    (said,) = read("user: warning: [1970-01-01T00:00:09.25Z]: [talos] setting hostname")
+    assert said.stamp is None
+
+
+def test_a_phase_that_is_done_began_as_long_ago_as_it_took() -> None:
+    assert read(KERNEL + "phase ephemeral (8/16): done, 1m2.5s")[0].took == 62.5
+
+
+@pytest.mark.parametrize(
+    ("line", "lacks"),
+    [
+        ("[talos] service[kubelet](Running): Health check successful", None),
+        ("[talos] 2026/05/02 03:04:05 service[kubelet](Running): Health check successful", "zone"),
+        ("[   13.156938] [talos] service[kubelet](Running): Health check successful", None),
+        ("[   13.156938] user: [talos] service[kubelet](Running): Health check successful", None),
+    ],
+)
+def test_machineds_log_has_the_time_that_it_has(line: str, lacks: str | None) -> None:
+    (said,) = read(line)
+    assert said.kind == "healthy"
+    assert (said.stamp.lacks if said.stamp else None) == lacks
+
+
+def test_a_controllers_own_log_is_read_with_its_level() -> None:
+    (said,) = read(
+        '2026-05-02T03:04:05.250Z ERROR controller failed {"controller": "x", "error": "no such file"}'
+    )
+    assert (said.level, said.text) == ("error", "controller failed: no such file, controller x")
+
+
+@pytest.mark.parametrize("node", [NODE, "fd00:a:b:2::9", "master-3"])
+def test_the_node_before_a_line_is_a_layer_around_it(node: str) -> None:
+    (piece,) = pieces(
+        f'{node}: {{"level":"info","ts":"2026-05-02T03:04:05Z","msg":"5d became leader at term 4"}}   '
+    )
+    assert (piece.said.program, piece.said.kind, piece.outer[0].of) == ("etcd", "election", node)
+
+
+def test_a_time_of_day_is_no_node() -> None:
+    assert Talos().line("08:31:17: something") is None
+
+
+def test_a_services_line_in_the_log_delivery_is_put_together_again() -> None:
+    item = {"msg": "slow fdatasync", "caller": "wal/wal.go:805", "took": "2.5s"}
+    item |= {"talos-level": "warn", "talos-service": "etcd", "talos-time": "2026-05-02T03:04:05.25Z"}
+    (said,) = read(json.dumps(item))
+    assert (said.program, said.kind, said.took) == ("etcd", "slow-disk", 2.5)
+    assert said.stamp is not None and said.stamp.seconds == 1777691045.25
+
+
+def test_a_call_of_the_api_says_who_asked() -> None:
+    call = "2026/05/02 03:04:05 OK [/machine.MachineService/Reset] 12ms unary Success"
+    (said,) = read(f"{call} (:authority=a;x-forwarded-for=10.9.0.7)")
+    assert (said.kind, said.fields["method"], said.fields["from"]) == ("change", "Reset", "10.9.0.7")
+
+
+def test_talosctl_time_measures_a_clock() -> None:
+    behind, ahead = read(
+        "NODE        NTP-SERVER   NODE-TIME                                 NTP-SERVER-TIME\n"
+        "10.8.0.4    pool         2026-05-02 03:00:02.75 +0000 UTC          2026-05-02 03:04:05.25 +0000 UTC\n"
+        "10.8.0.5    pool         2026-05-02 03:04:05.5 +0000 UTC           2026-05-02 03:04:05.25 +0000 UTC\n"
+    )
+    assert (behind.kind, behind.of, behind.fields["difference"], behind.level) == (
+        "clock",
+        NODE,
+        -242.5,
+        "warning",
+    )
+    assert (ahead.fields["difference"], ahead.level) == (0.25, "info")
+
+
+PEER = """\
+node: 10.8.0.4
+metadata:
+    namespace: kubespan
+    type: KubeSpanPeerStatuses.kubespan.talos.dev
+    id: a2V5
+    updated: 2026-05-02T03:04:05.25Z
+spec:
+    endpoint: '[fd00::7]:51820'
+    label: worker-9
+    state: {state}
+    receiveBytes: {received}
+    transmitBytes: 4096
+    lastHandshakeTime: {shaken}
+    lastEndpointChange: 2026-05-02T03:01:00Z
+"""
+
+
+def test_a_tunnel_that_never_shook_hands_says_never() -> None:
+    up = PEER.format(state="up", received=77, shaken="2026-05-02T03:03:00Z")
+    down, other = read(PEER.format(state="down", received=0, shaken="0001-01-01T00:00:00Z") + "---\n" + up)
+    assert (down.kind, down.level, down.fields["pair"]) == ("mesh", "warning", [NODE, "worker-9"])
+    assert (down.fields["handshake"], down.fields["received"]) == (None, 0)
+    assert "no handshake yet" in down.text
+    assert (other.level, other.fields["handshake"]) == ("info", 1777690980.0)
+
+
+def test_the_table_of_tunnels_says_the_same_without_a_time() -> None:
+    (said,) = read(
+        "NODE       NAMESPACE   TYPE                 ID     VERSION   LABEL      ENDPOINT          STATE     RX   TX\n"
+        "10.8.0.4   kubespan    KubeSpanPeerStatus   a2V5   12        worker-9   10.8.0.9:51820    unknown   0    148\n"
+    )
+    assert (said.stamp, said.fields["state"], said.fields["sent"]) == (None, "unknown", 148)
+
+
+def test_wireguard_tells_how_long_ago_and_no_key() -> None:
+    key = "a" * 43 + "="
+    link, alive, never = read(
+        "interface: kubespan\n  private key: (hidden)\n  listening port: 51820\n\n"
+        f"peer: {key}\n  preshared key: (hidden)\n  endpoint: 10.8.0.9:51820\n"
+        "  latest handshake: 1 minute, 12 seconds ago\n  transfer: 1.50 KiB received, 2 B sent\n\n"
+        f"peer: {key}\n  endpoint: 10.8.0.8:51820\n"
+    )
+    assert "hidden" not in f"{link}{alive}"
+    assert (alive.fields["state"], alive.fields["handshake_ago"], alive.fields["received"]) == (
+        "up",
+        72.0,
+        1536,
+    )
+    assert (never.fields["state"], never.fields["handshake_ago"], never.stamp) == ("down", None, None)
+
+
+def test_the_rules_say_which_addresses_go_into_the_mesh() -> None:
+    (said,) = read(
+        'table inet talos {\n\tchain kubespan_outgoing {\n\t\toifname "lo" accept\n'
+        "\t\tip daddr { 10.8.0.2, 10.8.0.4-10.8.0.6 } meta mark set 0x40 accept\n\t}\n}\n"
+    )
+    assert (said.kind, said.fields["addresses"]) == ("mesh", ["10.8.0.2", "10.8.0.4-10.8.0.6"])
+
+
+def test_a_secret_resource_tells_nothing_of_its_contents() -> None:
+    (said,) = read(
+        "metadata:\n    type: EtcdRootSecrets.secrets.talos.dev\n    id: etcd\nspec:\n    etcdCA: hush\n    key: hush\n"
+    )
+    assert "hush" not in f"{said}"
+
+
+def test_events_over_two_lines_are_one_each_and_known_to_the_second() -> None:
+    reboot, stopping = pieces(
+        "NODE       ID                     EVENT                                ACTOR   SOURCE   MESSAGE\n"
+        "10.8.0.4   d7qvp1adhv4r0a1b2c3d   talos/runtime/machine.SequenceEvent\n"
+        "           reboot                 START\n"
+        "10.8.0.4   d7qvp1idhv4r0a1b2c3d   talos/runtime/machine.ServiceStateEvent\n"
+        "0c1d-22    etcd                   STOPPING: Sending SIGTERM to task etcd\n"
+    )
+    assert (reboot.said.kind, reboot.said.fields["sequence"], reboot.lines) == ("stopped", "reboot", 2)
+    assert reboot.said.stamp is not None and reboot.said.stamp.resolution == 1.0
+    assert (stopping.said.fields["actor"], stopping.said.fields["state"]) == ("0c1d-22", "Stopping")
+
+
+def test_a_services_form_tells_how_it_stands_and_what_happened() -> None:
+    stands, failed, started = read(
+        "NODE     10.8.0.4\nID       etcd\nSTATE    Running\nHEALTH   Fail\n"
+        "EVENTS   [Running]: Health check failed: rpc not supported for learner (1m3s ago)\n"
+        "         [Running]: Started task etcd (PID 71) for container etcd (2m ago)\n"
+    )
+    assert (stands.kind, stands.of, stands.fields["service"]) == ("unhealthy", NODE, "etcd")
+    assert (failed.kind, failed.fields["ago"]) == ("unhealthy", 63.0)
+    assert (started.kind, started.fields["pid"]) == ("started", 71)
+
+
+def test_a_check_that_goes_on_over_lines_is_one_failure() -> None:
+    failed, passed = read(
+        "◳ waiting for etcd to be healthy: 1 error occurred:\n    * 10.8.0.4: service is not healthy: etcd\n"
+        "waiting for apid to be ready: OK\n"
+    )
+    assert (failed.kind, "10.8.0.4" in failed.text) == ("unhealthy", True)
+    assert passed.kind == "healthy"
+
+
+LINES = (
+    KERNEL + 'controller failed {"controller": "x", "error": "dial \\x5c"a\\x5c": EOF"}',
+    KERNEL + "adjusting time (slew) by -1.5ms via 10.9.9.9",
+    "kern: err: [2026-05-02T03:04:09.1Z]: Out of memory: Killed process 311 (validator) total-vm:9kB",
+    "[   13.156938] [talos] boot sequence: done: 12.5s",
+    "2026/05/02 03:04:05 OK [/machine.MachineService/Reset] 12ms unary Success (:authority=a;peer=10.9.0.7)",
+    "peer: "
+    + "a" * 43
+    + "=\n  latest handshake: 2 days, 1 second ago\n  transfer: 1.5 KiB received, 2 B sent",
+    'fd00:a:b:2::9: time="2026" level=warning',
+    "waiting for all k8s nodes to report ready: some nodes are not ready: [a]",
+)
+RESOURCE = {
+    "node": NODE,
+    "metadata": {
+        "type": "MachineStatuses.runtime.talos.dev",
+        "id": "machine",
+        "updated": "2026-05-02T03:04:05Z",
+    },
+    "spec": {
+        "stage": "running",
+        "status": {"ready": False, "unmetConditions": [{"name": "time", "reason": "x"}]},
+    },
+}
+ITEMS: tuple[dict[str, Any], ...] = (
+    {
+        "msg": "a",
+        "talos-time": "2026-05-02T03:04:05Z",
+        "talos-service": "etcd",
+        "caller": "a.go:1",
+        "talos-level": "x",
+    },
+    {
+        "msg": "[talos] a",
+        "talos-time": "2026-05-02T03:04:05Z",
+        "facility": "kern",
+        "priority": "err",
+        "clock": 1,
+    },
+    RESOURCE,
+    RESOURCE | {"metadata": {"type": "KubeSpanPeerStatuses.kubespan.talos.dev", "labels": {"a": None}}},
+    RESOURCE | {"metadata": {"type": "EtcdMembers.etcd.talos.dev"}, "spec": {"memberID": "ab"}},
+    RESOURCE | {"metadata": {"type": "AdjtimeStatuses.v1alpha1.talos.dev"}, "spec": {"offset": "-1.5ms"}},
+    {"NODE": "a", "ID": "etcd", "STATE": "Running", "HEALTH": "OK", "EVENTS": "[Running]: x (5s ago)"},
+    {"Client": {}, "Server": {"Tag": "v1", "NODE": "a"}},
+)
+
+
+@given(spoiled(LINES))
+def test_no_line_breaks_the_reader(line: str) -> None:
+    Talos().line(line)
+
+
+@given(misfitting(ITEMS))
+def test_no_object_breaks_the_reader(item: dict[str, Any]) -> None:
+    list(Talos().item(item) or ())

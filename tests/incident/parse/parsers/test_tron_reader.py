@@ -1,0 +1,112 @@
+"""java-tron writes times of day only, and much that has no time at all."""
+
+from __future__ import annotations
+
+import io
+
+import pytest
+from hypothesis import given
+
+from fakes.spoiled_lines import misfitting, spoiled
+from meshlab.incident.parse.parsers.chains.tron import Tron
+from meshlab.incident.parse.records import Piece, Pieces
+
+BEGIN = "07:01:09.250 ERROR [main] [net](A.java:7) "
+LINES = {
+    "Process sync block Num:600,ID:00ab failed, type: 10, bad block": (
+        "bad-block",
+        {"block": 600, "error": "bad block"},
+    ),
+    "Process sync block Num:600,ID:00ab failed.": ("bad-block", {"block": 600}),
+    "Process block failed, Num:600,ID:00ab, reason: not supported": (
+        "bad-block",
+        {"error": "not supported", "too_old": None},
+    ),
+    "Process block failed, Num:600,ID:00ab, reason: Does not support code : 77": (
+        "bad-block",
+        {"too_old": "rule"},
+    ),
+    "end to init txs cache. trx ids:7, block count:9, empty block count:1, cost:88": ("started", {}),
+    "Database /data/x corrupted, please delete database directory(/data/x) and restart.": (
+        "corrupt",
+        {"database": "/data/x"},
+    ),
+    "Shutting down with code: LEVELDB_INIT(1).": ("crash", {"code": "LEVELDB_INIT(1)"}),
+    "Success process block Num:600,ID:00ab": ("", {"block": 600}),
+}
+
+
+def read(text: str) -> list[Piece]:
+    return list(Pieces([Tron()]).read(io.BytesIO(text.encode())))
+
+
+@pytest.mark.parametrize(("text", "kind", "fields"), [(text, *told) for text, told in LINES.items()])
+def test_what_decides_has_a_kind_and_its_numbers(text, kind, fields):
+    ((said, *_),) = read(BEGIN + text)
+    assert (said.kind, said.text) == (kind, text)
+    assert {name: said.fields.get(name) for name in fields} == fields
+
+
+def test_a_line_has_a_time_of_day_and_no_date():
+    ((said, *_),) = read(BEGIN + "hm")
+    assert said.stamp is not None
+    assert (said.stamp.seconds % 86400, said.stamp.lacks) == (7 * 3600 + 69.25, "date")
+
+
+def test_the_cause_of_an_error_stands_in_its_stack_trace():
+    trace = "java.lang.RuntimeException: a\r\n\tat b.C.d(C.java:1)\r\nCaused by: e.F: g\r\n\t... 2 more\r\n"
+    piece, after = read(f"{BEGIN}hm\r\n{trace}07:01:10.250 INFO  [main] [net](A.java:7) next\r\n")
+    assert (piece.lines, piece.said.fields["cause"], after.said.text) == (5, "e.F: g", "next")
+    assert "C.java" not in piece.said.text
+    ((said, *_),) = read(BEGIN + "hm\njava.lang.OutOfMemoryError: Java heap space\n\tat b.C.d(C.java:1)")
+    assert (said.kind, said.level) == ("overload", "critical")
+
+
+def test_the_list_of_peers_is_one_record_that_says_how_far_the_node_is_behind():
+    peer = "Peer /10.9.0.{0}:18888\nneedSyncFromPeer:true\nremainNum:{0}00\nblockInProcess:0\n\n"
+    text = (
+        "07:01:09.250 INFO  [peerClient] [net](PeerManager.java:156) \n\n"
+        "============ Peer stats: all 2, active 1, passive 1\n\n\n"
+        f"{peer.format(1)}{peer.format(3)}"
+    )
+    (piece,) = read(text)
+    assert (piece.said.kind, piece.said.fields) == ("chain-behind", {"peers": 2, "behind": 300})
+
+
+NODE = {
+    "beginSyncNum": 601,
+    "block": "Num:600,ID:00ab",
+    "solidityBlock": "Num:580,ID:00aa",
+    "currentConnectCount": 9,
+    "configNodeInfo": {"codeVersion": "4.8.0"},
+    "peerList": [{"host": "10.9.0.1", "remainNum": 40}],
+    "currentTimeMillis": 1_772_694_069_250,
+}
+HEAD = {"blockID": "00ab", "block_header": {"raw_data": {"number": 600, "timestamp": 1_772_694_066_000}}}
+
+
+def test_a_node_says_when_it_was_asked():
+    (said,) = Tron().item(NODE) or ()
+    assert said.stamp is not None
+    assert (said.kind, said.stamp.seconds) == ("chain-behind", 1_772_694_069.25)
+    assert {name: said.fields[name] for name in ("block", "behind", "peers", "version")} == {
+        "block": 600,
+        "behind": 40,
+        "peers": 9,
+        "version": "4.8.0",
+    }
+
+
+def test_the_time_of_a_block_is_not_that_of_the_question():
+    (said,) = Tron().item(HEAD) or ()
+    assert (said.stamp, said.fields) == (None, {"block": 600, "block_time_s": 1_772_694_066})
+
+
+@given(spoiled([BEGIN + text for text in LINES]))
+def test_no_line_is_too_spoiled_to_be_read(line):
+    Tron().line(line)
+
+
+@given(misfitting([NODE, HEAD]))
+def test_no_object_is_too_spoiled_to_be_read(item):
+    list(Tron().item(item) or ())

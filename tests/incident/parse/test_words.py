@@ -1,0 +1,68 @@
+"""Messages are known by their words, and those that say nothing of note cost next to nothing."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+import yaml
+from hypothesis import given
+from hypothesis import strategies as st
+
+from meshlab.incident.parse.kinds import KINDS
+from meshlab.incident.parse.parsers.classifier import Words, level_of, plain_texts
+from meshlab.model.spec.bundled import data_file
+
+TABLE = Words(
+    (
+        (r"^Lease (?P<name>\S+) lost", "lease-lost", "warning"),
+        (r"(?P<member>[0-9a-f]+) lost leader", "leader-lost", ""),
+        (r"lost|found (?P<count>\d+) copies", "found", ""),
+        (r"(?i:corrupt)", "corrupt", "critical"),
+    )
+)
+
+
+@pytest.mark.parametrize(
+    ("message", "kind", "fields"),
+    [
+        ("Lease kube-scheduler lost", "lease-lost", {"name": "kube-scheduler"}),
+        ("The Lease x lost", "found", {}),
+        ("raft: ab12 lost leader", "leader-lost", {"member": "ab12"}),
+        ("we found 12 copies", "found", {"count": 12}),
+        ("data CORRUPT", "corrupt", {}),
+        ("nothing of note", "", {}),
+    ],
+)
+def test_the_first_pattern_that_is_found_counts(message, kind, fields):
+    meaning = TABLE.of(message)
+    assert (meaning.kind, meaning.fields) == (kind, fields)
+
+
+PATTERNS = [
+    r"(?P<member>[0-9a-f]{1,16}) became leader at term (?P<term>\d+)",
+    r"took too long(?: \((?P<took>[^)]+)\))?|timed out",
+    r"colou?r of\.(?:a|b(?:c|d))\|x[)(]y+ z{2}longer",
+    r"(?:lost|left) (?:the )?(?:TCP )?stream\b",
+]
+
+
+@pytest.mark.parametrize("pattern", PATTERNS)
+def test_a_patterns_plain_text_stands_in_all_that_it_matches(pattern):
+    @given(st.from_regex(re.compile(pattern, re.A), fullmatch=True))
+    def holds(text: str) -> None:
+        assert any(plain in text for plain in plain_texts(pattern))
+
+    assert all(plain_texts(pattern))
+    holds()
+
+
+def test_bundled_tables_compile_and_name_known_kinds_and_levels():
+    fragments = data_file("messages/fragments.yaml")
+    files = set(fragments.parent.iterdir()) - {fragments}
+    tables = [Words(f"{file.stem}.{name}") for file in files for name in yaml.safe_load(file.read_text())]
+    assert len(tables) > 20
+    for pattern, kind, level in (row for table in tables for row in table.rows):
+        assert not re.search(pattern, "")
+        assert not kind or kind in KINDS
+        assert not level or level_of(level, "unknown") == level

@@ -1,0 +1,175 @@
+"""No configuration that Talos refuses passes here: its own verdicts, recorded in tests/data/talos-verdicts.yaml.
+
+Where there is a ``talosctl`` it judges the record, and every configuration that bring-up sends.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from fakes.oci_registry import auth_file
+from fakes.talos_site import OF_EVERY_MINOR, minor_of_talosctl, shared_bundle
+from meshlab.live import yaml_text
+from meshlab.live.talos.config_schema.minors import MINORS
+from meshlab.live.talos.config_schema.selector import problem
+from meshlab.live.talos.config_schema.validation import ConfigError, validate
+from meshlab.live.talos.machine_config import documents
+from meshlab.live.talos.patch import merged
+from meshlab.live.talos.settings import TALOS_VERSION, ClusterSettings, NodeSettings
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.model.components import ControlPlane
+from meshlab.model.spec import reference
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.systems.talos.configuration import wanted_config
+from support.clock import PATIENCE_S
+from support.needs import required, skip
+
+VERDICTS = yaml_text.load((Path(__file__).parents[2] / "data/talos-verdicts.yaml").read_text())
+REFUSED = {kind: [case for case in cases if not case["taken"]] for kind, cases in VERDICTS.items()}
+"""We may refuse more than Talos does, so what it takes proves nothing."""
+SOUND = [
+    case for case in VERDICTS["configurations"] if case["what"] == "plain" or case["what"].endswith(" ok")
+]
+"""But for the unchanged configurations, and for a sound twin of each kind of fault."""
+
+
+def without_nothing(value: Any) -> Any:
+    """A mapping without the keys that a change takes away."""
+    if not isinstance(value, dict):
+        return value
+    return {key: without_nothing(below) for key, below in value.items() if below is not None}
+
+
+def configuration(case: dict[str, Any], talos: str = TALOS_VERSION) -> str:
+    """What a machine would get, with the change of a case."""
+    node = NodeSettings(case["role"], hostname="m", install_disk="/dev/sda")
+    main, *others = documents(
+        shared_bundle(),
+        ClusterSettings(
+            "ref", "https://10.20.1.11:6443", talos_version=talos, kubernetes_version=OF_EVERY_MINOR
+        ),
+        node,
+    )
+    if "document" in case:
+        others.append({"apiVersion": "v1alpha1", **case["document"]})
+    return yaml_text.dump_all([without_nothing(merged(main, case.get("change", {}))), *others])
+
+
+def called(case: dict[str, Any]) -> str:
+    return f"{case['what']}, {case['role']}"
+
+
+@pytest.mark.parametrize("case", REFUSED["configurations"], ids=called)
+def test_what_talos_refuses_is_refused_here(case: dict[str, Any]) -> None:
+    with pytest.raises(ConfigError):
+        validate(configuration(case))
+
+
+@pytest.mark.parametrize("case", REFUSED["1.12"], ids=called)
+def test_what_only_talos_1_12_refuses_is_refused_for_it(case: dict[str, Any]) -> None:
+    with pytest.raises(ConfigError, match=r"Talos 1\.12|needs cluster\.discovery"):
+        validate(configuration(case, "v1.12.6"), version="v1.12.6")
+
+
+@pytest.mark.parametrize("case", SOUND, ids=called)
+def test_the_same_configuration_without_the_fault_is_taken(case: dict[str, Any]) -> None:
+    validate(configuration(case))
+
+
+@pytest.mark.parametrize("case", REFUSED["selectors"], ids=lambda case: case["match"] or "nothing")
+def test_a_selector_that_talos_refuses_is_refused_here(case: dict[str, Any]) -> None:
+    assert problem(case["match"])
+
+
+def test_what_people_write_is_taken() -> None:
+    """Being stricter has a limit: these are the selectors of Talos' own documentation, and what we write."""
+    for match in (
+        'disk.transport == "nvme" && !system_disk',
+        "disk.size > 120u * GB && disk.size < 1u * TB",
+        'glob("/dev/nvme*", disk.dev_path)',
+        '"/dev/disk/by-id/x" in disk.symlinks',
+    ):
+        assert problem(match) == ""
+
+
+def talosctl(*arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [required("talosctl"), *arguments], capture_output=True, text=True, timeout=PATIENCE_S, check=False
+    )
+
+
+@pytest.mark.vendor
+def test_the_verdicts_that_we_keep_are_those_of_talosctl(tmp_path: Path) -> None:
+    required("talosctl")
+    minor = "{}.{}".format(*minor_of_talosctl())
+    cases = {called(case): case for case in (*VERDICTS["configurations"], *VERDICTS.get(minor, ()))}
+    other, file = [], tmp_path / "config.yaml"
+    for name, case in cases.items():
+        file.write_text(configuration(case, f"v{minor}.9"))
+        done = talosctl("validate", "--config", str(file), "--mode", "metal")
+        if (done.returncode == 0) != case["taken"]:
+            other.append(f"{name}: {done.stdout}{done.stderr}")
+    assert other == []
+
+
+def with_every_setting(cluster: Topology) -> Topology:
+    """The cluster with all that a spec can say of machine configurations, and that the reference leaves as it is."""
+    assert cluster.overlay is not None
+    etcd = next(group for group in cluster.raft_groups if group.engine == "etcd")
+    for changed in (
+        replace(etcd, heartbeat=0.5, election=5.0, quota=8 * 2.0**30, prevote=False),
+        replace(
+            cluster.overlay,
+            mtu=1380,
+            allow_down_peer_bypass=True,
+            advertise_kubernetes_networks=True,
+            endpoint_filters=("0.0.0.0/0", "!10.0.0.0/8"),
+        ),
+        replace(cluster.machine("worker-2"), sysctls=("vm.swappiness=1",)),
+    ):
+        cluster = cluster.with_component(changed)
+    return replace(
+        cluster,
+        settings=ControlPlane(True, ("api.example.net",), ("10.20.0.0/16",)),
+        networks=replace(cluster.networks, time_servers=("time.example.net",)),
+        versions=replace(cluster.versions, cni="cilium"),
+    )
+
+
+def sent(cluster: Topology, talos: str, folder: Path) -> Iterator[tuple[str, str]]:
+    """Each machine of a cluster, with the configuration that its plan sends to it."""
+    cluster = replace(cluster, versions=replace(cluster.versions, talos=talos, kubernetes=OF_EVERY_MINOR))
+    target = Target("here", folder, registry_auth_file=auth_file(folder, "registry.example:5000", "a: b"))
+    context: Any = SimpleNamespace(target=target, connections=SimpleNamespace(talos_secrets=shared_bundle()))
+    for step in plan_bringup(cluster, target, mode="direct", looked=False).steps:
+        if {"cluster", "node"} <= step.settings.keys():
+            yield step.id, wanted_config(context, step.settings).reveal()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("number", MINORS, ids=lambda number: ".".join(map(str, number)))
+@pytest.mark.parametrize("plain", [True, False], ids=["reference", "every setting"])
+def test_talosctl_has_no_word_against_what_bring_up_sends(
+    tmp_path: Path, number: tuple[int, int], plain: bool
+) -> None:
+    required("talosctl")
+    own = minor_of_talosctl()
+    if own < number:
+        skip("talosctl", "this one knows no Talos after v{}.{}.x".format(*own))
+    cluster = reference() if plain else with_every_setting(reference())
+    configurations = dict(sent(cluster, f"v{number[0]}.{number[1]}.9", tmp_path))
+    assert len(configurations) == 6
+    for name, text in configurations.items():
+        file = tmp_path / "config.yaml"
+        file.write_text(text)
+        for mode in ("metal", "cloud"):
+            done = talosctl("validate", "--config", str(file), "--mode", mode, "--strict")
+            assert done.returncode == 0, f"{name}, {mode}: {done.stderr}"

@@ -1,0 +1,108 @@
+"""The Vault client against three real servers of either kind: init once, unseal, three voters, a new leader."""
+
+from __future__ import annotations
+
+import json
+import ssl
+from collections.abc import Iterator
+
+import pytest
+
+from meshlab.emulate.network.ports import free_port
+from meshlab.live.secret import Secret
+from meshlab.live.vault import InitKeys, VaultClient, VaultError
+from meshlab.live.vault.client import data_of
+from support.vault_servers import SERVERS, VaultSite, until, vault_site
+
+
+@pytest.fixture(scope="module", params=SERVERS)
+def servers(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[VaultSite]:
+    with vault_site(tmp_path_factory.mktemp("vault"), request.param) as site:
+        yield site
+
+
+@pytest.fixture(scope="module")
+def keys(servers: VaultSite, tmp_path_factory: pytest.TempPathFactory) -> InitKeys:
+    kept = tmp_path_factory.mktemp("kept") / "reply"
+    found = servers.found(lambda reply: kept.write_bytes(reply.reveal()) and None)
+    # What was kept before it was read is enough to go on with.
+    assert InitKeys.parse(Secret(kept.read_bytes())).root_token == found.root_token
+    return found
+
+
+def test_three_servers_become_three_voters(servers: VaultSite, keys: InitKeys) -> None:
+    with servers.client(0, keys.root_token) as client:
+        peers = client.raft_peers()
+        autopilot = client.autopilot()
+    assert [peer.node for peer in peers] == ["vault-0", "vault-1", "vault-2"]
+    assert all(peer.voter for peer in peers)
+    assert autopilot.failure_tolerance == 1 and autopilot.healthy
+
+
+def test_one_is_active_and_two_stand_by(servers: VaultSite, keys: InitKeys) -> None:
+    codes = sorted(servers.client(n).health().code for n in range(3))
+    assert codes == [200, 429, 429]
+
+
+def test_a_second_init_is_refused_and_keeps_nothing(servers: VaultSite, keys: InitKeys) -> None:
+    kept: list[object] = []
+    with servers.client(0) as client, pytest.raises(VaultError, match="already initialized"):
+        client.initialize(kept.append)
+    assert kept == []
+
+
+def test_what_bring_up_configures_is_there_afterwards(servers: VaultSite, keys: InitKeys) -> None:
+    with servers.client(0, keys.root_token) as client:
+        client.write_policy("chains", 'path "kv/data/chains/*" { capabilities = ["read"] }')
+        client.enable_engine("kv", "kv", version="2")
+        client.enable_auth("kubernetes")
+        client.configure_kubernetes_auth("https://kubernetes.default.svc", servers.authority.certificate)
+        client.write_kubernetes_role(
+            "chains", accounts=["chains"], namespaces=["chains"], policies=["chains"]
+        )
+        assert "chains" in client.policies()
+        assert "kv/" in client.engines()
+        assert "kubernetes/" in client.auth_methods()
+        assert client.audit_devices() == (("file/", "stdout/") if servers.server == "bao" else ())
+        with pytest.raises(VaultError) as again:
+            client.enable_engine("kv", "kv", version="2")
+        assert again.value.kind == "invalid"
+
+
+def test_an_answer_that_lists_nothing_is_not_taken_for_a_list_of_its_envelope() -> None:
+    """A Vault without any audit device was said to have eight: `auth`, `data`, `lease_id` and so on."""
+    assert data_of({"request_id": "1", "lease_id": "", "data": {}, "auth": None}) == {}
+    assert data_of({"type": "shamir"}) == {"type": "shamir"}
+
+
+def test_another_token_is_denied_and_not_shown(servers: VaultSite, keys: InitKeys) -> None:
+    with servers.client(0, Secret("s.canary")) as client, pytest.raises(VaultError) as denied:
+        client.policies()
+    assert denied.value.kind == "denied"
+    assert "canary" not in str(denied.value) + repr(denied.value) + repr(client) + json.dumps(
+        str(vars(denied.value))
+    )
+
+
+def test_nobody_listening_is_unreachable_and_nothing_was_done(servers: VaultSite) -> None:
+    port = free_port()
+    with VaultClient(f"http://127.0.0.1:{port}", name="vault-9", timeout_s=1.0) as client:
+        with pytest.raises(VaultError) as silent:
+            client.unseal([Secret("a")])
+        assert silent.value.kind == "unreachable"
+
+
+def test_an_authority_that_is_not_ours_is_refused(servers: VaultSite, keys: InitKeys) -> None:
+    url = f"https://127.0.0.1:{servers.ports[0]}"
+    with VaultClient(url, tls=ssl.create_default_context()) as client, pytest.raises(VaultError, match="TLS"):
+        client.health()
+
+
+def test_when_the_active_one_is_killed_another_takes_over(servers: VaultSite, keys: InitKeys) -> None:
+    """Last: it takes a server away."""
+    leading: list[int] = []
+    until(lambda: bool(leading.extend(n for n in range(3) if servers.client(n).health().active) or leading))
+    active = leading[0]
+    servers.processes[active].kill()
+    others = [n for n in range(3) if n != active]
+    until(lambda: any(servers.client(n).health().active for n in others))

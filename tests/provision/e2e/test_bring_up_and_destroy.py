@@ -1,0 +1,405 @@
+"""The whole road on an embedded cluster: bring up, killed on the way, verified, planned empty, destroyed to nothing."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+import pytest
+
+from meshlab.emulate import lifecycle
+from meshlab.emulate.control import Control
+from meshlab.live import yaml_text
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.kubernetes_streams import run as run_in
+from meshlab.live.secret import Secret
+from meshlab.live.talos import pki
+from meshlab.live.talos.errors import TalosError
+from meshlab.live.target import Target
+from meshlab.live.vault import VaultError
+from meshlab.live.vault.archive import examined
+from meshlab.model import LiveError, State, Topology
+from meshlab.model.spec import load
+from meshlab.provision.bringup import Difference, destroy, drift, plan_bringup
+from meshlab.provision.guard.rule import Refused
+from meshlab.provision.maintenance.reboot import plan_reboot
+from meshlab.provision.maintenance.recovery.etcd import plan_recovery
+from meshlab.provision.maintenance.rotation.authority import Of, plan_rotation
+from meshlab.provision.maintenance.upgrade import Software, plan_upgrade
+from meshlab.provision.manifests.vault import accounts
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.run.attach import Attached, start_or_attach
+from meshlab.provision.state.approval import phrase
+from meshlab.provision.state.connections import VAULT_AUTHORITY
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.systems.chains.anew import begun_anew
+from meshlab.provision.systems.interface import Subject
+from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.vault.claims import vault_sign_in
+from meshlab.provision.systems.vault.keys import INIT_REPLY, good
+from support.clock import PATIENCE_S, until
+from support.e2e_cluster import kill_runner_at, moved_reference, start
+
+T = TypeVar("T")
+pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
+
+
+@pytest.fixture(scope="module")
+def moved(tmp_path_factory: pytest.TempPathFactory) -> Topology:
+    """With the Talos before the newest one: there is no image of a later one to upgrade to."""
+    path = Path(moved_reference(tmp_path_factory.mktemp("spec")).origin)
+    path.write_text(path.read_text().replace("v1.13.9", "v1.13.8"))
+    return load(path)
+
+
+@pytest.fixture(scope="module")
+def embedded(moved: Topology, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
+    state = tmp_path_factory.mktemp("embedded") / "state"
+    # As without a VPN, in bad weather: the masters answer at their public addresses only, and some calls fail.
+    yield lifecycle.up(Path(moved.origin), state=state, reach="public", weather=11)
+    lifecycle.down(state)
+
+
+def lose_the_keys(embedded: Target, cluster: str) -> None:
+    """Carries out the init that a killed runner had begun, as if its request had arrived: nobody has the keys."""
+    with opened(embedded, cluster) as context, context.connections.vault("vault-0") as client:
+
+        def initialised() -> bool:
+            with suppress(VaultError):  # the weather strikes these calls too
+                if client.initialized():
+                    return True
+                client.initialize(lambda reply: None)
+            return False
+
+        until(initialised, "an init whose answer nobody reads")
+        assert INIT_REPLY not in context.strongbox
+
+
+def test_the_reference_cluster_comes_up_although_its_runner_is_killed_three_times(
+    moved: Topology,
+    embedded: Target,
+    fake_runner: tuple[str, str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    plan = plan_bringup(moved, embedded)
+    kill_runner_at(start(plan, moved, embedded), "aws/master-2")
+    assert plan_bringup(moved, embedded).hash == plan.hash
+    kill_runner_at(start_or_attach(plan, moved, embedded), "talos/bootstrap")
+    # This one ends itself between the intent and the request: killed from outside, it may have read the answer.
+    monkeypatch.setenv("MESHLAB_TEST_KILL", "after-intent:vault/init")
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
+    start_or_attach(plan, moved, embedded, runner=fake_runner).wait()
+    assert (tmp_path / "killed").exists()
+    lose_the_keys(embedded, moved.name)
+    run = start_or_attach(plan, moved, embedded)
+    assert run.wait() is Outcome.DONE, run.text
+    claims = run.results()["verify/claims"]["claims"]
+    assert isinstance(claims, list) and len(claims) >= 20
+    assert all(claim["holds"] for claim in claims)
+
+
+def test_the_plan_after_apply_is_empty_and_nothing_has_drifted(moved: Topology, embedded: Target) -> None:
+    # In bad weather a look may get no answer, or find that something does not hold now; none finds a thing to change.
+    plans = []
+    until(lambda: plans.append(plan_bringup(moved, embedded)) or plans[-1].empty, "an empty plan")
+    found = {
+        (step.id, plan.actions[step.id], plan.reasons.get(step.id)) for plan in plans for step in plan.changes
+    }
+    assert [one for one in found if one[1] not in (Action.WAIT, Action.UNREACHABLE)] == []
+    until(lambda: not drift(moved, embedded), "no drift")
+
+
+def test_no_secret_is_in_any_file_but_the_strongbox(moved: Topology, embedded: Target) -> None:
+    with opened(embedded, moved.name) as context:
+        found = good(context.strongbox)
+        canaries = [key.reveal_bytes() for key in found.unseal_keys] + [found.root_token.reveal_bytes()]
+        assert INIT_REPLY in context.strongbox
+    for path in embedded.cluster_directory(moved.name).rglob("*"):
+        if path.is_file():
+            content = path.read_bytes()
+            assert not any(canary in content for canary in canaries), path
+            assert b"PRIVATE KEY" not in content, path
+
+
+def test_each_vault_pod_has_an_audit_log_and_a_snapshot_on_volumes_of_their_own(embedded: Target) -> None:
+    machines = embedded.directory / "machines"
+    saved = sorted(machines.rglob("u-vault-snapshots/vault-*.snap"))
+    assert len({file.parent for file in saved}) == 3
+    assert all(examined([file.read_bytes()]).index > 0 for file in saved)
+    logs = [file.read_text() for file in machines.rglob("u-vault-audit/audit.log")]
+    assert any('"auth/keeper/login"' in log for log in logs)
+
+
+def test_no_token_goes_to_a_pod_that_does_not_prove_who_it_is(
+    moved: Topology, embedded: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Whoever answers in a pod's place, an API server too, has no certificate of Vault's authority."""
+    other = pki.new_authority("ecdsa", organization="vault").certificate
+    with opened(embedded, moved.name) as context:
+        token, kept = good(context.strongbox).root_token, context.strongbox.get
+        monkeypatch.setattr(
+            context.strongbox, "get", lambda name: Secret(other) if name == VAULT_AUTHORITY else kept(name)
+        )
+
+        def refused() -> bool:
+            try:
+                with context.connections.vault("vault-0", token) as client:
+                    assert client.health().initialized, "that much anybody may say"
+                    client.policies()
+            except LiveError as error:  # in bad weather it may be another
+                return "no secret was sent" in str(error)
+            pytest.fail("the token was sent")
+
+        until(refused, "a pod that is not trusted")
+
+
+def test_a_vault_pod_tells_its_status_and_signs_nobody_in_without_its_right_to_review_tokens(
+    moved: Topology, embedded: Target
+) -> None:
+    subject = Subject([], {"vault": ["vault-0", "vault-1", "vault-2"], "chains": ["some"]})
+    (may_review,) = (one for one in accounts() if one["kind"] == "ClusterRoleBinding")
+    with opened(embedded, moved.name) as context:
+        api = context.connections.kubernetes
+        assert b"Sealed  " in insist(lambda: run_in(api, "vault", "vault-0", "vault", ["bao", "status"]))
+
+        def told() -> str:
+            try:
+                return next(vault_sign_in(context, subject)).measured
+            except (StepFailed, LiveError) as error:
+                return str(error)
+
+        insist(lambda: api.remove(may_review))
+        until(lambda: "permission denied" in told(), "a sign-in that is refused")
+        insist(lambda: api.apply(may_review))
+        until(lambda: told() == "policies: chains, default", "a sign-in")
+
+
+def meshlab(target: Target, *words: str) -> subprocess.CompletedProcess[str]:
+    """Runs the command line on the cluster of this module."""
+    command = [sys.executable, "-m", "meshlab.cli", *words, "--target", str(target.directory / "target.json")]
+    return subprocess.run(command, capture_output=True, text=True, timeout=4 * PATIENCE_S, check=False)
+
+
+def test_status_tells_how_far_each_chain_node_is(moved: Topology, embedded: Target) -> None:
+    wanted = {"solana-0", "ethereum-0", "tron-0"}
+    told: dict[str, Any] = {}
+
+    def all_told() -> bool:
+        told.clear()
+        told.update(json.loads(meshlab(embedded, "status", moved.origin, "--json").stdout)["chains"])
+        return {name for name, node in told.items() if node["behind_s"] is not None} == wanted
+
+    until(all_told, "every chain node's word: in bad weather one may not be heard")
+
+
+def insist(call: Callable[[], T]) -> T:
+    """Asks a machine again where the weather took the question or the answer."""
+    answers: list[T] = []
+
+    def answered() -> bool:
+        with suppress(TalosError, KubernetesError):
+            answers.append(call())
+        return bool(answers)
+
+    until(answered, "an answer of a machine")
+    return answers[0]
+
+
+def test_talos_calls_the_cluster_healthy_but_not_with_a_cordoned_node(
+    moved: Topology, embedded: Target
+) -> None:
+    with (
+        opened(embedded, moved.name) as context,
+        context.connections.talos(moved.control_plane[0].address) as client,
+    ):
+        lines = list(client.health_check(wait_s=int(PATIENCE_S)))
+        assert lines[-1] == "waiting for all k8s nodes to report schedulable: OK"
+        insist(lambda: context.connections.kubernetes.cordon("worker-1"))
+        checks = client.health_check(wait_s=int(PATIENCE_S))
+        assert any(line.endswith("some nodes are not schedulable: [worker-1]") for line in checks)
+        insist(lambda: context.connections.kubernetes.cordon("worker-1", on=False))
+
+
+def test_a_changed_machine_configuration_is_a_drift(moved: Topology, embedded: Target) -> None:
+    address = moved.machine("worker-2").address
+    with opened(embedded, moved.name) as context, context.connections.talos(address) as client:
+        before = insist(client.machine_configuration).reveal()
+        documents = yaml_text.load_all(before)
+        documents[0]["machine"]["sysctls"] = {"vm.swappiness": "1"}
+        changed = yaml_text.dump_all(documents)
+        insist(lambda: client.apply_configuration(changed))
+        deadline = time.monotonic() + PATIENCE_S
+        configs: list[Difference] = []
+        # A machine that takes a configuration may be away for a moment, and what waits for it with it.
+        while not configs and time.monotonic() < deadline:
+            found = drift(moved, embedded)
+            configs = [
+                d for d in found.differences if d.step.startswith("talos/") and d.step.endswith("-config")
+            ]
+        insist(lambda: client.apply_configuration(before))
+    assert len(configs) == 1, found
+    (difference,) = configs
+    assert difference.step == "talos/worker-2-config"
+    assert "machine.sysctls is set, but is not in the plan" in difference.text
+
+
+def test_with_a_master_dark_another_is_not_rebooted_and_silence_is_not_absence(
+    moved: Topology, embedded: Target
+) -> None:
+    control = Control.of(embedded.directory)
+    spec, reboot = moved.origin, ("--reboot", "master-2")
+    control.call("/fault", {"fault": "fail", "component": "master-1"})
+
+    looked = meshlab(embedded, "drift", spec, "--json")
+    silent = json.loads(looked.stdout)
+    address = moved.machine("master-1").address
+    # Vault's other members soon say that their group is not whole: that was seen, so it is a drift.
+    assert {row["step"] for row in silent["drift"]} <= {"vault/voters"}, looked.stdout
+    assert looked.returncode == (1 if silent["drift"] else 3), looked.stdout
+    config = next(row for row in silent["unseen"] if row["step"] == "talos/master-1-config")
+    assert config["reason"].endswith(f"(no response from {address})")
+
+    plan = plan_reboot(moved, embedded, ["master-2"])
+    refused = meshlab(embedded, "apply", spec, *reboot, "--approve", phrase(plan))
+    assert refused.returncode == 2
+    assert "master-2 down while master-1 is already down" in " ".join(refused.stderr.split())
+    assert f"override {plan.short}" in refused.stderr
+    control.call("/fault", {"fault": "heal", "component": "master-1"})
+
+
+def planned_upgrade(newer: Topology, embedded: Target, software: Software) -> Plan:
+    """The upgrade's plan; in bad weather a machine may not be heard."""
+    plans: list[Plan] = []
+
+    def planned() -> bool:
+        with suppress(LiveError):
+            plans.append(plan_upgrade(newer, embedded, software))
+        return bool(plans)
+
+    until(planned, "a plan of the upgrade")
+    return plans[0]
+
+
+def test_talos_is_upgraded_machine_after_machine_although_the_runner_is_killed(
+    moved: Topology, embedded: Target
+) -> None:
+    # The master that was dark is back, its Vault sealed. In bad weather a machine may not be heard, and the guard then
+    # refuses a plan that would have to touch it.
+    runs: list[Attached] = []
+
+    def whole() -> bool:
+        with suppress(Refused):
+            runs.append(start(plan_bringup(moved, embedded), moved, embedded))
+        return bool(runs)
+
+    until(whole, "a plan that the guard lets pass")
+    assert runs[0].wait() is Outcome.DONE, runs[0].text
+    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.9"))
+    plan = planned_upgrade(newer, embedded, "talos")
+    second = [step.id for step in plan if step.operation == "talos.upgrade"][1]
+    kill_runner_at(start(plan, newer, embedded), second)
+    assert plan_upgrade(newer, embedded, "talos").hash == plan.hash
+    run = start_or_attach(plan, newer, embedded)
+    assert run.wait() is Outcome.DONE, run.text
+    states = [interval.state for interval in run.timeline().of("master-2")]
+    assert State.BOOTING in states and states[-1] is State.UP
+    assert run.results()["vault/voters-after-master-2"]["voters"]
+    assert planned_upgrade(newer, embedded, "talos").empty
+
+
+def test_kubernetes_is_upgraded_program_after_program(moved: Topology, embedded: Target) -> None:
+    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.9", kubernetes="v1.36.4"))
+    run = start(planned_upgrade(newer, embedded, "kubernetes"), newer, embedded)
+    assert run.wait() is Outcome.DONE, run.text
+    assert planned_upgrade(newer, embedded, "kubernetes").empty
+
+
+@pytest.mark.parametrize("of", ["talos", "kubernetes"])
+def test_an_authority_is_followed_by_another_although_the_runner_is_killed(
+    moved: Topology, embedded: Target, of: Of
+) -> None:
+    plans: list[Plan] = []
+
+    def planned() -> bool:
+        with suppress(CannotPlan):  # in bad weather a machine may not be heard
+            plans.append(plan_rotation(moved, embedded, of))
+        return bool(plans)
+
+    until(planned, "a plan of the rotation")
+    kill_runner_at(start(plans[0], moved, embedded), f"talos/{of}-issuing-master-2")
+    assert plan_rotation(moved, embedded, of).hash == plans[0].hash
+    run = start_or_attach(plans[0], moved, embedded)
+    assert run.wait() is Outcome.DONE, run.text
+
+
+def as_it_runs(moved: Topology, embedded: Target) -> Topology:
+    """The spec with the versions that the upgrades have brought."""
+    with opened(embedded, moved.name) as context:
+        node = insist(lambda: context.connections.kubernetes.get("v1", "Node", "master-1"))["status"][
+            "nodeInfo"
+        ]
+    talos = node["osImage"].removeprefix("Talos (").removesuffix(")")
+    return replace(moved, versions=replace(moved.versions, talos=talos, kubernetes=node["kubeletVersion"]))
+
+
+def test_a_worker_that_is_another_machine_now_brings_its_chain_node_back(
+    moved: Topology, embedded: Target
+) -> None:
+    plans: list[Plan] = []
+    moved = as_it_runs(moved, embedded)
+
+    def another() -> bool:
+        with (
+            suppress(TalosError),  # the weather, or the second time: it has no configuration any more
+            opened(embedded, moved.name) as context,
+            context.connections.talos(moved.machine("worker-3").address) as client,
+        ):
+            client.reset(graceful=False, reboot=True)
+        plans.append(plan_bringup(moved, embedded))
+        return plans[-1].actions["talos/worker-3-config"] is Action.CREATE
+
+    until(another, "a machine at its place that has nothing")
+    (told,) = begun_anew(plans[-1], moved)
+    assert told.startswith("tron keeps its data only if its old disk is now in worker-3")
+    run = start(plans[-1], moved, embedded)
+    assert run.wait() is Outcome.DONE, run.text
+
+
+def test_etcd_is_founded_anew_from_the_last_master_that_is_left(moved: Topology, embedded: Target) -> None:
+    control = Control.of(embedded.directory)
+    for name in ("master-2", "master-3"):
+        control.call("/fault", {"fault": "fail", "component": name})
+    plans: list[Plan] = []
+
+    def planned() -> bool:
+        with suppress(CannotPlan):  # etcd takes a moment to see that it has no quorum
+            plans.append(plan_recovery(moved, embedded, ["master-2", "master-3"]))
+        return bool(plans)
+
+    until(planned, "a plan of the recovery")
+    run = start(plans[0], moved, embedded)
+    assert run.wait() is Outcome.DONE, run.text
+
+    def kept() -> bool:
+        with suppress(KubernetesError):  # beside other work a single answer may come too late
+            return context.connections.kubernetes.find("v1", "Namespace", "vault") is not None
+        return False
+
+    with opened(embedded, moved.name) as context:
+        until(kept, "what etcd held before")
+
+
+def test_destroy_leaves_nothing(moved: Topology, embedded: Target) -> None:
+    run = start(destroy(moved, embedded), moved, embedded)
+    assert run.wait() is Outcome.DONE, run.text
+    assert run.results()["verify/nothing-left"]["holds"] is True

@@ -1,0 +1,82 @@
+"""A bring-up and a destroy of the embedded cluster whose runner is killed around every effect, in both modes.
+
+Each step costs three runners: one before its intent, one after it, and one after its effect. Whatever else is in flight
+then is cut off wherever it is. `make crash-matrix` kills at all five moments, in bad weather.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from meshlab.emulate import lifecycle
+from meshlab.emulate.control import Control
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.bringup import destroy, plan_bringup
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.run.attach import Attached
+from meshlab.provision.systems.aws.calls import ours
+from meshlab.provision.systems.session import opened
+from support.clock import until
+from support.e2e_cluster import MOMENTS, WHOLE_MATRIX, carried_through_kills, moved_reference, spare_the_waits
+
+pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
+KILLS = MOMENTS if WHOLE_MATRIX else "before-intent after-intent after-effect"
+ONE_OF_EACH = {
+    "vpc": 1,
+    "subnet": 3,
+    "security-group": 1,
+    "launch-template": 1,
+    "instance": 3,
+    "elastic-ip": 3,
+}
+
+
+@pytest.fixture(params=["direct", "omni"])
+def road(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Topology, Target]]:
+    moved = moved_reference(tmp_path)
+    yield moved, lifecycle.up(Path(moved.origin), state=tmp_path / "state", mode=request.param)
+    lifecycle.down(tmp_path / "state")
+
+
+@pytest.mark.timeout(7200)
+def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_nothing(
+    road: tuple[Topology, Target],
+    fake_runner: tuple[str, str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    moved, embedded = road
+    (marks := tmp_path / "killed").mkdir()
+    monkeypatch.setenv("MESHLAB_TEST_KILL_EACH", KILLS)
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
+    control, spared = Control.of(embedded.directory), 0
+
+    def carried(plan: Plan) -> Attached:
+        nonlocal spared
+        spared += spare_the_waits(plan, marks)
+        control.call("/fault", {"fault": "weather", "seed": 7 if WHOLE_MATRIX else None})
+        run = carried_through_kills(plan, moved, embedded, fake_runner, marks, lambda: plan)
+        control.call("/fault", {"fault": "weather"})
+        return run
+
+    plan = plan_bringup(moved, embedded)
+
+    run = carried(plan)
+
+    claims = run.results()["verify/claims"]["claims"]
+    assert isinstance(claims, list) and len(claims) >= 20 and all(claim["holds"] for claim in claims)
+    until(lambda: plan_bringup(moved, embedded).empty, "an empty plan")
+    with opened(embedded, moved.name) as context:
+        assert {kind: len(ours(context, kind)) for kind in ONE_OF_EACH} == ONE_OF_EACH
+
+    gone = carried(destroy(moved, embedded))
+
+    assert gone.results()["verify/nothing-left"]["holds"] is True
+    kills = Counter(mark.name.partition(" ")[0] for mark in marks.iterdir())
+    print(f"{kills.total() - spared} kills")
+    assert kills["before-intent"] > len(plan) / 2

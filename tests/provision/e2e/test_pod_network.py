@@ -1,0 +1,95 @@
+"""The road where pods are fenced off by network policies, and where a person installs the network plugin."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from meshlab.emulate import lifecycle
+from meshlab.emulate.network.addresses import loopback
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.model.spec import load
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.systems.kubernetes.calls import is_true
+from meshlab.provision.systems.session import opened
+from support.clock import until
+from support.e2e_cluster import moved_reference, start
+
+pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
+
+
+@contextmanager
+def world(folder: Path, cni: str, mode: str) -> Iterator[tuple[Topology, Target]]:
+    path = Path(moved_reference(folder).origin)
+    path.write_text(path.read_text().replace("cni: flannel", cni))
+    try:
+        yield load(path), lifecycle.up(path, state=folder / "state", mode=mode)  # type: ignore[arg-type]
+    finally:
+        lifecycle.down(folder / "state")
+
+
+def answered(source: str, target: str, port: int) -> bool:
+    """Whether TLS at a cluster address says anything to one who speaks none, if only goodbye; a fence is silent."""
+    with socket.create_connection((loopback(target), port), 10.0, (loopback(source), 0)) as connection:
+        connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        try:
+            connection.recv(1)
+        except TimeoutError:
+            return False
+        except ConnectionResetError:
+            pass
+    return True
+
+
+def insist_on_the_fence(spec: Topology, target: Target) -> None:
+    with opened(target, spec.name) as context:
+        pod = context.connections.kubernetes.get("v1", "Pod", "vault-0", "vault")["status"]
+    stranger = spec.machine("worker-1").address
+    until(lambda: answered(stranger, pod["podIP"], 8200), "Vault's word to anybody")
+    until(lambda: answered(pod["hostIP"], pod["podIP"], 8201), "raft's word to its own machine")
+    assert not answered(stranger, pod["podIP"], 8201)
+
+
+def test_vault_and_the_chains_come_up_behind_their_policies(tmp_path: Path) -> None:
+    with world(tmp_path, "cni: flannel, flannel-policies: true", "direct") as (spec, target):
+        run = start(plan_bringup(spec, target), spec, target)
+
+        assert run.wait() is Outcome.DONE, run.text
+        insist_on_the_fence(spec, target)
+
+
+@pytest.mark.parametrize("mode", ["direct", "omni"])
+def test_the_run_waits_until_a_person_has_installed_the_network_plugin(tmp_path: Path, mode: str) -> None:
+    labels = {"k8s-app": "cilium"}
+    pod = {
+        "hostNetwork": True,
+        "tolerations": [{"operator": "Exists"}],
+        "containers": [{"name": "cilium-agent", "image": "quay.io/cilium/cilium:v1.19.0"}],
+    }
+    plugin = {
+        "apiVersion": "apps/v1",
+        "kind": "DaemonSet",
+        "metadata": {"name": "cilium", "namespace": "kube-system"},
+        "spec": {
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": pod},
+        },
+    }
+    with world(tmp_path, "cni: cilium", mode) as (spec, target):
+        run = start(plan_bringup(spec, target), spec, target)
+        assert any("install cilium now" in progress.text for progress in run.follow()), run.text
+        with opened(target, spec.name) as context:
+            api = context.connections.kubernetes
+            until(lambda: len(api.list("v1", "Node")) == len(spec.machines), "all nodes")
+            assert not any(is_true(node, "Ready") for node in api.list("v1", "Node"))
+
+            api.apply(plugin)
+
+        assert run.wait() is Outcome.DONE, run.text
+        insist_on_the_fence(spec, target)

@@ -1,0 +1,130 @@
+"""A recovery of etcd is planned only where nothing else helps, and says what else would."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from meshlab.commands.bringup.asked import Asked
+from meshlab.live.target import Target
+from meshlab.model import InputError, Topology
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.maintenance.recovery import etcd as recover
+from meshlab.provision.maintenance.recovery.etcd import Master, plan_recovery
+from meshlab.provision.maintenance.snapshots import plan_save
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.state.approval import phrase
+from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos import calls
+from meshlab.provision.systems.talos.maintenance.recovering import copies
+
+
+@pytest.fixture
+def say(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> object:
+    """Lets the masters say of their etcd: silent, empty, data up to an entry, or that it serves."""
+
+    def told(*states: int | str) -> None:
+        masters = [
+            Master(
+                machine,
+                answers=state != "silent",
+                holds=state not in ("silent", "empty"),
+                applied=state if isinstance(state, int) else 0,
+                serves=state == "serves",
+            )
+            for machine, state in zip(cluster.control_plane, states, strict=True)
+        ]
+        monkeypatch.setattr(recover, "_asked", lambda *_: masters)
+
+    return told
+
+
+@pytest.mark.parametrize(
+    ("states", "lost", "why"),
+    [
+        (("serves", "serves", "silent"), ["master-3"], "has quorum"),
+        (
+            (9, "silent", "silent"),
+            [],
+            r"restarting .* 2 of 3 .* --lost master-2 --lost master-3",
+        ),
+        ((9, "silent", "silent"), ["master-2"], r"^master-3: unreachable"),
+        ((9, 9, "silent"), ["master-2", "master-3"], "master-2: still reachable"),
+        ((9, 9, "silent"), ["master-3"], "^2 of 3 .* quorum"),
+        (("empty", "empty", "empty"), [], "--snapshot FILE"),
+        (("silent", "silent", "silent"), ["master-1", "master-2", "master-3"], "no control-plane node"),
+    ],
+)
+def test_where_there_is_another_way_it_is_named(
+    states: tuple[int | str, ...], lost: list[str], why: str, say: object, cluster: Topology, target: Target
+) -> None:
+    say(*states)  # type: ignore[operator]
+    with pytest.raises(CannotPlan, match=why):
+        plan_recovery(cluster, target, lost)
+
+
+def test_the_newest_copy_is_saved_before_anything_is_emptied(
+    say: object, cluster: Topology, target: Target
+) -> None:
+    say("empty", 391, "silent")  # type: ignore[operator]
+    plan = plan_recovery(cluster, target, ["master-3"])
+    at = {machine.name: machine.address for machine in cluster.machines}
+    assert plan["etcd/save"].settings == {"address": at["master-2"]}
+    assert plan["etcd/recover"].settings["address"] == at["master-2"]
+    assert all(
+        "etcd/save" in plan.ancestors(step.id) for step in plan if step.operation == "talos.empty-etcd"
+    )
+    rulings = {verdict.step: verdict.ruling for verdict in Guard(cluster).verdicts(plan)}
+    assert rulings["etcd/empty-master-1"] == "declared"
+    assert phrase(plan) == f"recover {plan.short}"
+    command = "meshlab apply a.yaml --recover etcd --lost master-3"
+    assert Asked.of(plan, cluster).command("a.yaml") == command
+
+
+def test_a_file_that_is_no_snapshot_is_refused_before_anything_else(
+    say: object, cluster: Topology, target: Target, tmp_path: Path
+) -> None:
+    say("empty", "empty", "empty")  # type: ignore[operator]
+    for name in ("notes.txt", "missing.db"):
+        (tmp_path / "notes.txt").write_text("no etcd")
+        with pytest.raises(InputError, match=r"not an etcd snapshot|no saved snapshot"):
+            plan_recovery(cluster, target, snapshot=tmp_path / name)
+    with pytest.raises(InputError, match="worker-1 is not a control-plane"):
+        plan_recovery(cluster, target, ["worker-1"])
+
+
+def test_a_copy_that_was_saved_is_named_as_the_saving_said(
+    say: object, cluster: Topology, target: Target
+) -> None:
+    say("empty", "empty", "empty")  # type: ignore[operator]
+    database = bytes(16) + bytes.fromhex("edda0ced") + bytes(4076)  # a page of bbolt, by its magic
+    with opened(target, cluster.name) as context:
+        copies(context).keep("etcd-20261220T151216Z", [database, hashlib.sha256(database).digest()])
+
+    plan = plan_recovery(cluster, target, snapshot=Path("etcd-20261220T151216Z"))
+
+    settings = plan["etcd/recover"].settings
+    assert (settings["copy"], settings["kind"]) == ("etcd-20261220T151216Z", "snapshot")
+    command = "meshlab apply a.yaml --recover etcd --snapshot etcd-20261220T151216Z"
+    assert Asked.of(plan, cluster).command("a.yaml") == command
+    with pytest.raises(InputError, match="file named etcd-2020") as refused:
+        plan_recovery(cluster, target, snapshot=Path("etcd-2020"))
+    assert "snapshots: etcd-20261220T151216Z" in str(refused.value)
+
+
+def test_what_etcd_holds_is_saved_from_a_master_that_has_a_quorum(
+    cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    second = cluster.control_plane[1].address
+    member = SimpleNamespace(hostname="", is_learner=False, peer_urls=[f"https://{second}:2380"])
+    monkeypatch.setattr(calls, "etcd_members", lambda _, address: [member] if address == second else [])
+    plan = plan_save(cluster, target, "etcd")
+    assert [step.settings for step in plan] == [{"address": second}]
+    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --snapshot etcd"
+    monkeypatch.setattr(calls, "etcd_members", lambda *_: [])
+    with pytest.raises(CannotPlan, match="--recover etcd"):
+        plan_save(replace(cluster, name="other"), target, "etcd")

@@ -1,0 +1,115 @@
+"""Machines leave a cluster by a plan: who may, in which order, and what the guard says to it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+import pytest
+
+from meshlab.commands.bringup.asked import Asked
+from meshlab.live.target import Target
+from meshlab.model import InputError, Topology
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.maintenance import retire
+from meshlab.provision.maintenance.retire import plan_retirement
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.state.connections import Connections
+
+
+@pytest.fixture
+def grown(cluster: Topology) -> Topology:
+    """The reference cluster with a fourth master and a fourth worker that hold nobody's data."""
+    master, worker = cluster.machine("master-1"), cluster.machine("worker-1")
+    more = cluster.with_component(replace(master, name="master-4", address="10.20.1.12"))
+    return more.with_component(replace(worker, name="worker-4", address="10.40.0.14"))
+
+
+@pytest.fixture
+def down(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
+    """Says which machines do not answer; all masters are in etcd."""
+    monkeypatch.setattr(retire, "_members", lambda now: [m.address for m in now.topology.control_plane])
+
+    def told(*silent: str) -> None:
+        monkeypatch.setattr(Connections, "machines_down", lambda *_: silent)
+
+    told()
+    return told
+
+
+def test_a_master_is_emptied_before_it_is_forgotten_and_its_instance_goes_last(
+    grown: Topology, target: Target, down: Callable[..., None]
+) -> None:
+    plan = plan_retirement(grown, target, ["master-4"])
+    assert [step.id for step in plan] == [
+        "aws/endpoint-without-master-4",
+        "kubernetes/drain-master-4",
+        "talos/forfeit-master-4",
+        "talos/wipe-master-4",
+        "talos/member-master-4",
+        "talos/etcd-without-master-4",
+        "kubernetes/node-master-4",
+        "remove/aws/master-4",
+        "remove/aws/address-master-4",
+    ]
+    assert (
+        grown.machine("master-4").address not in plan["talos/etcd-without-master-4"].settings["control_plane"]
+    )
+    assert Guard(grown).refusals(plan) == ()
+    assert Asked.of(plan, grown).command("a.yaml") == "meshlab apply a.yaml --retire master-4"
+
+
+def test_omni_takes_a_machine_out_and_wipes_it_and_forgets_it_once_its_instance_is_gone(
+    grown: Topology, target: Target, down: Callable[..., None]
+) -> None:
+    through_omni = replace(target, mode="omni")
+    plan = plan_retirement(grown, through_omni, ["master-4"])
+    assert [step.id for step in plan] == [
+        "kubernetes/drain-master-4",
+        "omni/member-master-4",
+        "talos/etcd-without-master-4",
+        "kubernetes/node-master-4",
+        "remove/aws/master-4",
+        "remove/aws/address-master-4",
+        "omni/forgotten-master-4",
+    ]
+    assert Guard(grown).refusals(plan) == ()
+    down("worker-4")
+    lost = plan_retirement(grown, through_omni, ["worker-4"], ["worker-4"])
+    assert [step.id for step in lost] == ["omni/member-worker-4", "kubernetes/node-worker-4"]
+    assert Asked.of(lost, grown).command("a.yaml") == "meshlab apply a.yaml --retire worker-4 --lost worker-4"
+
+
+def test_who_is_gone_for_good_is_only_forgotten(
+    grown: Topology, target: Target, down: Callable[..., None]
+) -> None:
+    down("master-4", "worker-4")
+    with pytest.raises(CannotPlan, match=r"worker-4 is unreachable.* --lost worker-4"):
+        plan_retirement(grown, target, ["worker-4"])
+    plan = plan_retirement(grown, target, ["worker-4"], ["worker-4"])
+    assert [step.id for step in plan] == ["kubernetes/node-worker-4"]
+    assert Asked.of(plan, grown).command("a.yaml") == "meshlab apply a.yaml --retire worker-4 --lost worker-4"
+
+
+@pytest.mark.parametrize(
+    ("machines", "lost", "why"),
+    [
+        (["worker-1"], [], "worker-1 holds the data of solana.* another machine"),
+        (["master-1"], [], "master-1 holds the data of vault-server"),
+        (["master-4", "master-5"], [], "one at a time.* master-4"),
+        (["worker-4"], ["worker-4"], "remove --lost worker-4"),
+    ],
+)
+def test_who_may_not_leave_is_told_why(
+    machines: list[str], lost: list[str], why: str, grown: Topology, target: Target, down: Callable[..., None]
+) -> None:
+    more = grown.with_component(replace(grown.machine("master-4"), name="master-5", address="10.20.1.13"))
+    with pytest.raises(CannotPlan, match=why):
+        plan_retirement(more, target, machines, lost)
+
+
+def test_only_a_machine_that_leaves_is_lost(
+    grown: Topology, target: Target, down: Callable[..., None]
+) -> None:
+    with pytest.raises(InputError, match="worker-1 is not being retired"):
+        plan_retirement(grown, target, ["worker-4"], ["worker-1"])

@@ -1,0 +1,47 @@
+"""A recovery of Vault is planned only where its pods cannot find a leader by themselves."""
+
+from __future__ import annotations
+
+import pytest
+
+from meshlab.commands.bringup.asked import Asked
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
+from meshlab.provision.observed_state import Situation
+from meshlab.provision.plan.draft import CannotPlan
+
+
+def say(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:
+    """Lets the pods be as said: they lead, have data, are empty, or silent."""
+    monkeypatch.setattr(Situation, "vault", lambda _, pods: dict(zip(pods, states, strict=True)))
+
+
+@pytest.mark.parametrize(
+    ("states", "why"),
+    [
+        (("has data", "leads", "silent"), "has quorum .vault-1"),
+        (("has data", "silent", "empty"), "vault-1: unreachable"),
+        (("has data", "has data", "empty"), "2 of 3 .* unseal"),
+        (("empty", "empty", "empty"), "no pod has Vault data"),
+    ],
+)
+def test_where_there_is_another_way_it_is_named(
+    states: tuple[str, ...], why: str, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    say(monkeypatch, *states)
+    with pytest.raises(CannotPlan, match=why):
+        plan_vault_recovery(cluster, target)
+
+
+def test_the_word_about_the_group_is_taken_back_before_the_others_join(
+    cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    say(monkeypatch, "empty", "has data", "empty")
+    plan = plan_vault_recovery(cluster, target)
+    told = plan["kubernetes/vault-peers"].settings["manifest"]
+    assert list(told["data"]) == ["vault-1.json"]
+    assert plan["kubernetes/vault-peers-gone"].intent == "remove"
+    for other in ("vault-0", "vault-2"):
+        assert {"vault/leads", "kubernetes/vault-peers-gone"} <= plan.ancestors(f"vault/unseal-{other}")
+    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --recover vault"

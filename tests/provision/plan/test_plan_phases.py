@@ -1,0 +1,46 @@
+"""Grouping a plan's steps into phases."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import groupby
+from pathlib import Path
+
+import pytest
+
+from fakes.fake_world import plan_of, step
+from meshlab.live.target import Target
+from meshlab.model.spec import reference
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.draft import Mode
+from meshlab.provision.plan.phases import phases
+
+
+@pytest.mark.parametrize("mode", ["omni", "direct"])
+def test_a_bring_up_passes_through_each_phase_once(mode: Mode, tmp_path: Path) -> None:
+    plan = plan_bringup(reference(), Target.for_loopback(tmp_path), mode, looked=False)
+
+    found = phases(plan, reference())
+
+    assert list(found) == [one.id for one in plan]
+    assert [name for name, _ in groupby(found.values())] == [
+        *(["Account checks"] if mode == "omni" else []),
+        "AWS infrastructure",
+        "Machines",
+        "Talos and etcd",
+        "Kubernetes",
+        "Vault",
+        "Workloads",
+        "Verification",
+    ]
+
+
+def test_maintenance_is_grouped_by_the_longest_matching_machine_name(tmp_path: Path) -> None:
+    cluster = reference()
+    cluster = cluster.with_component(
+        replace(cluster.machine("worker-1"), name="big-worker-1", address="10.40.0.99")
+    )
+    ids = ("talos/reboot-worker-1", "talos/reboot-big-worker-1", "vault/voters")
+    plan = plan_of(*(step(tmp_path, name, "named") for name in ids), purpose="maintenance")
+
+    assert list(phases(plan, cluster).values()) == ["Machine worker-1", "Machine big-worker-1", "Vault"]

@@ -1,0 +1,308 @@
+"""What a spec says of a cluster is in its plan, or refused; nothing is simulated and then quietly left out."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import fields, replace
+from typing import Any
+from uuid import uuid4
+
+import pytest
+
+from fakes.talos_site import shared_bundle
+from meshlab.commands.bringup.shown import passed_over
+from meshlab.emulate.kubernetes.objects import schemas
+from meshlab.live import yaml_text
+from meshlab.live.talos.config_view import ConfigView
+from meshlab.live.target import Target
+from meshlab.model import MeshlabError, Topology
+from meshlab.model import components as c
+from meshlab.model.components import MachineGroup
+from meshlab.provision.bringup import destroy, plan_bringup
+from meshlab.provision.manifests import vault
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.state.connections import TALOS_SECRETS
+from meshlab.provision.systems.omni.rendering import template
+from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos.configuration import wanted_config
+from meshlab.provision.unapplied import unapplied_settings
+
+NO_PART_OF_A_PLAN = {
+    "site": "provider",
+    "zone": "site",
+    # how fast, how large and how old the machines of a rack are is found there, not made
+    "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources"
+    " not_ready observed",
+    "link": "a b latency loss bandwidth mtu routed",
+    "overlay": "technology discovery claimed_prefix",
+    "discovery": "within",
+    # in a plan through Omni
+    "orchestrator": "endpoint hosted disk_encryption backup_every extensions workers_at_once monthly_cost",
+    "raft-group": "engine database_size",
+    "service": "role members needs",
+    "workload": "group unscheduled max_replicas needs min_ready startup",
+    "group": "technology machines",
+    "firewall": "machines rules",
+    "networks": "operators pod_mtu",
+    "versions": "etcd omni",  # Talos brings its etcd, and Omni is what it is
+}
+"""What describes only, by the kind of the component; all else must change what is planned."""
+
+
+def other(value: Any) -> Any:
+    """Another value of the same kind; None where this is more than a word, a number or a list of words."""
+    if isinstance(value, bool):
+        return not value
+    if isinstance(value, int | float):
+        return 2 * value + 1
+    if isinstance(value, str):
+        return f"{value}x"
+    return (*value, "more=1") if isinstance(value, tuple) and all(isinstance(v, str) for v in value) else None
+
+
+def planned(topology: Topology, target: Target) -> str:
+    """The steps of the bring-up as text, or why there is no plan; a spec's names lead somewhere, those here may not."""
+    if notices := list(unapplied_settings(topology)):
+        return repr(notices)
+    try:
+        steps = plan_bringup(topology, target, mode="direct", looked=False)
+    except (MeshlabError, LookupError, StopIteration, ValueError) as error:
+        return repr(error)
+    return json.dumps([step.to_dict() for step in steps], default=str)
+
+
+def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str]:
+    silent = set()
+    for field in fields(type(one)):
+        if field.name in ("name", "reliability", "gaps", "source", *NO_PART_OF_A_PLAN.get(name, "").split()):
+            continue
+        value = other(getattr(one, field.name))
+        if field.name == "labels":
+            value = (("more", "1"),)
+        if field.name == "egress":
+            value = tuple(c.EgressRule(protocol, (1, 65535), ("0.0.0.0/0",)) for protocol in ("tcp", "udp"))
+        if field.name in ("reserved_cores", "reserved_memory", "disruption_budget"):
+            value = c.DisruptionBudget(1) if field.name == "disruption_budget" else 1.0
+        if value is None or plan(replace(one, **{field.name: value})) == before:
+            silent.add(field.name)
+    return silent
+
+
+def test_whatever_a_component_says_changes_its_plan_or_is_refused(cluster: Topology, target: Target) -> None:
+    before = planned(cluster, target)
+    silent: dict[str, set[str]] = {}
+    for kind, cls in c.KINDS.items():
+        for one in cluster.components:
+            if type(one) is cls:
+                missed = said_and_not_planned(
+                    one, kind, before, lambda new: planned(cluster.with_component(new), target)
+                )
+                silent[kind] = silent.get(kind, missed) & missed
+    assert {kind: names for kind, names in silent.items() if names} == {}
+
+
+@pytest.mark.parametrize("part", ["networks", "settings", "versions"])
+def test_whatever_is_said_of_the_whole_cluster_does_too(cluster: Topology, target: Target, part: str) -> None:
+    missed = said_and_not_planned(
+        getattr(cluster, part),
+        part,
+        planned(cluster, target),
+        lambda new: planned(replace(cluster, **{part: new}), target),
+    )
+    assert missed == set()
+
+
+def test_applications_and_taints_change_no_step_but_are_named(cluster: Topology, target: Target) -> None:
+    changed = cluster.with_component(c.Application(name="shop", cores=1, machines=("worker-1",), storage=1e9))
+    changed = changed.with_component(replace(cluster.machine("worker-2"), taints=("db:NoSchedule",)))
+    before, after = (plan_bringup(one, target, looked=False) for one in (cluster, changed))
+    assert [step.to_dict() for step in after] == [step.to_dict() for step in before]
+    taints, application = (
+        line for line in passed_over(after, changed) if line not in passed_over(before, cluster)
+    )
+    assert "worker-2" in taints and "taints" in taints and "shop" in application
+
+
+def test_two_vault_pods_on_one_node_are_refused(cluster: Topology, target: Target) -> None:
+    pods = replace(cluster.workload("vault-server"), machines=("master-1", "master-1", "master-2"))
+    with pytest.raises(CannotPlan, match="own node"):
+        plan_bringup(cluster.with_component(pods), target, looked=False)
+
+
+@pytest.fixture
+def distant(cluster: Topology) -> Topology:
+    """A cluster whose raft groups are set for long ways."""
+    etcd, vault = (next(g for g in cluster.raft_groups if g.engine == e) for e in ("etcd", "hashicorp"))
+    etcd = replace(etcd, heartbeat=0.5, election=5.0, quota=8 * 2.0**30)
+    vault = replace(vault, heartbeat=8.0, election=8.0, lease=4.0, dead_server_after=5400.0)
+    settings = c.ControlPlane(True, ("api.example.net",), ("10.20.0.0/16",))
+    networks = replace(cluster.networks, time_servers=("time.example.net",))
+    return replace(cluster.with_component(etcd).with_component(vault), settings=settings, networks=networks)
+
+
+ETCD = {
+    "extraArgs": {
+        "heartbeat-interval": "500",
+        "election-timeout": "5000",
+        "quota-backend-bytes": str(8 * 2**30),
+    },
+    "advertisedSubnets": ["10.20.0.0/16"],
+}
+
+
+def test_masters_are_configured_with_the_raft_times_that_were_simulated(
+    distant: Topology, target: Target
+) -> None:
+    step = plan_bringup(distant, target, mode="direct", looked=False)["talos/master-1-config"]
+    with opened(target, distant.name) as context:
+        context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
+        config = ConfigView(yaml_text.load_all(wanted_config(context, step.settings).reveal()))
+    etcd = {key: value for key, value in config.at("cluster.etcd").items() if key != "ca"}
+    assert (etcd, config.at("machine.time")) == (ETCD, {"servers": ["time.example.net"]})
+    assert config.at("cluster.allowSchedulingOnControlPlanes")
+    assert "api.example.net" in config.at("cluster.apiServer.certSANs")
+
+
+def test_omni_is_asked_for_the_same_of_the_control_plane_alone(distant: Topology, target: Target) -> None:
+    settings = plan_bringup(distant, target, mode="omni", looked=False)["omni/cluster"].settings
+    documents = yaml_text.load_all(template(settings, {name: str(uuid4()) for name in settings["nodes"]}))
+    patches = {
+        one["kind"]: yaml_text.load_all(one["patches"][0]["inline"]) for one in documents if "patches" in one
+    }
+    assert next(iter(patches["ControlPlane"])) == {
+        "cluster": {
+            "etcd": ETCD,
+            "apiServer": {"certSANs": ["api.example.net"]},
+            "allowSchedulingOnControlPlanes": True,
+        }
+    }
+    assert next(iter(patches["Cluster"]))["machine"]["time"] == {"servers": ["time.example.net"]}
+
+
+def test_vault_has_the_raft_times_and_the_patience_that_were_simulated(
+    distant: Topology, target: Target
+) -> None:
+    plan = plan_bringup(distant, target, looked=False)
+    manifest = plan["kubernetes/vault-config"].settings["manifest"]
+    assert "performance_multiplier = 8\n" in manifest["data"]["vault.hcl"]
+    assert plan["vault/autopilot"].settings["dead_server_after"] == 5400.0
+    odd = replace(next(g for g in distant.raft_groups if g.engine == "hashicorp"), election=1.0)
+    with pytest.raises(CannotPlan, match="heartbeat 8 s, election 1 s"):
+        plan_bringup(distant.with_component(odd), target, looked=False)
+
+
+def test_flannel_keeps_policies_where_the_spec_asks_and_talos_can(cluster: Topology, target: Target) -> None:
+    def plan_with(**more: str) -> Plan:
+        versions = replace(cluster.versions, flannel_policies=True, **more)
+        return plan_bringup(replace(cluster, versions=versions), target, looked=False)
+
+    assert plan_with()["talos/master-1-config"].settings["cluster"]["flannel_policies"]
+    assert "kubernetes/vault-server-network-policy" in plan_with().ancestors("kubernetes/vault-statefulset")
+    with pytest.raises(CannotPlan, match=r"needs Talos 1\.13"):
+        plan_with(talos="v1.12.11", kubernetes="v1.35.0")
+    with pytest.raises(CannotPlan, match="requires cni: flannel"):
+        plan_with(cni="cilium")
+
+
+def test_no_pod_is_made_before_a_plugin_that_talos_does_not_bring(cluster: Topology, target: Target) -> None:
+    cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
+    plan = plan_bringup(cluster, target, looked=False)
+    sets = [step.id for step in plan if step.id.endswith("statefulset")]
+    assert sets and all("kubernetes/pod-network" in plan.ancestors(one) for one in sets)
+    assert any("does not install the CNI" in line for line in passed_over(plan, cluster))
+
+
+def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_that_nobody_does(
+    cluster: Topology, target: Target
+) -> None:
+    plan = plan_bringup(cluster, target, looked=False)
+    assert not [step.id for step in plan if "network-policy" in step.id]
+    assert any("flannel does not enforce" in line for line in passed_over(plan, cluster))
+    cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
+    plan = plan_bringup(cluster, target, looked=False)
+    assert not any("NetworkPolic" in line for line in passed_over(plan, cluster))
+    made = {
+        step.settings["manifest"]["metadata"]["name"]: step for step in plan if "network-policy" in step.id
+    }
+    assert {name: step.settings["manifest"]["spec"]["ingress"] for name, step in made.items()} == {
+        "vault": [
+            {"ports": [{"protocol": "TCP", "port": 8200}]},
+            {
+                "from": [{"podSelector": {"matchLabels": vault.LABELS}}],
+                "ports": [{"protocol": "TCP", "port": 8201}],
+            },
+        ],
+        "ethereum": [
+            {
+                "ports": [
+                    {"protocol": protocol, "port": port}
+                    for protocol, port in (
+                        ("TCP", 8545),
+                        ("TCP", 30303),
+                        ("UDP", 30303),
+                        ("TCP", 9000),
+                        ("UDP", 9000),
+                        ("UDP", 9001),
+                    )
+                ]
+            }
+        ],
+        "tron": [
+            {
+                "ports": [
+                    {"protocol": p, "port": n} for p, n in (("TCP", 8090), ("TCP", 18888), ("UDP", 18888))
+                ]
+            }
+        ],
+    }
+    for name, step in made.items():
+        schema = schemas.kind_schema("networking.k8s.io", "v1", "NetworkPolicy")
+        assert schema
+        assert schemas.unknown_fields(step.settings["manifest"], schema) == []
+        wanted = step.settings["manifest"]["spec"]["podSelector"]["matchLabels"]
+        [pods] = [s for s in plan if s.id.endswith("-statefulset") and step.id in s.needs]
+        assert pods.settings["manifest"]["spec"]["template"]["metadata"]["labels"] == wanted, name
+
+
+@pytest.mark.parametrize(
+    "said", [{"size": 2.0**38}, {"medium": "io2"}, {"iops": 6000}, {"throughput": 500 * 2.0**20}], ids=str
+)
+def test_an_instance_gets_the_disk_whose_price_and_pace_were_reckoned_with(
+    cluster: Topology, target: Target, said: dict[str, Any]
+) -> None:
+    masters = [
+        replace(machine, disks=tuple(replace(disk, **said) for disk in machine.disks))
+        for machine in cluster.control_plane
+    ]
+    other = cluster
+    for machine in masters:
+        other = other.with_component(machine)
+    plan, before = (plan_bringup(one, target, looked=False) for one in (other, cluster))
+    for step in ("aws/launch-template", "aws/master-2"):
+        assert plan[step].settings != before[step].settings
+    assert plan["aws/master-2"].cost.monthly > before["aws/master-2"].cost.monthly
+
+
+def test_a_disk_that_no_instance_gets_is_refused_or_said(cluster: Topology, target: Target) -> None:
+    machine = cluster.machine("master-1")
+    second = replace(machine, disks=(*machine.disks, c.Disk("xvdb", 2.0**37, "gp3")))
+    with pytest.raises(CannotPlan, match="one EBS volume per instance is supported; remove xvdb"):
+        plan_bringup(cluster.with_component(second), target, looked=False)
+    rack = cluster.with_component(replace(machine, disks=(c.Disk("disk", 2.0**37, "ssd", system=True),)))
+    assert "disk will be a gp3 volume" in passed_over(plan_bringup(rack, target, looked=False), rack)[0]
+
+
+def test_masters_behind_a_nat_or_in_scaling_groups_by_zone_are_refused_and_can_still_be_destroyed(
+    cluster: Topology, target: Target
+) -> None:
+    hidden = replace(cluster.machine("master-2"), public_address=False, elastic_ip=False)
+    group = MachineGroup(name="of-zone-a", technology="autoscaling-group", machines=("master-1",))
+    for other, why in ((hidden, "master-2.* no NAT gateway"), (group, "Auto Scaling groups.* of-zone-a")):
+        with pytest.raises(CannotPlan, match=why):
+            plan_bringup(cluster.with_component(other), target, looked=False)
+        assert destroy(cluster.with_component(other), target, looked=False).steps
+    assert (
+        "control-plane will be standalone instances"
+        in passed_over(plan_bringup(cluster, target, looked=False), cluster)[-1]
+    )

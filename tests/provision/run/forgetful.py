@@ -1,0 +1,55 @@
+"""A real ext4 that loses its power: what was not synced is gone, as the kernel's own tests do it (xfstests, godown)."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from support import needs
+from support.clock import until
+
+_LAZY = "loop,data=writeback,noauto_da_alloc,commit=3600"
+"""No kindness that POSIX does not ask for: a rename carries no data with it, and nothing is written of itself."""
+
+
+class Disk:
+    """A file system in an image, mounted at `folder`."""
+
+    def __init__(self, within: Path) -> None:
+        self.folder, self._image = within / "disk", within / "disk.img"
+
+    def power_on(self) -> None:
+        """Mounts it anew, with what had reached the disk."""
+        self.unmount()
+        mounted = subprocess.run(
+            ["mount", "-o", _LAZY, self._image, self.folder], capture_output=True, check=False
+        )
+        if mounted.returncode:
+            needs.skip("a loop device", mounted.stderr.decode().strip())
+
+    def unmount(self) -> None:
+        def free() -> bool:
+            subprocess.run(["umount", self.folder], capture_output=True, check=False)
+            return not self.folder.is_mount()
+
+        until(free, "everybody to let go of the disk")
+
+
+@contextmanager
+def forgetful(within: Path) -> Iterator[Disk]:
+    """Gives an empty one; skips the test where none can be had."""
+    if os.geteuid() != 0 or not shutil.which("mkfs.ext4"):
+        needs.skip("a loop device")
+    disk = Disk(within)
+    disk.folder.mkdir()
+    subprocess.run(["mkfs.ext4", "-q", "-F", within / "disk.img", "32M"], capture_output=True, check=True)
+    try:
+        disk.power_on()
+        yield disk
+    finally:
+        disk.unmount()
+        (within / "disk.img").unlink()

@@ -1,0 +1,184 @@
+"""A real runner process, killed with SIGKILL at every boundary of every step: each effect happens exactly once."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import signal
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+import pytest
+
+from fakes.fake_world import World, plan_of, small_plan, step
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.run import attach
+from meshlab.provision.run.attach import Attached, start_or_attach
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.workspace import Workspace
+from support.clock import until
+from support.provision.crash_points import BOUNDARIES, STEPS, start
+
+
+@pytest.mark.parametrize(
+    ("boundary", "killed"),
+    [
+        pytest.param(boundary, killed, marks=() if killed == STEPS[n % 4] else pytest.mark.long)
+        for n, boundary in enumerate(BOUNDARIES)
+        for killed in STEPS
+    ],
+)
+def test_a_killed_run_goes_on_and_does_everything_exactly_once(
+    boundary: str,
+    killed: str,
+    world: World,
+    cluster: Topology,
+    target: Target,
+    fake_runner: tuple[str, str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:{killed}")
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
+    plan = small_plan(world.path)
+    run = start(plan, cluster, target, fake_runner)
+    run.wait()
+    assert (tmp_path / "killed").exists()
+    assert run.outcome is Outcome.RUNNING
+
+    again = start_or_attach(plan, cluster, target, runner=fake_runner)
+
+    assert again.wait() is Outcome.DONE
+    assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
+    assert set(again.results()) == {s.id for s in plan}
+
+
+@pytest.mark.parametrize("looks", range(6))
+def test_a_lease_that_runs_out_between_any_two_looks_is_taken_over(
+    looks: int, world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plan, seen, carried = small_plan(world.path), itertools.count(), []
+    Workspace.of(target, plan.cluster)
+    monkeypatch.setattr(attach, "POLL_S", 0.0)
+    monkeypatch.setattr(attach, "runner_alive", lambda workspace: next(seen) < looks)
+    monkeypatch.setattr(attach, "runner_hangs", lambda workspace: next(seen) >= looks)
+    monkeypatch.setattr(Attached, "_carry", lambda viewer: carried.append(viewer))
+    assert list(Attached(plan, cluster, target).follow()) == []
+    assert len(carried) == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("boundary", ["before-intent", "after-intent", "inside-effect"])
+def test_a_runner_that_hangs_is_replaced_and_makes_nothing_when_it_goes_on(
+    boundary: str,
+    world: World,
+    cluster: Topology,
+    target: Target,
+    fake_runner: tuple[str, str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """CreateVpc has no client token: whoever sends it late makes a second one."""
+    monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:vpc")
+    monkeypatch.setenv("MESHLAB_TEST_SIGNAL", str(int(signal.SIGSTOP)))
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "stopped"))
+    plan = small_plan(world.path)
+    run = start(plan, cluster, target, fake_runner)
+    until((tmp_path / "stopped").exists, "the runner to stop")
+    hanging = run.runner_pid
+    assert hanging
+
+    try:
+        second = start_or_attach(plan, cluster, target, runner=fake_runner)
+        assert second.wait() is Outcome.DONE, second.text
+        with suppress(ProcessLookupError):  # one that stopped while it wrote the journal was ended
+            os.kill(hanging, signal.SIGCONT)
+        until(lambda: not psutil.pid_exists(hanging), "the older runner to give up")
+    finally:
+        with suppress(ProcessLookupError):
+            os.kill(hanging, signal.SIGKILL)
+    assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
+    assert run.outcome is Outcome.DONE
+
+
+def test_an_irreversible_step_that_nothing_shows_is_left_to_a_person(
+    world: World,
+    cluster: Topology,
+    target: Target,
+    fake_runner: tuple[str, str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:init")
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
+    plan = plan_of(step(world.path, "init", "blind-once"))
+    start(plan, cluster, target, fake_runner).wait()
+
+    again = start_or_attach(plan, cluster, target, runner=fake_runner)
+
+    assert again.wait() is Outcome.NEEDS_YOU
+    assert "outcome is unknown" in again.text
+    assert world.created("init") == 1
+
+
+@pytest.mark.long
+def test_two_commands_at_once_carry_one_run(
+    world: World, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+) -> None:
+    plan = small_plan(world.path)
+    with ThreadPoolExecutor(6) as pool:
+        runs = [pool.submit(start, plan, cluster, target, fake_runner) for _ in range(6)]
+        assert {run.result().wait() for run in runs} == {Outcome.DONE}
+    assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
+
+
+def test_a_runner_that_comes_too_late_leaves_a_run_that_is_done_as_it_is(
+    world: World, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+) -> None:
+    """It had the run "running" again for a moment, and who looked then saw nothing done."""
+    plan = small_plan(world.path)
+    assert start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
+    workspace = Workspace.of(target, plan.cluster)
+    with Journal(workspace.journal) as journal:
+        before = journal.run(plan.run)
+
+    subprocess.run([*fake_runner, str(workspace.run(plan.run).path)], check=True)
+
+    with Journal(workspace.journal) as journal:
+        assert journal.run(plan.run) == before
+
+
+def test_running_the_cell_again_attaches_and_applies_nothing(
+    world: World, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+) -> None:
+    plan = small_plan(world.path)
+    assert start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
+    before = world.log()
+
+    again = start_or_attach(plan, cluster, target, runner=fake_runner)
+
+    assert again.wait() is Outcome.DONE
+    assert world.log() == before
+
+
+def test_a_superseded_run_with_an_unknown_outcome_is_resolved_by_the_next_plan(
+    world: World,
+    cluster: Topology,
+    target: Target,
+    fake_runner: tuple[str, str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:gateway")
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
+    start(small_plan(world.path), cluster, target, fake_runner).wait()
+
+    other = plan_of(step(world.path, "vpc", "named"), step(world.path, "gateway", "lagging", "vpc"), serial=1)
+
+    assert start(other, cluster, target, fake_runner).wait() is Outcome.DONE
+    assert world.created("gateway") == 1

@@ -1,0 +1,82 @@
+"""The computer loses its power around an effect: the same command goes on from what had reached its disk."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from forgetful import Disk, forgetful
+
+from fakes.fake_world import CANARY, World, lose_power, quick_target, small_plan, step
+from meshlab.model import MeshlabError, Topology
+from meshlab.provision.run.attach import start_or_attach
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.seal import verify
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
+from support.clock import until
+from support.provision.crash_points import BOUNDARIES, STEPS, start
+
+pytestmark = [pytest.mark.long, pytest.mark.nightly]
+
+
+@pytest.fixture
+def disk(tmp_path: Path) -> Iterator[Disk]:
+    with forgetful(tmp_path) as made:
+        yield made
+
+
+def test_the_disk_forgets_what_was_not_synced(disk: Disk) -> None:
+    (disk.folder / "written").write_text("a")
+    with (disk.folder / "synced").open("w") as file:
+        file.write("b")
+        file.flush()
+        os.fsync(file.fileno())
+    lose_power(disk.folder)
+    disk.power_on()
+    assert {file.name: file.read_text() for file in disk.folder.glob("[sw]*") if file.stat().st_size} == {
+        "synced": "b"
+    }
+
+
+@pytest.mark.parametrize("killed", ["keys", *STEPS])
+@pytest.mark.parametrize("boundary", BOUNDARIES)
+def test_after_a_loss_of_power_everything_is_done_exactly_once_and_no_key_is_lost(
+    boundary: str,
+    killed: str,
+    disk: Disk,
+    world: World,
+    cluster: Topology,
+    fake_runner: tuple[str, str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:{killed}")
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
+    monkeypatch.setenv("MESHLAB_TEST_POWER", str(disk.folder))
+    monkeypatch.setenv("MESHLAB_KEYS", str(disk.folder / "home/keys"))
+    # As of a real cluster, whose strongbox has its key elsewhere.
+    target = replace(quick_target(disk.folder / "home/state"), real=True, aws_endpoint="", dial_rules=())
+    first, *rest = small_plan(world.path)
+    plan = replace(
+        small_plan(world.path),
+        steps=(step(world.path, "keys", "kept"), replace(first, needs=("keys",)), *rest),
+    )
+    with suppress(MeshlabError, OSError):  # who began it has the same disk
+        start(plan, cluster, target, fake_runner).wait()
+    until((tmp_path / "killed").exists, "the power to go")
+    disk.power_on()
+
+    again = start_or_attach(plan, cluster, target, runner=fake_runner)
+
+    assert again.wait() is Outcome.DONE, again.text
+    assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
+    workspace = Workspace.of(target, plan.cluster)
+    assert Strongbox.of(workspace).need("kept").reveal_text() == CANARY
+    with Journal(workspace.journal) as journal:
+        verify(journal, Strongbox.of(workspace))

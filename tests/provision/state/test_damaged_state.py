@@ -1,0 +1,79 @@
+"""A journal or strongbox that is damaged ends a command in a word of what is wrong."""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+from pathlib import Path
+
+import psutil
+import pytest
+
+from meshlab.live.secret import Secret
+from meshlab.live.target import Target
+from meshlab.model import InputError
+from meshlab.provision.state.journal import Journal, JournalDamaged, JournalError
+from meshlab.provision.state.secret_store import Strongbox, StrongboxError
+from meshlab.provision.state.workspace import Workspace
+
+
+@pytest.mark.parametrize("kept", [0, 10, 20, 36, 40, 63])
+def test_a_strongbox_that_was_cut_off_says_so(kept: int, tmp_path: Path) -> None:
+    box = Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key")
+    box.put("a", Secret(b"x"))
+    (tmp_path / "strongbox.bin").write_bytes((tmp_path / "strongbox.bin").read_bytes()[:kept])
+    with pytest.raises(StrongboxError, match=r"truncated|not a secret store|cannot decrypt"):
+        box.names()
+
+
+def test_a_strongbox_or_key_that_is_no_file_is_refused_and_not_waited_for(tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "strongbox.bin", 0o600)
+    with pytest.raises(StrongboxError, match="named pipe"):
+        Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key").names()
+    (tmp_path / "strongbox.bin").unlink()
+    os.mkfifo(tmp_path / "strongbox.key", 0o600)
+    with pytest.raises(StrongboxError, match="not a regular file"):
+        Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key").put("a", Secret(b"x"))
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("life", "many"), ("life", "9" * 30), ("lease", "[" * 9_000), ("lease", "{}")]
+)
+def test_a_journal_whose_state_says_nonsense_is_called_damaged(name: str, value: str, tmp_path: Path) -> None:
+    with Journal(tmp_path / "journal.sqlite") as journal:
+        with journal._transaction() as db:
+            journal._write(db, name, value)
+        with pytest.raises(JournalDamaged, match=f"invalid {name}"):
+            journal.life() if name == "life" else journal.lease_until
+
+
+def test_a_journal_with_an_unknown_outcome_is_called_damaged(tmp_path: Path) -> None:
+    path = tmp_path / "journal.sqlite"
+    with Journal(path) as journal:
+        journal.begin("run", "hash", "bring-up", 1)
+    with sqlite3.connect(path) as database:
+        database.execute("UPDATE runs SET outcome = 'splendid'")
+    database.close()
+    with Journal(path, read_only=True) as journal, pytest.raises(JournalDamaged, match="splendid"):
+        journal.runs()
+
+
+def test_a_journal_that_is_no_file_is_refused(tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "journal.sqlite")
+    with pytest.raises(JournalError, match="not a regular file"):
+        Journal(tmp_path / "journal.sqlite")
+
+
+def test_a_state_folder_that_cannot_be_made_is_named(tmp_path: Path) -> None:
+    for directory in (Path("/dev/null/state"), tmp_path / ("x" * 300)):
+        with pytest.raises(InputError, match="cannot be made"):
+            Workspace.of(Target.for_loopback(directory), "small")
+
+
+def test_a_journal_that_cannot_be_opened_is_closed(tmp_path):
+    path = tmp_path / "journal.sqlite"
+    path.write_bytes(b"not a database" * 100)
+    with pytest.raises(JournalDamaged) as caught:
+        Journal(path)
+    assert caught.value.__traceback__  # keeps the half-built journal alive, as a notebook does
+    assert str(path) not in [file.path for file in psutil.Process().open_files()]

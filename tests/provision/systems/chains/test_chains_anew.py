@@ -1,0 +1,73 @@
+"""A worker that is replaced brings its chain node back: the plan says what that takes, and no data goes unasked."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from fakes import talos_site
+from fakes.talos_site import call, shared_bundle
+from meshlab.emulate.talos.hardware import DiskSpec
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.plan import Action
+from meshlab.provision.state.connections import TALOS_SECRETS
+from meshlab.provision.systems.chains.anew import begun_anew
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.session import opened
+from support.clock import PATIENCE_S
+from support.single_control_plane import moved
+
+
+@pytest.mark.parametrize(
+    ("mode", "step", "comes"),
+    [("direct", "talos/{}-config", Action.CREATE), ("omni", "omni/{}-joined", Action.WAIT)],
+)
+def test_a_node_on_a_new_machine_is_told_with_the_time_that_its_data_takes(
+    mode: str, step: str, comes: Action, cluster: Topology, target: Target
+) -> None:
+    plan = plan_bringup(cluster, target, mode, looked=False)  # type: ignore[arg-type]
+    assert begun_anew(plan, cluster) == []  # all of it is new
+    stands = replace(plan, actions={one.id: Action.UNCHANGED for one in plan})
+    assert begun_anew(stands, cluster) == []
+    (told,) = begun_anew(replace(stands, actions={**stands.actions, step.format("worker-3"): comes}), cluster)
+    assert told.startswith("tron keeps its data only if its old disk is now in worker-3")
+    assert "90.3 d (60.2 d to 120 d), from genesis" in told
+    changing = {step.format(master.name): Action.CHANGE for master in cluster.control_plane}
+    both = replace(stands, actions={**stands.actions, **changing, step.format("worker-3"): comes})
+    assert begun_anew(both, cluster) == [told], "also where the masters' configuration changes"
+
+
+def test_what_is_on_a_disk_is_wiped_only_when_a_person_has_said_so(
+    tmp_path: Path, cluster: Topology, target: Target
+) -> None:
+    """Talos empties the disk that it is installed on, whatever its configuration says of wiping."""
+    step = plan_bringup(cluster, target, looked=False)["talos/worker-3-config"]
+    disk = DiskSpec(step.settings["node"]["install_disk"].removeprefix("/dev/"), 10**12)
+
+    async def story() -> None:
+        async with talos_site.cluster(tmp_path / "site", shared_bundle(), 85) as site:
+            used, fresh = (
+                site.machine(name, host, disks=(replace(disk, holds=holds),))
+                for name, host, holds in (("used", 21, ("u-tron",)), ("fresh", 22, ()))
+            )
+            with opened(target, "hybrid") as context:
+                context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
+                for machine in (used, fresh):
+                    await machine.power_on()
+                    await machine.wait_for("maintenance", PATIENCE_S)
+                    send = operation_for(moved(step, machine.hardware.address))._send  # type: ignore[attr-defined]
+                    if machine is fresh:
+                        await call(send, context, maintenance=True)
+                        assert machine.config is not None
+                        continue
+                    with pytest.raises(StepFailed, match=r"is not empty \(u-tron\)") as refused:
+                        await call(send, context, maintenance=True)
+                    assert refused.value.reaction == "needs-you" and machine.config is None
+
+    asyncio.run(story())

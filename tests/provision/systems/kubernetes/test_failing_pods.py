@@ -1,0 +1,156 @@
+"""A crash loop or failed pull ends a wait early, with its cause and without secrets."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from dataclasses import replace
+from itertools import count
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.secret import Secret
+from meshlab.live.target import Patience, Target
+from meshlab.model import Topology
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import Absent, StepFailed
+from support.provision.operation_context import context
+
+STORED = "5f" * 32
+LOG = (
+    "\x1b[31mpanic: decisive line\x1b[0m\n"
+    + "  a stack frame\n" * 40
+    + f"using {STORED}\nwith password=canary1\n"
+)
+
+
+def pod(name: str, reason: str, restarts: int, *, key: str = "containerStatuses") -> dict[str, Any]:
+    state = {"waiting": {"reason": reason, "message": "decisive message"}} if reason else {"running": {}}
+    status = {
+        "name": "main",
+        "restartCount": restarts,
+        "state": state,
+        "lastState": {"terminated": {"exitCode": 101}},
+    }
+    return {
+        "metadata": {"name": name, "namespace": "space", "uid": "1"},
+        "spec": {"nodeName": "worker-1"},
+        "status": {"phase": "Pending", key: [status]},
+    }
+
+
+class Failing:
+    """Connections to a cluster in which one pod fails again between any two listings."""
+
+    def __init__(self, name: str, reason: str, key: str = "containerStatuses") -> None:
+        self.pods = (pod(name, reason, restarts, key=key) for restarts in count(1))
+        self.kubernetes = self
+
+    def list(self, version: str, kind: str, namespace: str = "") -> Any:
+        return [next(self.pods)] if kind == "Pod" else []
+
+    def pages(self, path: str, selectors: Any = None) -> Any:
+        return [{"items": [next(self.pods)] if path.endswith("/pods") else []}]
+
+    def pod_logs(self, namespace: str, name: str, *, previous: bool, **_: object) -> str:
+        return LOG if previous else ""
+
+    def vault(self, name: str) -> None:
+        raise KubernetesError("connection refused")
+
+
+def impatient(target: Target, connections: object, deadline_s: float = 20.0) -> Context:
+    waits = dict.fromkeys(("chains_ready", "pods_running", "nodes_ready", "kubernetes_api"), deadline_s)
+    found = context(replace(target, patience=Patience(poll=0.001, retries=0.005, **waits)))
+    found.strongbox.put("ethereum jwt", Secret(STORED), replace=True)
+    return found.within(connections=connections)
+
+
+def failure(step: Step, here: Context) -> str:
+    with pytest.raises(StepFailed) as stopped:
+        operation_for(step).perform(here)
+    assert stopped.value.reaction == "stop"
+    return str(stopped.value)
+
+
+@pytest.mark.parametrize(
+    ("step", "name"),
+    [
+        ("chains/solana", "solana-0"),
+        ("kubernetes/vault-pods", "vault-1"),
+        ("vault/listening", "vault-2"),
+        ("vault/init", "vault-0"),
+        ("kubernetes/nodes", "kube-flannel-x7k2p"),
+    ],
+)
+def test_a_wait_stops_and_quotes_the_cause(cluster: Topology, target: Target, step: str, name: str) -> None:
+    waiting = plan_bringup(cluster, target, looked=False)[step]
+    text = failure(waiting, impatient(target, Failing(name, "CrashLoopBackOff")))
+    assert all(part in text for part in (name, "101", "password=", "panic: decisive line"))
+    assert not any(part in text for part in (STORED, "canary", "\x1b"))
+    text = failure(waiting, impatient(target, Failing(name, "ErrImagePull", "initContainerStatuses")))
+    assert all(part in text for part in (name, "ErrImagePull", "decisive message"))
+
+
+def test_a_crash_loop_blocks_neither_planning_nor_other_waits(cluster: Topology, target: Target) -> None:
+    plan = plan_bringup(cluster, target, looked=False)
+    here = impatient(target, Failing("solana-0", "CrashLoopBackOff"), deadline_s=0.1)
+    assert isinstance(operation_for(plan["chains/solana"]).probe(here), Absent)
+    assert "solana-0" not in failure(plan["chains/tron"], here)
+
+
+def test_a_crashing_api_server_is_read_through_talos(cluster: Topology, target: Target) -> None:
+    name, restarts = "kube-system/kube-apiserver-master-1", count(1)
+    crashing = SimpleNamespace(
+        list=lambda _: [SimpleNamespace(id=name, data=pod("", "CrashLoopBackOff", next(restarts))["status"])],
+        pod_containers=lambda: [SimpleNamespace(id=f"{name}:main:0a1b", status="CONTAINER_EXITED")],
+        read_container_log=lambda _: [LOG.encode()],
+    )
+    clients = {cluster.machine("master-1").address: crashing}
+    connections = SimpleNamespace(
+        api_ready=lambda _: False,
+        kubernetes=SimpleNamespace(readiness_error="CERTIFICATE_VERIFY_FAILED"),
+        talos=lambda address, **_: nullcontext(clients.get(address, SimpleNamespace(list=lambda _: []))),
+    )
+    plan = plan_bringup(cluster, target, looked=False)
+    assert "decisive line" in failure(plan["kubernetes/api-servers"], impatient(target, connections))
+    timed_out = failure(plan["kubernetes/api"], impatient(target, connections, 0.1))
+    assert "decisive line" not in timed_out and "CERTIFICATE_VERIFY_FAILED" in timed_out
+
+
+CRASH, PULL = "CrashLoopBackOff", "ImagePullBackOff"
+HISTORIES = {
+    "crash loop": ([(0, "", 0), (10, CRASH, 1), (40, "", 2), (100, CRASH, 3), (130, CRASH, 4)], 130),
+    "recovers": ([(0, CRASH, 1), (30, CRASH, 2), (60, "", 3), (900, "", 3)], None),
+    "crashes every 20 minutes": ([(0, "", 0), (1200, "", 1), (2000, "", 1), (2400, "", 2)], 2400),
+    "old restarts": ([(0, "", 50), (900, "", 50)], None),
+    "fixed before resuming": ([(0, CRASH, 9), (290, CRASH, 9), (300, "", 10), (900, "", 10)], None),
+    "not fixed before resuming": ([(0, CRASH, 9), (290, CRASH, 9), (300, CRASH, 10)], 300),
+    "slow pull": ([(0, "ContainerCreating", 0), (900, "ContainerCreating", 0)], None),
+    "failed pull": ([(0, "ErrImagePull", 0), (100, PULL, 0), (120, PULL, 0)], 120),
+    "pull failed before resuming": ([(0, PULL, 0), (300, PULL, 0), (420, PULL, 0)], 420),
+}
+"""Observations as (seconds, waiting reason, restarts), and when the wait stops."""
+
+
+@pytest.mark.parametrize("case", HISTORIES)
+def test_when_a_wait_stops_with_the_default_patience(case: str) -> None:
+    from meshlab.provision.systems.kubernetes.failures import FailureWatch
+
+    watch, (history, expected) = FailureWatch(Patience().retries), HISTORIES[case]
+    assert next((now for now, *state in history if watch.stuck([pod("p", *state)], now)), None) == expected
+
+
+def test_a_container_that_recovered_gets_a_new_grace_period() -> None:
+    from meshlab.provision.systems.kubernetes.failures import FailureWatch
+
+    ready = pod("p", "", 1)
+    ready["status"]["containerStatuses"][0]["ready"] = True
+    crashed, watch = pod("p", CRASH, 2), FailureWatch(120)
+    seen = {0: pod("p", "", 0), 5: pod("p", CRASH, 1), 20: ready, 3000: ready, 3600: crashed, 3720: crashed}
+    assert [now for now, state in seen.items() if watch.stuck([state], now)] == [3720]

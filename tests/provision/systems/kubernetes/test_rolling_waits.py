@@ -1,0 +1,241 @@
+"""A rolling operation continues only when the machine, its Node and its workloads have recovered."""
+
+from __future__ import annotations
+
+import json
+from contextlib import nullcontext
+from copy import deepcopy
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.target import Patience
+from meshlab.provision.drain_preview import preview_drains
+from meshlab.provision.maintenance.reboot import plan_reboot
+from meshlab.provision.maintenance.retire import plan_retirement
+from meshlab.provision.maintenance.upgrade import plan_upgrade
+from meshlab.provision.observed_state import Situation
+from meshlab.provision.request import Asked
+from meshlab.provision.state.connections import Connections
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.kubernetes.readiness import SKIP_LABEL
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import Absent, Found, StepFailed, Unreachable
+from support.workload_clusters import rack
+
+BEFORE, AFTER = "kubernetes/workloads-before-worker-1", "kubernetes/workloads-after-worker-1"
+
+
+def metadata(name, owner=""):
+    kind, _, owner_name = owner.partition("/")
+    references = [{"kind": kind, "name": owner_name, "controller": True}] if owner else []
+    return {"name": name, "ownerReferences": references}
+
+
+def pod(name, owner="ReplicaSet/web-1", node="worker-1", *, ready=True, run=1, restart="Always"):
+    containers = [{"ready": ready, "containerID": f"containerd://{name}-{run}"}]
+    return {
+        "metadata": metadata(name, owner),
+        "spec": {"nodeName": node, "restartPolicy": restart},
+        "status": {"phase": "Running", "containerStatuses": containers},
+    }
+
+
+def node(boot, ready=True, name="worker-1", address=""):
+    status = {
+        "nodeInfo": {"bootID": boot},
+        "conditions": [{"type": "Ready", "status": str(ready)}],
+        "addresses": [{"address": address}],
+    }
+    return {"metadata": {"name": name}, "status": status}
+
+
+class FakeCluster:
+    """The Kubernetes and Talos responses that the steps of a reboot plan read."""
+
+    def __init__(self, plan, target):
+        self.plan = plan
+        self.kubernetes = self
+        self.machine = {"stage": "running", "status": {"ready": True}}
+        self.alarms = []
+        self.errors = {}
+        self.objects = {
+            "nodes": [node("old")],
+            "deployments": [{"metadata": metadata("web"), "spec": {"replicas": 2}}],
+            "replicasets": [{"metadata": metadata(name, "Deployment/web")} for name in ("web-1", "web-2")],
+            "daemonsets": [{"metadata": metadata("csi"), "status": {"desiredNumberScheduled": 0}}],
+        }
+        patience = Patience(poll=0, call=0, kubernetes_api=0, pods_running=0, chains_ready=0)
+        self.context = Context(replace(target, patience=patience), "hybrid", None, self)
+
+    def pages(self, path, selectors=None):
+        resource = path.rpartition("/")[2]
+        if resource in self.errors:
+            raise KubernetesError(f"cannot list {resource}", self.errors[resource])
+        return [{"items": deepcopy(self.objects.get(resource, []))}]
+
+    def ready(self):
+        return True
+
+    def talos(self, address, **_):
+        statuses = [SimpleNamespace(data=self.machine)]
+        return nullcontext(
+            SimpleNamespace(boot_id=lambda: "new", list=lambda _: statuses, etcd_alarms=lambda: self.alarms)
+        )
+
+    def probe(self, step):
+        return operation_for(self.plan[step]).probe(self.context)
+
+    def perform(self, step):
+        """Keep only what the journal would, as for a resumed run."""
+        result = operation_for(self.plan[step]).perform(self.context)
+        self.context.results[step] = json.loads(json.dumps(result))
+        return result
+
+    def reboot(self, before, after):
+        self.objects["pods"] = before
+        self.perform(BEFORE)
+        self.objects |= {"pods": after, "nodes": [node("new")]}
+
+
+@pytest.fixture
+def fake(cluster, target):
+    return FakeCluster(plan_reboot(cluster, target, ["worker-1", "master-1"]), target)
+
+
+PEER = pod("b", node="worker-2")
+CASES = {
+    "restarted": ([pod("a"), PEER], [pod("a", run=2), PEER], Found),
+    "stale Ready condition": ([pod("a"), PEER], [pod("a"), PEER], Absent),
+    "starting": ([pod("a"), PEER], [pod("a", run=2, ready=False), PEER], Absent),
+    "not replaced yet": ([pod("a"), PEER], [PEER], Absent),
+    "starting elsewhere": ([pod("a")], [pod("c", node="worker-3", ready=False)], Absent),
+    "moved and rolled out": ([pod("a")], [pod("c", "ReplicaSet/web-2", "worker-3")], Found),
+    "scaled down": ([pod("a"), pod("c"), PEER], [pod("a", run=2), PEER], Found),
+    "deleted": ([pod("db-0", "StatefulSet/db")], [], Found),
+    "already broken": ([pod("a", ready=False)], [pod("c", ready=False)], Found),
+    "degraded further": ([pod("a"), pod("c", ready=False)], [pod("c", ready=False)], Absent),
+    "unrelated failure": ([PEER], [pod("b", node="worker-2", ready=False)], Found),
+    "arrived after the baseline": ([], [pod("a", ready=False)], Absent),
+    "daemon only elsewhere": ([pod("a", "DaemonSet/csi")], [pod("b", "DaemonSet/csi", "worker-2")], Absent),
+    "daemon replaced": ([pod("a", "DaemonSet/csi")], [pod("b", "DaemonSet/csi")], Found),
+    "custom controller": ([pod("pg-1", "Cluster/pg")], [], Absent),
+    "one-off pods": ([pod("a", "Runner/a", restart="Never"), pod("debug", "")], [], Found),
+    "job": ([pod("a", "Job/backup")], [pod("b", "Job/backup", ready=False)], Found),
+}
+
+
+@pytest.mark.parametrize(("before", "after", "expected"), CASES.values(), ids=CASES)
+def test_workloads_must_be_as_available_as_before(fake, before, after, expected):
+    fake.reboot(before, after)
+    assert isinstance(fake.probe(AFTER), expected)
+
+
+@pytest.mark.parametrize(
+    "resource", ["nodes", "pods", "replicasets", "deployments", "statefulsets", "daemonsets"]
+)
+@pytest.mark.parametrize("status", [0, 403, 404, 503])
+def test_an_unreadable_kind_is_neither_a_baseline_nor_a_recovery(fake, resource, status):
+    fake.reboot([pod("a")], [pod("a", run=2)])
+    fake.errors[resource] = status
+    for step in (BEFORE, AFTER):
+        with pytest.raises(StepFailed, match=resource):
+            fake.perform(step)
+
+
+def test_one_machine_can_be_rebooted_to_repair_the_api(cluster, target):
+    fake = FakeCluster(plan_reboot(cluster, target, ["worker-1"]), target)
+    fake.errors["nodes"] = 403
+    with pytest.raises(StepFailed):
+        fake.perform(BEFORE)
+    fake.errors["nodes"] = 503
+    fake.reboot([], [pod("a", ready=False)])
+    assert isinstance(fake.probe(AFTER), Unreachable)
+    fake.errors.clear()
+    assert isinstance(fake.probe(AFTER), Absent)
+
+
+def test_a_chain_node_that_was_already_failing_is_not_awaited(fake):
+    failing = pod("solana-0", "StatefulSet/solana", ready=False)
+    failing["metadata"]["namespace"] = "chains"
+    fake.reboot([failing], [failing])
+    assert isinstance(fake.probe("chains/solana-after-worker-1"), Found)
+
+
+def test_the_drain_preview_uses_the_running_pods_if_they_can_be_read(fake, cluster, target, monkeypatch):
+    monkeypatch.setattr(Connections, "kubernetes", fake)
+    debug = pod("debug", "")
+    debug["spec"]["containers"] = [{"name": "shell", "image": "busybox"}]
+    fake.objects = {
+        "nodes": [node("old", name=one.name, address=one.address) for one in cluster.machines],
+        "pods": [debug],
+    }
+    request = Asked(reboot=("worker-1",))
+    live = request.plan(cluster, target)
+    (drain,) = preview_drains(live, cluster)
+    assert "debug" in drain.interrupted
+    fake.errors["poddisruptionbudgets"] = 403
+    from_spec = request.plan(cluster, target)
+    assert from_spec.observed is None and from_spec.hash == live.hash
+
+
+def test_the_skip_label_applies_to_one_boot(fake):
+    fake.reboot([pod("a")], [])
+    labels = fake.objects["nodes"][0]["metadata"]["labels"] = {SKIP_LABEL: "old"}
+    with pytest.raises(StepFailed, match=f"worker-1 {SKIP_LABEL}=new"):
+        fake.perform(AFTER)
+    labels[SKIP_LABEL] = "new"
+    assert fake.perform(AFTER)["skipped"] == ["Deployment/default/web"]
+
+
+@pytest.mark.parametrize(
+    ("stage", "ready", "nodes", "expected"),
+    [
+        ("running", True, [node("new")], Found),
+        ("booting", True, [node("new")], Absent),
+        ("running", False, [node("new")], Absent),
+        ("running", True, [node("old")], Absent),
+        ("running", True, [node("new", ready=False)], Absent),
+        ("running", True, [], Absent),
+    ],
+)
+def test_machine_and_node_must_be_ready_in_this_boot(fake, stage, ready, nodes, expected):
+    fake.machine = {"stage": stage, "status": {"ready": ready}}
+    fake.objects["nodes"] = nodes
+    assert isinstance(fake.probe("talos/ready-worker-1"), expected)
+
+
+def test_a_node_of_another_name_is_found_by_address(fake, cluster):
+    fake.objects["nodes"] = [node("old", name="talos-x7", address=cluster.machine("worker-1").address)]
+    fake.objects["pods"] = [pod("a", node="talos-x7")]
+    assert fake.perform(BEFORE)["baseline"]["ready"] == {"Deployment/default/web": 1}
+
+
+def test_with_etcd_full_only_a_single_reboot_finishes(fake, cluster, target):
+    fake.alarms = [SimpleNamespace(alarm=1)]
+    with pytest.raises(StepFailed, match="NOSPACE"):
+        fake.probe("talos/ready-master-1")
+    fake.plan = plan_reboot(cluster, target, ["master-1"])
+    assert fake.perform("talos/ready-master-1")["unverified"]
+    assert fake.perform("kubernetes/workloads-after-master-1")["unverified"]
+
+
+def test_each_rolling_plan_waits_between_ordinary_workers(target, monkeypatch):
+    topology = rack(workers=3)
+    waits = {"talos/ready-w0", "kubernetes/workloads-after-w0"}
+    assert waits <= plan_reboot(topology, target, ["w0", "w1"]).ancestors("talos/reboot-w1")
+    upgrade = plan_upgrade(topology, target, "talos", looked=False)
+    assert waits <= upgrade.ancestors("kubernetes/drain-w1")
+    assert "talos/ready-w0" in upgrade.ancestors("kubernetes/uncordon-w0")
+    assert "kubernetes/workloads-before-w0" in upgrade.ancestors("kubernetes/drain-w0")
+    monkeypatch.setattr(Situation, "silent", frozenset())
+    retirement = plan_retirement(topology, target, ["w0", "w1"])
+    assert "kubernetes/workloads-after-w0" in retirement.ancestors("talos/wipe-w0")
+
+
+def test_an_upgrade_through_omni_checks_the_workloads_once_vault_is_unsealed(cluster, target):
+    plan = plan_upgrade(cluster, replace(target, mode="omni"), "talos", looked=False)
+    assert "kubernetes/workloads-before" in plan.ancestors("omni/talos-version")
+    assert "vault/voters-after" in plan.ancestors("kubernetes/workloads-after")

@@ -1,0 +1,401 @@
+"""Installing bare-metal machines through Omni: the join token, the install disk, the boot image and the role."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import nullcontext, suppress
+from dataclasses import replace
+from datetime import date, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import meshlab
+from fakes.omni_site import patiently
+from fakes.racks import DATA, HOSTS, SYSTEM, Racks, racks
+from meshlab.emulate.omni.audit import AuditLog
+from meshlab.emulate.talos.api.errors import Fault
+from meshlab.emulate.talos.hardware import DiskSpec
+from meshlab.emulate.talos.machine import Machine
+from meshlab.incident.collect.collectors.omni import _audit
+from meshlab.live.omni import clusters, labelled
+from meshlab.live.omni import resources as types
+from meshlab.live.omni.authors import authors
+from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.door import through_omni
+from meshlab.live.secret import Secret
+from meshlab.model import LiveError, Orchestrator
+from meshlab.provision.bringup import destroy
+from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.plan.plan import Plan, in_order
+from meshlab.provision.run.attach import start_or_attach
+from meshlab.provision.state.approval import NotApproved
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.systems.omni.joining import valid_tokens
+from meshlab.provision.systems.omni.rendering import template
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import Found
+from meshlab.provision.systems.session import opened
+from support.clock import until
+
+WHOLE = ("omni/running", "omni/token-revoked")
+NIGHTLY = (pytest.mark.long, pytest.mark.nightly)
+
+
+@pytest.fixture
+def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Racks]:
+    with racks(tmp_path, getattr(request, "param", "omni")) as made:
+        yield made
+
+
+def as_released(plan: Plan) -> Plan:
+    """Return the plan as release 440d48ed stored it: no inspections, and revocation right after the joins."""
+    steps = (
+        replace(step, needs=tuple(n for n in step.needs if not n.endswith(("-inspected", "/running"))))
+        for step in plan
+        if step.operation != "omni.inspected"
+    )
+    return replace(plan, steps=in_order(tuple(steps)))
+
+
+def checks(site: Racks) -> dict[str, str]:
+    from meshlab.provision.systems.omni.checks import omni_checks
+
+    draft = Draft(site.topology, site.target, list(site.plan()), mode="omni")
+    with opened(site.target, "lab") as context:
+        return {result.id: result.status for result in omni_checks(context, draft)}
+
+
+def swap(site: Racks, old: Machine, system: DiskSpec) -> Machine:
+    """Delete a machine from Omni, and boot another at its address."""
+    site.wait(old.power_off())
+    until(lambda: site.client.remove(types.LINK, old.hardware.uuid), "Omni to delete the machine")
+    hardware = replace(old.hardware, name="new", uuid="1" + old.hardware.uuid[1:], disks=(DATA, system))
+    new = Machine(hardware, old.site, old.directory.with_name("new"))
+    site.wait(new.power_on())
+    return new
+
+
+def sync_unguarded(site: Racks) -> None:
+    machines = {name: site.site.site.machines[name].hardware.uuid for name in HOSTS}
+    text = template(site.plan()["omni/cluster"].settings, machines)
+    clusters.sync(site.client, clusters.changes(site.client, text), patiently)
+
+
+@pytest.mark.parametrize("stored", [False, pytest.param(True, marks=NIGHTLY)])
+def test_the_join_token_is_revoked_only_after_installation(site: Racks, stored: bool) -> None:
+    machines = [site.boot(name) for name in HOSTS]
+    plan = site.plan(*WHOLE)
+    assert site.run(as_released(plan) if stored else plan) is Outcome.DONE, site.text
+    assert all(machine.disk.installed and machine.joined for machine in machines)
+    assert valid_tokens(site.client, "lab") == []
+    site.set_role("Operator")
+    assert set(checks(site).values()) == {"pass"}, "Admin is needed only to create a token"
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_machines_locked_out_by_a_revoked_token_rejoin_in_the_next_run(site: Racks) -> None:
+    _, worker = (site.boot(name) for name in HOSTS)
+    (token,) = valid_tokens(site.client, "lab")
+    site.client.revoke_join_token(Secret(token))
+    sync_unguarded(site)
+    until(lambda: "unauthorized" in str(worker.kernel.lines), "Omni to refuse the installed worker")
+    assert site.run(site.plan(*WHOLE)) is Outcome.DONE, site.text
+    assert worker.joined and valid_tokens(site.client, "lab") == []
+
+
+def test_an_expired_token_is_extended_and_an_unused_revoked_one_is_replaced(site: Racks) -> None:
+    plan = site.plan()
+    step, joined = operation_for(plan["omni/join-token"]), operation_for(plan["omni/worker-1-joined"])
+    with opened(site.target, "lab") as context:
+        step.perform(context)
+        (token,) = valid_tokens(site.client, "lab")
+        site.client.renew_join_token(Secret(token), timedelta(seconds=-1))
+        assert step.probe(context).differs and joined.unmet(context)
+        step.perform(context)
+        assert valid_tokens(site.client, "lab") == [token] and not joined.unmet(context)
+        site.client.revoke_join_token(Secret(token))
+        step.perform(context)
+        (other,) = valid_tokens(site.client, "lab")
+    assert other != token
+
+
+@pytest.mark.parametrize("site", ["class"], indirect=True)
+@pytest.mark.parametrize("version", ["v1.11.0", pytest.param("v1.10.4", marks=NIGHTLY)])
+def test_talos_is_installed_on_the_disk_in_the_spec(site: Racks, version: str) -> None:
+    """The control-plane node is named in the template, and the worker is taken by a class."""
+    site.omni.set_version(version)
+    machines = [site.boot(name) for name in HOSTS]
+    plan = site.installation()
+    assert site.run(plan) is Outcome.DONE, site.text
+    until(lambda: all(machine.disk.installed for machine in machines), "the installation")
+    assert [machine.disk.device for machine in machines] == ["sda", "sda"]
+    with opened(site.target, "lab") as context:
+        known = context.within(results=context.journal.settled(plan.run))
+        assert operation_for(plan["omni/cluster"]).probe(known) == Found({"cluster": "lab"})
+
+
+def test_an_earlier_disk_selection_is_corrected_before_the_machine_is_allocated(site: Racks) -> None:
+    site.omni.set_version("v1.11.0")
+    site.client.create(types.INSTALL_DISK, "worker-1", types.INSTALL_DISK.spec_class(disk="/dev/nvme0n1"))
+    text = template(site.plan()["omni/cluster"].settings, {name: name for name in HOSTS})
+    changes = [(one.verb, one.kind) for one in clusters.changes(site.client, text) if one.id == "worker-1"]
+    assert changes == [("update", types.INSTALL_DISK), ("create", types.MACHINE_SET_NODE)]
+
+
+def test_kernel_arguments_typed_at_boot_stop_the_run_before_installation(site: Racks) -> None:
+    site.boot("master-1")
+    worker = site.boot("worker-1", typed=True)
+    assert site.run(site.installation()) is Outcome.NEEDS_YOU and "siderolink.api" in site.text
+    assert not site.client.resources(types.CLUSTER)
+    assert [id for id, status in checks(site).items() if status != "pass"] == ["omni.image/worker-1"]
+    sync_unguarded(site)
+    until(
+        lambda: worker.disk.installed and worker.services.get("kubelet"), "the worker to boot from its disk"
+    )
+    assert not worker.joined
+
+
+@pytest.mark.parametrize("site", ["class"], indirect=True)
+@pytest.mark.parametrize("hazard", ["stored plan", "foreign patch", "foreign machine in the class"])
+def test_creating_the_cluster_wipes_no_disk_that_was_not_inspected(site: Racks, hazard: str) -> None:
+    site.boot("master-1")
+    worker = site.boot("worker-1", DATA, replace(SYSTEM, holds=("culprit",) * (hazard == "stored plan")))
+    culprit = "culprit"
+    if hazard == "foreign patch":
+        patch = types.CONFIG_PATCH.spec_class(data="machine: {install: {disk: /dev/nvme0n1}}")
+        site.client.create(
+            types.CONFIG_PATCH, culprit, patch, {types.LABEL_OWN_MACHINE: worker.hardware.uuid}
+        )
+    elif hazard == "foreign machine in the class":
+        other = site.site.machine("other", 22, kernel_arguments=worker.hardware.kernel_arguments)
+        culprit = other.hardware.uuid
+        site.client.create(
+            types.MACHINE_LABELS, culprit, types.MACHINE_LABELS.spec_class(), {labelled.CLASS: "lab-pool"}
+        )
+        site.wait(other.power_on())
+        until(lambda: other.joined, "the other machine to join")
+    assert site.run(as_released(site.installation())) is Outcome.NEEDS_YOU and culprit in site.text
+    assert not site.client.resources(types.CLUSTER)
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+@pytest.mark.parametrize("site", ["omni", "class"], indirect=True)
+def test_a_replacement_worker_is_inspected_before_it_is_added(site: Racks) -> None:
+    _, old = (site.boot(name) for name in HOSTS)
+    plan = site.plan("omni/running")
+    assert site.run(plan) is Outcome.DONE, site.text
+    new = swap(site, old, replace(SYSTEM, holds=("backup",), serial="S2"))
+    again = replace(plan, serial=1)
+    assert site.run(again) is Outcome.NEEDS_YOU and not new.disk.installed
+    assert site.run(again, wipe="worker-1:sda:S2") is Outcome.DONE, site.text
+    assert new.disk.device == "sda"
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_a_machine_that_fails_inspection_can_be_swapped_within_the_run(site: Racks) -> None:
+    site.boot("master-1")
+    old, plan = site.boot("worker-1", DATA, replace(SYSTEM, holds=("backup",))), site.plan(*WHOLE)
+    assert site.run(plan) is Outcome.NEEDS_YOU
+    new = swap(site, old, SYSTEM)
+    assert site.run(plan) is Outcome.DONE, site.text
+    assert new.disk.installed and not old.disk.installed
+
+
+def test_an_operator_is_refused_by_the_account_check(site: Racks) -> None:
+    site.set_role("Operator")
+    assert site.run(site.plan("omni/account")) is Outcome.FAILED and "Admin" in site.text
+    assert checks(site)["omni.role"] == "fail"
+
+
+def test_a_reader_cannot_start_a_destroy(site: Racks) -> None:
+    plan = destroy(site.topology, site.target, looked=False)
+    site.set_role("Reader")
+    with pytest.raises(CannotPlan, match="Operator"):
+        start_or_attach(plan, site.topology, site.target)
+    site.set_role("Operator")
+    with pytest.raises(NotApproved):
+        start_or_attach(plan, site.topology, site.target)
+
+
+def test_every_call_needs_the_role_that_omni_requires(site: Racks) -> None:
+    client, day, kind = site.client, timedelta(days=1), types.MACHINE_LABELS
+    uuid = site.boot("worker-1").hardware.uuid
+    token, labels = client.create_join_token("test", day), client.get(kind, uuid)
+
+    def talos(cluster: str, method: str) -> None:
+        with through_omni(site.omni.url, site.account, cluster, uuid, timeout_s=30.0) as machine:
+            getattr(machine, method)()
+
+    readers, operators = ["Reader", "Auditor", "Operator", "Admin"], ["Operator", "Admin"]
+    calls: dict[str, tuple[list[str], Any]] = {
+        "get": (["None", *readers], lambda: client.get(types.SYS_VERSION, "current")),
+        "find": (readers, lambda: client.find(types.CLUSTER, "lab")),
+        "resources": (readers, lambda: client.resources(types.JOIN_TOKEN)),
+        "machines": (readers, client.machines),
+        "machine_log": (readers, lambda: list(client.machine_log(uuid))),
+        "talosconfig": (readers, lambda: client.talosconfig("lab")),
+        "join_config": (readers, client.join_config),
+        "join_arguments": (readers, client.join_arguments),
+        "create": (operators, lambda: client.create(kind, "other", labels.spec)),
+        "update": (operators, lambda: client.update(labels, labels.spec)),
+        "remove": (operators, lambda: client.remove(kind, "other")),
+        "kubeconfig": (operators, lambda: client.kubeconfig("lab", "user", [], day)),
+        "renew_join_token": (operators, lambda: client.renew_join_token(token, day)),
+        "revoke_join_token": (operators, lambda: client.revoke_join_token(token)),
+        "create_join_token": (["Admin"], lambda: client.create_join_token("test", day)),
+        "audit_log": (["Auditor", "Admin"], lambda: list(client.audit_log(date(2026, 1, 1)))),
+        "Talos read": (readers, lambda: talos("lab", "version")),
+        "Talos reboot": (operators, lambda: talos("lab", "reboot")),
+        "Talos read in maintenance mode": (operators, lambda: talos("", "version")),
+    }
+    assert {name for name in vars(OmniClient) if not name.startswith("_")} - set(calls) == {
+        "account",
+        "close",
+    }
+
+    def allowed(role: str, call: Any) -> bool:
+        site.set_role(role)
+        try:
+            call()
+        except LiveError as error:
+            return error.code != "PERMISSION_DENIED"
+        return True
+
+    for name, (roles, call) in calls.items():
+        assert [role for role in ("None", *readers) if allowed(role, call)] == roles, name
+
+
+@pytest.mark.parametrize(
+    ("version", "status"), [("v1.6.6", "unknown"), ("v1.11.2", "pass"), ("v1.15.2", "unknown")]
+)
+def test_an_unsupported_omni_version_is_a_warning(site: Racks, version: str, status: str) -> None:
+    site.omni.set_version(version)
+    warnings: list[str] = []
+    with opened(site.target, "lab", warnings.append) as context:
+        assert operation_for(site.plan()["omni/account"]).probe(context) == Found({"version": version})
+    assert (checks(site)["version.omni"], version in str(warnings)) == (status, status == "unknown")
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_media_are_made_before_a_run_and_the_bring_up_keeps_their_token(site: Racks, tmp_path: Path) -> None:
+    live = meshlab.load(site.spec).bind(target=site.target)
+    with pytest.raises(NotApproved) as refusal:
+        live.media(tmp_path / "media")
+    assert valid_tokens(site.client, "lab") == [] and not (tmp_path / "media").exists()
+    made = live.media(tmp_path / "media", approve=str(refusal.value).split("'")[1])
+    (token,) = valid_tokens(site.client, "lab")
+    assert all(token in path.read_text() for path in made.files) and token not in repr(made)
+    assert live.plan().plan.actions["omni/join-token"] == "unchanged"
+
+
+class Crash(BaseException):
+    """Ends a run without a record in the journal."""
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+@pytest.mark.parametrize("site", ["omni", "class"], indirect=True)
+@pytest.mark.parametrize("version", ["v1.10.4", "v1.11.0"])
+def test_a_crash_at_every_boundary_and_after_every_write_leaves_one_cluster(
+    site: Racks, version: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.omni.set_version(version)
+    seen: set[object] = set()
+    send = OmniClient._once
+
+    def crash_once(*where: object) -> None:
+        if where not in seen:
+            seen.add(where)
+            raise Crash
+
+    def crashing(client: OmniClient, service: str, method: str, request: Any, metadata: Any) -> Any:
+        reply = send(client, service, method, request, metadata)
+        if method not in ("Get", "List"):
+            crash_once(method, str(request) if service == "cosi.resource.State" else "")
+        return reply
+
+    def finish(plan: Plan) -> None:
+        while True:
+            with suppress(Crash):
+                assert site.run(plan, boundary=crash_once) is Outcome.DONE, site.text
+                return
+
+    monkeypatch.setattr(OmniClient, "_once", crashing)
+    finish(site.plan("omni/join-token"))
+    assert len(valid_tokens(site.client, "lab")) == 1
+    machines = [site.boot(name) for name in HOSTS]
+    finish(site.plan(*WHOLE))
+    assert [(machine.disk.device, machine.boots) for machine in machines] == [("sda", 2)] * 2
+    assert len(site.client.resources(types.MACHINE_SET_NODE)) == 2 and not valid_tokens(site.client, "lab")
+    removal = destroy(site.topology, site.target, looked=False)
+    finish(replace(removal, steps=(replace(removal["remove/omni/cluster"], needs=()),)))
+    assert not clusters.of_cluster(site.client, "lab") and not labelled.ours(site.client, "lab")
+    if version == "v1.11.0":
+        assert [dict(one.annotations) for one in site.client.resources(types.INSTALL_DISK)] == [{}, {}]
+    assert len(seen) > 40
+
+
+@pytest.mark.parametrize(("booted", "wanted"), [("v1.12.6", "v1.13.9"), ("v1.13.9", "v1.12.6")])
+def test_a_boot_image_that_omni_rejects_stops_the_inspection(site, booted, wanted):
+    versions = replace(site.topology.versions, talos=wanted, kubernetes="v1.35.2")
+    site.topology = replace(site.topology, versions=versions)
+    site.boot("master-1", talos=wanted)
+    site.boot("worker-1", talos=booted)
+    assert [id for id, status in checks(site).items() if status == "fail"] == ["talos.version/worker-1"]
+    assert site.run(site.plan("omni/worker-1-inspected")) is Outcome.NEEDS_YOU
+    with pytest.raises(LiveError, match="version"):
+        sync_unguarded(site)
+
+
+def test_doctor_rejects_what_omni_lists_as_unsupported_or_not_at_all(site):
+    for name, status in (("siderolabs/iscsi-tools", "pass"), ("siderolabs/iscsi-tool", "fail")):
+        site.topology = site.topology.with_component(Orchestrator(name="omni", extensions=(name,)))
+        assert checks(site)["omni.extensions"] == status
+    assert site.run(site.plan("omni/account")) is Outcome.FAILED
+    version = site.omni.store.spec(types.TALOS_VERSION, "1.13.9")
+    version.unsupported = True
+    site.omni.store.put(types.TALOS_VERSION, "1.13.9", version)
+    assert checks(site)["omni.releases"] == "fail"
+
+
+def test_a_compressed_patch_stops_the_installation(site):
+    site.omni.set_version("v1.10.4")
+    labels = {types.LABEL_OWN_MACHINE: site.boot("worker-1").hardware.uuid}
+    site.client.create(
+        types.CONFIG_PATCH, "large", types.CONFIG_PATCH.spec_class(compressed_data=b"x"), labels
+    )
+    assert site.run(site.plan("omni/worker-1-inspected")) is Outcome.NEEDS_YOU and "large" in site.text
+
+
+def test_an_image_whose_join_token_was_deleted_fails(site):
+    site.boot("worker-1")
+    (token,) = valid_tokens(site.client, "lab")
+    until(lambda: site.client.remove(types.JOIN_TOKEN, token), "Omni to delete the token")
+    assert checks(site)["omni.image/worker-1"] == "fail"
+
+
+def test_the_audit_log_is_optional_and_is_collected_without_passwords(site, monkeypatch):
+    for id, data in (
+        ("login", "kind: RegistryAuthConfig\npassword: correct horse,#1"),
+        ("plain", "machine: {}"),
+    ):
+        site.client.create(types.CONFIG_PATCH, id, types.CONFIG_PATCH.spec_class(data=data))
+    events = [
+        json.loads(line)["event_data"] for line in _audit(lambda: nullcontext(site.client), time.time())
+    ]
+    assert [e["config_patch"]["data"] for e in events if "config_patch" in e] == ["<redacted>", "machine: {}"]
+    assert authors(site.client)
+
+    def disabled(*_):
+        raise Fault("UNKNOWN", "audit log is disabled")
+
+    monkeypatch.setattr(AuditLog, "read", disabled)
+    assert authors(site.client) == {}

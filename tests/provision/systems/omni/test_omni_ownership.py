@@ -1,0 +1,242 @@
+"""Omni: clusters and parts of the same name, locks, other people's settings, and the diff of an update."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from typer.testing import CliRunner
+
+from fakes.omni_site import patiently
+from fakes.ownership_checks import plan_of
+from fakes.racks import HOSTS, Racks, racks
+from meshlab.cli import app
+from meshlab.live.kubeconfig import Kubeconfig
+from meshlab.live.omni import clusters, labelled
+from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniError
+from meshlab.live.secret import Secret
+from meshlab.model import Orchestrator
+from meshlab.provision.bringup import destroy, drift, plan_adoption, plan_bringup
+from meshlab.provision.maintenance.reboot import plan_reboot
+from meshlab.provision.ownership import NotOwned, check_plan, check_step, find_unowned
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
+from meshlab.provision.state.records import Kind, Outcome
+from meshlab.provision.systems.omni.differences import differences
+from meshlab.provision.systems.omni.joining import valid_tokens
+from meshlab.provision.systems.omni.ownership import MARKED
+from meshlab.provision.systems.omni.rendering import beside, template
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.session import opened
+from support.provision.omni_designs import NO_MACHINES
+
+
+@pytest.fixture
+def site(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Racks]:
+    with racks(tmp_path, getattr(request, "param", "omni")) as made:
+        yield made
+
+
+def plant_cluster(site: Racks) -> None:
+    clusters.sync(site.client, clusters.changes(site.client, NO_MACHINES.replace("hybrid", "lab")), patiently)
+
+
+def versions(site: Racks) -> dict[tuple[str, str], str]:
+    return {(one.type, one.id): one.version for one in clusters.of_cluster(site.client, "lab")}
+
+
+def set_lock(site: Racks, kind: Any, id: str, locked: bool) -> None:
+    key = types.CLUSTER_LOCKED if kind is types.CLUSTER else types.LOCKED
+    there = site.client.get(kind, id)
+    others = {name: value for name, value in there.annotations.items() if name != key}
+    site.client.update(there, there.spec, annotations=others | ({key: ""} if locked else {}))
+
+
+def relabel(site: Racks, machine: str, rack: str) -> Plan:
+    site.topology = site.topology.with_component(
+        replace(site.topology.machine(machine), labels=(("rack", rack),))
+    )
+    return site.installation()
+
+
+def test_a_cluster_of_the_same_name_is_destroyed_only_after_adoption(site: Racks, tmp_path: Path) -> None:
+    approved_earlier = destroy(site.topology, site.target)
+    plant_cluster(site)
+    before = versions(site)
+    for plan in (plan_bringup, destroy):
+        with pytest.raises(NotOwned, match="cluster lab"):
+            plan(site.topology, site.target)
+    assert "unowned" in {one.action for one in drift(site.topology, site.target).differences}
+    assert site.run(approved_earlier) is Outcome.NEEDS_YOU
+
+    site.target.save(tmp_path / "target.json")
+    result = CliRunner().invoke(
+        app, ["plan", str(site.spec), "--target", str(tmp_path / "target.json"), "--adopt", "--json"]
+    )
+    assert site.run(Plan.from_dict(json.loads(result.stdout))) is Outcome.DONE
+    assert versions(site) == before
+
+    clusters.delete(site.client, "lab", patiently)
+    plant_cluster(site)
+    with pytest.raises(NotOwned):
+        destroy(site.topology, site.target)
+    assert site.run(plan_adoption(site.topology, site.target)) is Outcome.DONE
+    assert site.run(destroy(site.topology, site.target)) is Outcome.DONE, site.text
+    assert versions(site) == {}
+
+
+@pytest.mark.parametrize("site", ["class"], indirect=True)
+def test_every_part_of_a_template_needs_its_own_proof(site: Racks) -> None:
+    site.omni.set_version("v1.11.0")
+    omni = Orchestrator(name="omni", extensions=("siderolabs/iscsi-tools",))
+    site.topology = site.topology.with_component(omni)
+    uuids = {name: site.boot(name).hardware.uuid for name in HOSTS}
+    plan = site.installation()
+    settings = plan["omni/cluster"].settings
+    changes = clusters.changes(site.client, template(settings, uuids), beside(settings, uuids))
+    assert {one.kind.name for one in changes} == {
+        *MARKED,
+        types.MACHINE_SET_NODE.name,
+        types.MACHINE_LABELS.name,
+    }
+    with opened(site.target, "lab") as context:
+        for change in (one for one in changes if one.kind.name in MARKED):
+            if change.kind is types.INSTALL_DISK:
+                change.wanted.spec.disk = "/dev/nvme0n1"
+            clusters.sync(site.client, [change], patiently)
+            (found,) = find_unowned(plan, context).distinct
+            assert found.uid.startswith(f"{change.kind.name}/{change.id}@")
+            with pytest.raises(StepFailed, match=found.description):
+                for step in plan:
+                    check_step(operation_for(step), context, writing=False)
+            context.ownership.record([found.uid])
+
+
+def test_a_cluster_in_the_journal_of_a_release_is_owned(site: Racks) -> None:
+    plant_cluster(site)
+    with opened(site.target, "lab") as context:
+        context.journal.add("released", "omni/cluster", Kind.RESULT, data={"cluster": "lab"})
+    assert plan_bringup(site.topology, site.target)["omni/cluster"].title.startswith("Update")
+    assert site.run(destroy(site.topology, site.target)) is Outcome.DONE, site.text
+    assert versions(site) == {}
+
+
+def test_a_second_state_keeps_the_first_ones_join_token_and_machine_labels(
+    site: Racks, tmp_path: Path
+) -> None:
+    labels = labelled.labels("lab", site.boot("worker-1").hardware.uuid, "worker-1")
+    site.client.update(site.client.get(labels.kind, labels.id), labels.spec, labels.labels)
+    first = valid_tokens(site.client, "lab")
+    shutil.copytree(site.target.directory, tmp_path / "second", ignore=shutil.ignore_patterns("clusters"))
+    site.target = replace(site.target, directory=tmp_path / "second")
+    assert site.run(site.plan("omni/join-token")) is Outcome.DONE
+    assert len(valid_tokens(site.client, "lab")) == 2
+    assert site.run(destroy(site.topology, site.target)) is Outcome.DONE
+    assert valid_tokens(site.client, "lab") == first
+    assert site.client.get(labels.kind, labels.id).labels == labels.labels
+
+
+@pytest.mark.long
+def test_an_update_stops_at_locks_and_keeps_what_others_added(site: Racks) -> None:
+    worker = [site.boot(name) for name in HOSTS][1].hardware.uuid
+    assert site.run(relabel(site, "worker-1", "a")) is Outcome.DONE, site.text
+    client = site.client
+    patch = types.CONFIG_PATCH.spec_class(data="cluster: {proxy: {disabled: true}}")
+    client.create(types.CONFIG_PATCH, "500-no-proxy", patch, {types.LABEL_CLUSTER: "lab"})
+    client.create(
+        types.MACHINE_SET,
+        "lab-gpu",
+        types.MACHINE_SET.spec_class(),
+        {types.LABEL_CLUSTER: "lab", types.LABEL_WORKER: ""},
+    )
+    for one in clusters.of_cluster(client, "lab"):
+        if one.type == types.CLUSTER.name:
+            one.spec.features.enable_workload_proxy = True
+        client.update(one, one.spec, {**one.labels, "team": "a"}, {**one.annotations, "ticket": "7"})
+
+    update = relabel(site, "worker-1", "b")
+    plan = plan_bringup(site.topology, site.target)
+    (edit,) = plan.edits["omni/cluster"]
+    assert (edit.place.split()[-1], edit.there, edit.wanted) == ("machine.nodeLabels.rack", "a", "b")
+    assert plan["omni/cluster"].title.startswith("Update")
+
+    for kind, id in ((types.CLUSTER, "lab"), (types.MACHINE_SET_NODE, worker)):
+        set_lock(site, kind, id, True)
+        for planner in (plan_bringup, destroy):
+            with pytest.raises(CannotPlan, match=f"unlock {id}"):
+                planner(site.topology, site.target, fresh=True)
+        assert site.run(update) is Outcome.NEEDS_YOU and f"unlock {id}" in site.text
+        with pytest.raises(OmniError, match="locked"):
+            client.remove(kind, id)
+        set_lock(site, kind, id, False)
+    assert site.run(update) is Outcome.DONE, site.text
+
+    set_lock(site, types.MACHINE_SET_NODE, worker, True)
+    assert site.run(relabel(site, "master-1", "c")) is Outcome.DONE, site.text
+    parts = {one.id: one for one in clusters.of_cluster(client, "lab")}
+    assert {"500-no-proxy", "lab-gpu"} <= parts.keys()
+    assert all((one.labels["team"], one.annotations["ticket"]) == ("a", "7") for one in parts.values())
+    assert parts["lab"].spec.features.enable_workload_proxy and types.LOCKED in parts[worker].annotations
+    with opened(site.target, "lab") as context:
+        operation_for(plan["omni/talosconfig"]).perform(context)
+        reboot = replace(
+            plan["omni/cluster"], operation="talos.reboot", settings={"address": site.site.address(11)}
+        )
+        check_plan(plan_of(reboot), context)
+        with pytest.raises(CannotPlan, match=f"unlock {worker}"):
+            check_plan(plan_of(replace(reboot, settings={"address": site.site.address(21)})), context)
+
+
+def test_a_stored_talosconfig_does_not_reach_a_new_cluster_of_the_same_name(site: Racks) -> None:
+    plant_cluster(site)
+    with opened(site.target, "lab") as context:
+        context.strongbox.put(TALOSCONFIG, Secret(site.client.talosconfig("lab")))
+    with pytest.raises(NotOwned):
+        plan_reboot(site.topology, site.target, ["worker-1"])
+
+
+def test_a_revoked_kubeconfig_is_reissued(site: Racks) -> None:
+    plant_cluster(site)
+    assert site.run(plan_adoption(site.topology, site.target)) is Outcome.DONE
+    step = site.plan()["omni/kubeconfig"]
+    with opened(site.target, "lab") as context:
+        operation_for(step).perform(context)
+        stored = context.strongbox.need(KUBECONFIG)
+        signature = Kubeconfig.read(stored).token.reveal().rpartition(".")[2]
+        context.strongbox.change(
+            {KUBECONFIG: Secret(stored.reveal_text().replace(signature, signature[::-1]))}
+        )
+
+        plan = plan_bringup(site.topology, site.target)
+
+        assert plan.actions[step.id] is Action.CHANGE
+        assert plan.actions["kubernetes/storage-class"] is Action.UNREACHABLE
+        operation_for(step).perform(context)
+        assert not operation_for(step).probe(context).differs
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "{kind: RegistryAuthConfig, name: ghcr.io, password: hunter2}",
+        "machine: {env: {ANY: hunter2}}",
+        "machine: {files: [{path: /var/a, content: hunter2}]}",
+        "machine: {network: {interfaces: [{wireguard: {privateKey: hunter2}}]}}",
+        "machine: {logging: {destinations: [{endpoint: 'tcp://me:hunter2@logs'}]}}",
+        "cluster: {apiServer: {extraArgs: {oidc-client-secret: hunter2}}}",
+        "[{op: add, path: /machine/token, value: hunter2}]",
+    ],
+)
+def test_a_diff_hides_secrets_on_both_sides(text: str) -> None:
+    secret, plain = labelled.patch("lab", "a", text), labelled.patch("lab", "a", "machine: {}")
+    for wanted, there in ((secret, plain), (plain, secret), (secret, None), (None, secret)):
+        edits = differences(clusters.Change(types.CONFIG_PATCH, secret.id, wanted, there))
+        assert edits and "hunter2" not in str([(edit.to_dict(), edit.lines()) for edit in edits])

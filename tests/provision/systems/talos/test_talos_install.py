@@ -1,0 +1,252 @@
+"""Installation, volumes and live reconfiguration: a plan's machine config on a machine that behaves as Talos does."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from fakes import talos_site
+from fakes.awslab import Loop
+from meshlab.emulate.talos.hardware import DiskSpec
+from meshlab.emulate.talos.node_apply import NodeSpec
+from meshlab.emulate.talos.node_facts import node_facts
+from meshlab.emulate.talos.volumes import volumes
+from meshlab.live.talos import resources as types
+from meshlab.live.talos.errors import TalosError
+from meshlab.live.target import Target
+from meshlab.model import Disk, Topology
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.guard.gate import Gate, StepRefused
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.run.attempt import Attempt
+from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import Absent, Found, StepFailed
+from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos.configuration import wanted_config
+from support.clock import PATIENCE_S, until
+from support.single_control_plane import looked, moved
+
+GIB, TB = 2**30, 10**12
+BOOT_DISK = Disk("sda", 480e9, "ssd", system=True)
+
+
+@pytest.fixture
+def site(tmp_path: Path, loop: Loop) -> Iterator[talos_site.Cluster]:
+    made = talos_site.Cluster(tmp_path / "site", talos_site.shared_bundle(), 94)
+    yield made
+    loop.run(made.close())
+
+
+@pytest.fixture
+def context(site: talos_site.Cluster, target: Target) -> Iterator[Context]:
+    with opened(target, "hybrid") as made:
+        made.strongbox.put(TALOS_SECRETS, site.bundle.to_yaml())
+        made.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+        yield made
+
+
+@pytest.fixture
+def configured(site: talos_site.Cluster, context: Context) -> Callable[..., Any]:
+    """Return an installed machine with a plan's config. It is not powered on."""
+
+    def make(plan: Plan, name: str, **hardware: Any) -> Any:
+        config = wanted_config(context, plan[f"talos/{name}-config"].settings)
+        machine = site.machine(name, 21, installed=True, user_data=config, **hardware)
+        machine.config = machine.validated(config.reveal())
+        return machine
+
+    return make
+
+
+def planned(cluster: Topology, target: Target, machine: str, **changes: Any) -> Plan:
+    changed = cluster.with_component(replace(cluster.machine(machine), **changes))
+    return plan_bringup(changed, target, looked=False)
+
+
+def mounted(machine: Any) -> dict[str, str]:
+    return {volume.id: volume.disk for volume in volumes(machine) if volume.mounted_at}
+
+
+@pytest.mark.parametrize("gib", [None, 23, 50, 100])
+def test_vault_volumes_fit_beside_ephemeral(
+    cluster: Topology, target: Target, configured: Any, gib: int | None
+) -> None:
+    plan = planned(cluster, target, "master-1", disks=(Disk("xvda", gib * GIB, "gp3", True),) if gib else ())
+    disk = DiskSpec("nvme0n1", (gib or 50) * GIB)
+    found = mounted(configured(plan, "master-1", platform="aws", disks=(disk,)))
+    assert set(found) == {"EPHEMERAL", "u-vault", "u-vault-audit", "u-vault-snapshots"}
+
+
+def test_an_instance_too_small_for_its_volumes_is_refused(cluster: Topology, target: Target) -> None:
+    with pytest.raises(CannotPlan, match="23 GiB"):
+        planned(cluster, target, "master-1", disks=(Disk("xvda", 22 * GIB, "gp3", True),))
+
+
+@pytest.mark.parametrize(("medium", "device"), [("ssd", "sdd"), ("hdd", "sdc"), ("unknown", "sdc")])
+def test_the_data_disk_is_selected_by_its_medium(
+    cluster: Topology, target: Target, configured: Any, medium: Any, device: str
+) -> None:
+    plan = planned(cluster, target, "worker-2", disks=(BOOT_DISK, Disk(device, 4 * TB, medium)))
+    transports = {"sda": "sata", "sdb": "usb", "sdc": "sas", "sdd": "sata"}
+    disks = tuple(DiskSpec(name, 4 * TB, bus, rotational=bus == "sas") for name, bus in transports.items())
+    assert mounted(configured(plan, "worker-2", disks=disks)).get("u-ethereum") == device
+
+
+def test_two_workloads_share_one_data_disk(cluster: Topology, target: Target, configured: Any) -> None:
+    shared = cluster.with_component(replace(cluster.workload("tron"), machines=("worker-2",)))
+    disks = DiskSpec("sda", TB, "sata"), DiskSpec("nvme0n1", 7 * TB)
+    found = mounted(configured(planned(shared, target, "worker-2"), "worker-2", disks=disks))
+    assert found.get("u-ethereum") == found.get("u-tron") == "nvme0n1"
+
+
+def test_the_wait_for_a_volume_quotes_talos(
+    cluster: Topology, context: Context, configured: Any, loop: Loop
+) -> None:
+    plan = planned(cluster, context.target, "master-1")
+    machine = configured(plan, "master-1", disks=(DiskSpec("sda", 40 * GIB),))
+    loop.run(machine.power_on())
+    until(lambda: machine.services.get("etcd"), "the boot")
+    probe = operation_for(moved(plan["talos/master-1-volumes"], machine.hardware.address)).probe(context)
+    assert isinstance(probe, Absent) and "1 have not enough space" in probe.reason
+    assert "talos/worker-1-volumes" in plan.ancestors("chains/solana")
+
+
+def test_a_larger_ephemeral_limit_does_not_displace_user_volumes(cluster, context, configured, loop):
+    machine = configured(
+        planned(cluster, context.target, "master-1"), "master-1", disks=(DiskSpec("sda", 200 * GIB),)
+    )
+    loop.run(machine.power_on())
+    until(lambda: machine.services.get("etcd"), "the boot")
+    before = volumes(machine)
+    assert "u-vault" in [one.id for one in before if one.mounted_at]
+    documents = list(yaml.safe_load_all(machine.config_text.reveal_text()))
+    (ephemeral,) = [one for one in documents if one.get("name") == "EPHEMERAL"]
+    ephemeral["provisioning"]["maxSize"] = "400GiB"
+
+    async def apply():
+        machine.configure(yaml.safe_dump_all(documents))
+
+    loop.run(apply())
+    assert volumes(machine) == before
+
+
+def test_the_plan_names_the_volumes_that_stay_unencrypted(cluster: Topology, target: Target) -> None:
+    from meshlab.commands.bringup.shown import passed_over
+
+    encrypted = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
+    before, after = (
+        passed_over(plan_bringup(one, target, "omni", looked=False), one) for one in (cluster, encrypted)
+    )
+    assert any("solana" in line and "vault-audit" in line for line in set(after) - set(before))
+
+
+def test_a_machine_is_not_configured_until_talos_is_installed(
+    cluster: Topology, site: talos_site.Cluster, context: Context, loop: Loop
+) -> None:
+    machine, pulled = site.machine("master-1", 21, disks=(DiskSpec("xvda", 100 * GIB),)), asyncio.Event()
+
+    async def slow_pull(*places: str) -> str:
+        await pulled.wait()
+        return ""
+
+    machine._pull = slow_pull
+    loop.run(machine.power_on())
+    loop.run(machine.wait_for("maintenance", PATIENCE_S))
+    step = moved(planned(cluster, context.target, "master-1")["talos/master-1-config"], site.address(21))
+    site.insecure(21).apply_configuration(wanted_config(context, step.settings))
+    until(lambda: not machine.api.in_maintenance, "the cluster's certificate")
+    probe = loop.run(looked(step, context, object, lambda found: isinstance(found, Absent | Found)))
+    assert isinstance(probe, Absent) and not (machine.disk.state / "config.yaml").exists()
+    elsewhere = {**step.settings, "node": step.settings["node"] | {"install_disk": "/dev/sdb"}}
+    with pytest.raises(StepFailed) as refused:
+        operation_for(replace(step, settings=elsewhere)).perform(context)
+    assert refused.value.reaction == "needs-you"
+    loop.loop.call_soon_threadsafe(pulled.set)
+    operation_for(step).perform(context)
+    assert machine.boots == 2 and (machine.disk.state / "config.yaml").exists()
+
+
+@pytest.mark.parametrize(
+    ("change", "allowed"), [({"sysctls": {"vm.swappiness": "1"}}, True), ({"hostname": "other"}, False)]
+)
+def test_the_guard_admits_only_a_change_that_keeps_the_node_up(
+    cluster: Topology, context: Context, configured: Any, loop: Loop, change: dict[str, Any], allowed: bool
+) -> None:
+    plan = planned(cluster, context.target, "master-1")
+    machine = configured(plan, "master-1")
+    loop.run(machine.power_on())
+    until(lambda: machine.services.get("etcd"), "the boot")
+    step = moved(plan["talos/master-1-config"], machine.hardware.address)
+    step = replace(step, settings={**step.settings, "node": step.settings["node"] | change})
+    actions = {one.id: Action.UNCHANGED for one in plan} | {step.id: Action.CHANGE}
+    plan = replace(plan, actions=actions, edits={step.id: operation_for(step).probe(context).differs})
+    guard = Guard(cluster, lambda: ["master-2"])
+    assert bool(guard.refusals(plan)) != allowed
+    gate = Gate(plan, cluster, guard, done=tuple, overridden=bool)
+    attempt = Attempt("run", step, context, context.journal, lambda *_: None, gate)
+    if allowed:
+        attempt.settle()
+        assert machine.boots == 1 and machine.config.at("machine.sysctls") == change["sysctls"]
+    else:
+        with pytest.raises(StepRefused):
+            attempt.settle()
+
+
+def test_labels_and_taints_are_applied_as_node_restriction_permits(
+    cluster: Topology, target: Target, configured: Any
+) -> None:
+    restricted = "node-restriction.kubernetes.io/pci"
+    stated = {
+        "labels": (("tier", "db"), (restricted, "yes")),
+        "taints": ("db=1:NoSchedule", "spot:PreferNoSchedule"),
+    }
+    worker = configured(planned(cluster.without("tron"), target, "worker-3", **stated), "worker-3")
+    node = NodeSpec.of(worker.config)
+    assert node.labels["tier"] == "db" and restricted not in node.labels and not node.taints
+    assert node_facts(worker, 4).taints == (("db=1", "NoSchedule"), ("spot", "PreferNoSchedule"))
+    node = NodeSpec.of(configured(planned(cluster, target, "master-1", **stated), "master-1").config)
+    assert node.labels[restricted] == "yes" and node.taints["spot"] == ("", "PreferNoSchedule")
+    assert "db" not in node.taints  # it would repel Vault
+
+
+def test_resources_have_the_namespaces_and_columns_of_talos() -> None:
+    assert types.SIDEROLINK_STATUS.namespace == "config"
+    assert {"{.pretty_size}", "{.partition_label}"} < set(dict(types.DISCOVERED_VOLUME.columns).values())
+
+
+def test_the_emulator_responds_as_talos_1_13_9_was_seen_to(site: talos_site.Cluster, loop: Loop) -> None:
+    def code(call: Callable[[], object]) -> str:
+        with pytest.raises(TalosError) as caught:
+            call()
+        return caught.value.code
+
+    machine, client = site.machine("master-1", 21), site.insecure(21)
+    loop.run(machine.power_on())
+    loop.run(machine.wait_for("maintenance", PATIENCE_S))
+    assert client.get(types.MACHINE_STATUS, "machine").spec.status.ready
+    assert code(client.pod_containers) == "UNAVAILABLE"
+    assert [(disk.device_name, disk.name) for disk in client.disks()] == [
+        ("/dev/loop0", ""),
+        ("/dev/nvme0n1", ""),
+    ]
+    site.settings = replace(site.settings, time_servers=("ntp.example.org",))
+    client.apply_configuration(site.config("master-1"))
+    until(lambda: machine.services.get("etcd"), "the boot")
+    client = site.client(21)
+    labels = {one.id: one.data["partition_label"] for one in client.list(types.DISCOVERED_VOLUME)}
+    assert (labels["loop0"], labels["nvme0n1"], labels["nvme0n1p4"]) == ("", "", "EPHEMERAL")
+    assert client.clock().server == "ntp.example.org"
+    assert client.get(types.TIME_SERVER_STATUS, "timeservers").spec.ntp_servers == ["ntp.example.org"]
+    assert client.logs("kernel") and client.logs("controller-runtime")
+    assert code(lambda: client.logs("absent")) == "UNKNOWN"
+    assert code(lambda: client.reset(wipe=["ABSENT"])) == "UNKNOWN" and machine.busy is None

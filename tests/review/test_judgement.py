@@ -1,0 +1,185 @@
+"""Where the review holds back, and where it speaks: what is a choice, not stated, not known, or said already."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from typing import Any
+
+import pytest
+from examples import design, examples
+
+from meshlab.model import Machine, Topology
+from meshlab.review import Finding, review
+from meshlab.review.interface import stated
+
+
+def found(rule: str, topology: Topology) -> Finding:
+    """The one finding of a rule."""
+    (finding,) = [finding for finding in review(topology) if finding.rule == rule]
+    return finding
+
+
+def grave(change: dict[str, Any]) -> set[str]:
+    """The rules that find an error or a warning in the small design with a change."""
+    return {finding.rule for finding in review(design(change)) if finding.severity != "info"}
+
+
+def test_a_talos_newer_than_the_table_is_said_not_to_be_known() -> None:
+    finding = found("kubernetes-talos-mismatch", design({"versions": {"talos": "v1.99.0"}}))
+
+    assert finding.severity == "info"
+    assert "no Kubernetes compatibility data" in finding.message
+
+
+def test_a_size_that_an_import_assumed_is_not_held_against_a_design() -> None:
+    small = design({"machines": {"master-1": {"memory": "1GiB"}}})
+    assumed = replace(small.machine("master-1"), gaps=("memory: the design does not say",))
+
+    assert "below-talos-minimum" in {f.rule for f in review(small)}
+    assert "below-talos-minimum" not in {f.rule for f in review(small.with_component(assumed))}
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "severity"),
+    [
+        ("https://10.20.1.200:6443", "info"),  # in the masters' network: a load balancer that is not stated
+        ("https://3.5.7.9:6443", "info"),
+        ("https://10.96.0.1", "error"),  # a service's address ends at the cluster's edge
+        ("https://localhost:7445", "error"),
+        ("http://k8s.small.example:6443", "error"),
+    ],
+)
+def test_an_endpoint_that_nobody_has_is_as_grave_as_it_is_surely_wrong(endpoint: str, severity: str) -> None:
+    assert found("endpoint-of-nobody", design({"networks": {"endpoint": endpoint}})).severity == severity
+
+
+@pytest.mark.parametrize(
+    "endpoint",
+    ["https://master-2.small.example:6443", "https://ip-10-20-2-11.eu-west-1.compute.internal:6443"],
+)
+def test_a_name_that_is_one_masters_own_is_an_endpoint_on_one_machine(endpoint: str) -> None:
+    finding = found("endpoint-is-one-machine", design({"networks": {"endpoint": endpoint}}))
+
+    assert finding.components == ("master-2",)
+
+
+def test_a_load_balancer_before_one_master_is_no_better_than_that_master() -> None:
+    balancer = {"api": {"address": "10.20.1.5", "targets": ["master-3"]}}
+    change = {"networks": {"endpoint": "https://10.20.1.5:6443"}, "load-balancers": balancer}
+
+    assert found("endpoint-is-one-machine", design(change)).components == ("master-3", "api")
+
+
+def test_ports_are_the_machines_own_affair_while_an_overlay_carries_all() -> None:
+    closed = {
+        "firewalls": {"around-masters": {"rules": [{"protocol": "udp", "ports": 51820, "sources": ["::/0"]}]}}
+    }
+
+    assert "node-ports-closed" not in grave(closed)
+    assert "node-ports-closed" in grave({"overlay": None, **closed})
+
+
+def test_two_private_sites_without_an_overlay_are_told_even_where_no_nat_is_stated() -> None:
+    private = {name: {"nat": False, "public-address": False} for name in ("master-1", "worker-1", "worker-2")}
+
+    finding = found("sites-cannot-meet", design({"overlay": None, "machines": private}))
+
+    assert finding.severity == "warning"
+    assert {"region", "hall", "master-1", "worker-1"} <= set(finding.components)
+
+
+def test_what_an_import_left_out_and_what_is_not_simulated_are_one_finding() -> None:
+    change = {
+        "applications": {"gitea": {"machines": ["worker-1"]}},
+        "load-balancers": {"api": {"targets": ["master-1", "master-2"]}},
+        "left-out": ["design.md:5: 'nas'"],
+    }
+
+    finding = found("not-judged", design(change))
+
+    assert (finding.severity, finding.components) == ("info", ("gitea", "api"))
+    assert "design.md:5: 'nas'" in finding.evidence
+
+
+def test_a_floating_tag_is_taken_for_its_newest_patch() -> None:
+    chain = {"role": "solana", "machines": ["worker-1"]}
+    old, new = (
+        {"workloads": {"solana": {**chain, "image": f"anzaxyz/agave:v{tag}"}}} for tag in ("4.1", "4.2")
+    )
+
+    assert "chain-client-too-old" in grave(old)
+    assert "chain-client-too-old" not in grave(new)
+
+
+def test_a_finding_is_plain_data() -> None:
+    finding = found("endpoint-of-nobody", design({"networks": {"endpoint": "https://localhost"}}))
+
+    assert json.loads(json.dumps(finding.as_json()))["components"] == ["master-1", "master-2", "master-3"]
+
+
+ASSUMABLE = {
+    "machines": {"address", "cores", "disks", "memory", "nat", "site", "zone"},
+    "links": {"bandwidth", "latency", "loss", "mtu"},
+    "workloads": {"cores", "memory", "storage"},
+    "sites": {"network", "place"},
+}
+"""What imports fill in where a design is silent."""
+
+
+BESIDE = {
+    "control-plane-without-vote",
+    "etcd-shares-its-disk",
+    "single-replica-local-disk",
+    "too-many-voters",
+}
+"""Rules whose examples have to say such a thing of a new machine or workload and do not argue from it."""
+
+
+def assumed(change: dict[str, Any]) -> dict[str, Any]:
+    """The same change, as if an import had assumed all that it can assume of it."""
+    found = dict(change)
+    for kind, fields in ASSUMABLE.items():
+        for name, part in change.get(kind, {}).items():
+            gaps = [
+                f"{field}: the design does not say; this is assumed"
+                for field in part or ()
+                if field in fields
+            ]
+            if gaps:
+                found[kind] = found[kind] | {name: part | {"gaps": gaps}}
+    return found
+
+
+ARGUED = [
+    (rule, severity)
+    for rule, example in examples().items()
+    for severity in ("error", "warning")
+    if severity in example and assumed(example[severity]) != example[severity] and rule not in BESIDE
+]
+
+
+@pytest.mark.parametrize(("rule", "severity"), ARGUED)
+def test_what_was_assumed_is_no_reproach(rule: str, severity: str) -> None:
+    """A template that names no places was told that one zone holds its quorum: the import had put it there."""
+    for finding in review(design(assumed(examples()[rule][severity]))):
+        if finding.rule == rule and finding.severity != "info":
+            assert "assumed" in finding.message or "specif" in finding.message
+
+
+def test_one_gap_may_stand_for_several_fields() -> None:
+    gap = "cores: the design gives no cores or memory; as elsewhere, with disks"
+    machine = Machine(name="m", role="worker", site="hall", gaps=(gap,))
+    assert [stated(machine, field) for field in ("cores", "memory", "disks")] == [False, False, True]
+
+
+def test_an_instance_type_tells_the_size_where_the_spec_does_not() -> None:
+    cluster = design()
+    micro = replace(cluster.machine("master-1"), instance_type="t3.micro", cores=0, memory=0.0)
+
+    assert found("below-talos-minimum", cluster.with_component(micro)).severity == "error"
+
+
+def test_an_etcd_that_kubernetes_takes_may_be_too_old_for_talos() -> None:
+    assert "etcd-too-old" not in grave({"versions": {"talos": "v1.13.9", "etcd": "3.5.21"}})
+    assert "etcd-too-old" in grave({"versions": {"talos": "v1.14.0", "etcd": "3.5.21"}})

@@ -1,0 +1,216 @@
+"""The design review: every rule with a design that it finds fault with and one that it does not."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from examples import design, examples
+
+from meshlab.importers import import_design
+from meshlab.model import Discovery, Distribution, Firewall, FirewallRule, Link, Machine, Topology
+from meshlab.model.spec import reference
+from meshlab.review import RULES, Finding, review, rule_id
+
+FIXED = (
+    "overlay-slash-24",
+    "asg-around-etcd",
+    "shared-fate-vault-etcd",
+    "single-replica-local-disk",
+    "etcd-edge-to-workers",
+    "nat-peers-cannot-meet",
+    "shamir-seal-needs-people",
+    "omni-kms-reboot",
+    "api-public",
+    "wireguard-port-closed",
+    "mtu-pod-overlay",
+)
+BY_ID = {rule_id(rule): rule for rule in RULES}
+EXAMPLES = examples()
+SEED = Path(__file__).parents[1] / "data" / "design.md"
+CLUSTER = reference()
+MASTERS = ("master-1", "master-2", "master-3")
+GRAVER = {"error": ("error",), "warning": ("error", "warning"), "info": ("error", "warning", "info")}
+
+
+def edit(name: str, **changes: Any) -> Topology:
+    return CLUSTER.with_component(replace(CLUSTER[name], **changes))
+
+
+def rules(*given: tuple[str, int, str]) -> Topology:
+    """The reference with these rules alone around the masters: protocol, port, source."""
+    made = tuple(FirewallRule(p, (port, port), (source,)) for p, port, source in given)  # type: ignore[arg-type]
+    return edit("control-plane-firewall", rules=made)
+
+
+def said(rule: str, topology: Topology, *severities: str) -> list[Finding]:
+    """What a rule finds, of these severities; of all where none is given."""
+    return [f for f in BY_ID[rule].look(topology) if not severities or f.severity in severities]
+
+
+def severity_of(rule: str) -> str:
+    """How grave the fault is that a rule's example has."""
+    (severity,) = set(EXAMPLES[rule]) - {"sound"}
+    return severity
+
+
+def test_every_rule_has_its_examples_and_a_public_source() -> None:
+    assert set(EXAMPLES) == set(BY_ID)
+    for rule in RULES:
+        assert rule.__doc__
+        assert rule.SOURCES
+        assert all(source.startswith("https://") for source in rule.SOURCES), rule_id(rule)
+
+
+@pytest.mark.parametrize("rule", sorted(BY_ID))
+def test_a_rule_finds_what_it_is_for(rule: str) -> None:
+    severity = severity_of(rule)
+    faulty = design(EXAMPLES[rule][severity])
+
+    found = said(rule, faulty, severity)
+
+    assert found
+    for finding in found:
+        assert finding.rule == rule
+        assert finding.components
+        assert all(name in faulty for name in finding.components)
+        assert all((finding.message, finding.why, finding.evidence, finding.fix))
+
+
+@pytest.mark.parametrize("rule", sorted(BY_ID))
+def test_a_rule_is_silent_where_all_is_well(rule: str) -> None:
+    sound = design(EXAMPLES[rule].get("sound"))
+
+    assert said(rule, sound, *GRAVER[severity_of(rule)]) == []
+
+
+def test_no_rule_has_a_word_against_the_small_design() -> None:
+    assert [f for f in review(design()) if f.severity != "info"] == []
+
+
+@pytest.mark.parametrize("rule", FIXED)
+def test_the_users_own_design_gets_a_word_on_each_of_the_eleven(rule: str) -> None:
+    assert rule in {finding.rule for finding in review(CLUSTER)}
+
+
+@pytest.mark.parametrize(
+    "rule", ["api-public", "wireguard-port-closed", "omni-kms-reboot", "nat-peers-cannot-meet"]
+)
+def test_what_holds_by_design_is_said_to_be_checked(rule: str) -> None:
+    (finding,) = [f for f in review(CLUSTER) if f.rule == rule]
+
+    assert finding.severity == "info"
+    assert finding.message.startswith("checked: ")
+    assert "unless" in finding.fix or "would" in finding.fix
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "api-public",
+        "wireguard-port-closed",
+        "omni-kms-reboot",
+        "nat-peers-cannot-meet",
+        "shamir-seal-needs-people",
+    ],
+)
+def test_what_the_drawing_leaves_open_is_a_warning(rule: str) -> None:
+    (finding,) = [f for f in review(import_design(SEED).topology) if f.rule == rule]
+
+    assert finding.severity == "warning"
+    assert "specif" in finding.message
+
+
+@pytest.mark.parametrize("rule", FIXED)
+def test_the_imported_drawing_gets_a_word_on_each_of_the_eleven(rule: str) -> None:
+    assert rule in {finding.rule for finding in review(import_design(SEED).topology)}
+
+
+def test_wireguard_on_tcp_is_called_by_its_name() -> None:
+    (finding,) = said("wireguard-port-closed", rules(("tcp", 51820, "0.0.0.0/0")))
+
+    assert finding.severity == "error"
+    assert "TCP" in finding.message
+
+
+def test_wireguard_for_a_known_range_only_is_not_enough_for_peers_behind_nat() -> None:
+    (finding,) = said("wireguard-port-closed", rules(("udp", 51820, "10.40.0.0/24")))
+
+    assert finding.severity == "warning"
+    assert "worker-1" in finding.components
+
+
+def test_a_port_range_that_holds_6443_is_seen() -> None:
+    wall = CLUSTER["control-plane-firewall"]
+    assert isinstance(wall, Firewall)
+    wide = FirewallRule("tcp", (1, 65535), ("0.0.0.0/0",))
+
+    found = review(CLUSTER.with_component(replace(wall, rules=(*wall.rules, wide))))
+
+    assert {"api-public", "talos-api-public", "etcd-ports-public"} <= {
+        f.rule for f in found if f.severity != "info"
+    }
+
+
+def test_three_voters_over_the_ocean_break_the_ten_round_trips_rule() -> None:
+    far = Link(name="us-east-1--dc-1", a="us-east-1", b="dc-1", latency=Distribution.lognormal(0.08, 0.2))
+    ocean = CLUSTER.with_component(far).with_component(
+        replace(CLUSTER.raft_group("etcd"), voters=("master-1", "master-2", "worker-1"))
+    )
+
+    (finding,) = said("etcd-over-slow-link", ocean)
+
+    assert finding.severity == "error"
+    assert "us-east-1--dc-1" in finding.components
+
+
+def test_a_peer_without_any_public_address_cannot_be_met_from_behind_nat() -> None:
+    (finding,) = said("nat-peers-cannot-meet", edit("master-2", public_address=False))
+
+    assert finding.severity == "warning"
+    assert "master-2" in finding.components
+
+
+def test_the_order_is_gravest_first_and_the_same_every_time() -> None:
+    order = [f.severity for f in review(CLUSTER)]
+
+    assert order == sorted(order, key=["error", "warning", "info"].index)
+    assert review(CLUSTER) == review(reference())
+
+
+def test_the_json_form_has_the_fields_that_scripts_read() -> None:
+    for finding in review(CLUSTER):
+        again = json.loads(json.dumps(finding.as_json()))
+        assert set(again) == {"rule", "severity", "components", "message", "fix", "why", "evidence"}
+        assert isinstance(again["components"], list)
+
+
+def test_every_component_that_is_named_is_there() -> None:
+    for finding in review(CLUSTER):
+        assert all(name in CLUSTER for name in finding.components), finding.rule
+
+
+@pytest.mark.parametrize("gone", [c.name for c in CLUSTER if not isinstance(c, Machine)] + list(MASTERS))
+def test_the_review_copes_with_any_part_missing(gone: str) -> None:
+    assert isinstance(review(CLUSTER.without(gone)), tuple)
+
+
+def test_discovery_in_omni_is_told_to_give_no_help_with_nat() -> None:
+    (finding,) = said(
+        "discovery-embedded", CLUSTER.with_component(Discovery(name="discovery", within="omni"))
+    )
+
+    assert "NAT" in finding.why
+
+
+def test_an_nlb_of_which_nothing_is_said_may_keep_the_clients_address() -> None:
+    def found(technology: str) -> list[Finding]:
+        balancer = {"technology": technology, "targets": list(MASTERS)}
+        return said("load-balancer-hairpin", design({"load-balancers": {"api": balancer}}))
+
+    (doubt,) = found("aws-nlb")
+    assert "may get" in doubt.message
+    assert not found("haproxy")

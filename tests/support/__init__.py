@@ -1,0 +1,1 @@
+"""Helpers shared by tests. Start with `needs` (skips), `clock` (deadlines) and `isolation`."""

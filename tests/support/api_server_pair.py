@@ -1,0 +1,45 @@
+"""Helpers that test_oracle.py shares with other tests."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from fakes.kubelab import Lab
+from meshlab.emulate.kubernetes.upstream.server import ApiServerProcess, EtcdAccess
+from meshlab.emulate.kubernetes.upstream.static_pod import StaticPod
+from meshlab.emulate.processes.processes import ProcessTable
+
+
+@pytest.fixture(scope="module")
+def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Lab, Lab]]:
+    """Our server, and a lab whose kubeconfig leads to the real one; both without nodes."""
+    with (
+        Lab(tmp_path_factory.mktemp("ours") / "c", nodes=()) as ours,
+        Lab(tmp_path_factory.mktemp("real") / "c", nodes=()) as real,
+    ):
+        processes = real.run(_table(real.folder))
+        ours.stop_managers()
+        real.stop_managers()
+        real.run(real.servers.pop().stop())
+        pod = StaticPod(processes, "kube-apiserver", real.folder / "kube-apiserver")
+        process = ApiServerProcess(EtcdAccess(real.etcd_url), real.authority.serving(), pod)
+        real.run(process.start())
+        try:
+            real.run(process.wait_ready(), 70.0)
+            real.servers.append(process)  # type: ignore[arg-type]
+            (real.folder / "kubeconfig.json").write_text(json.dumps(real.kubeconfig()))
+            for lab in (ours, real):
+                for name in ("default", "kube-public"):
+                    lab.try_kubectl("create", "serviceaccount", "default", "-n", name)
+            yield ours, real
+        finally:
+            real.servers.clear()
+            real.run(process.stop())
+
+
+async def _table(folder: Path) -> ProcessTable:
+    return ProcessTable(folder / "state")

@@ -1,0 +1,170 @@
+"""Helpers that test_steps_aws.py shares with other tests."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from fakes.awslab import Loop
+from meshlab.emulate.aws.cloud import AwsCloud
+from meshlab.emulate.aws.moto.backend import MotoBackend
+from meshlab.emulate.aws.settings import INSTANT, AwsSettings
+from meshlab.live.aws.session import AwsSession
+from meshlab.live.aws.sweep import find_by_tag
+from meshlab.live.target import Patience, Target
+from meshlab.model import Topology
+from meshlab.once import Once
+from meshlab.provision.compare import compare
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.plan import Plan, Purpose
+from meshlab.provision.plan.step import Step
+from meshlab.provision.run.executor import Executor
+from meshlab.provision.state.connections import Connections
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.lease import Lease
+from meshlab.provision.state.ownership import Ownership
+from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.secret_store import Strongbox
+from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems.aws.calls import TAG
+from meshlab.provision.systems.aws.steps import aws_gone, aws_removal, aws_steps
+from meshlab.provision.systems.context import Context
+from support.clock import PATIENCE_S, until
+
+
+@dataclass
+class Account:
+    """An emulated account, and a target that points at it."""
+
+    cloud: AwsCloud
+    target: Target
+
+    def plan(self, cluster: Topology, purpose: Purpose = "bring-up", only: str = "", **more: Any) -> Plan:
+        """Gives the part of a plan that is on AWS; or ``only`` one step of it, with those before."""
+        plan = Plan(
+            "test", purpose, "hybrid", "embedded", "direct", steps(cluster, self.target, purpose), **more
+        )
+        wanted = {only, *plan.ancestors(only)} if only else {step.id for step in plan}
+        return replace(plan, steps=tuple(step for step in plan if step.id in wanted))
+
+    @property
+    def said(self) -> str:
+        """How the last run ended, in its words."""
+        with Journal(self.workspace.journal) as journal:
+            return journal.runs()[-1].text
+
+    def allow_stale_reads(self, seconds: float = Patience.short().read_lag) -> None:
+        """Make the target outwait the stale reads of injected faults."""
+        self.target = replace(self.target, patience=replace(self.target.patience, read_lag=seconds))
+
+    def carry(self, plan: Plan) -> Outcome:
+        with self.at_work() as (journal, context):
+            if journal.run(plan.run) is None:
+                journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
+                self.workspace.run(plan.run).path.mkdir(parents=True, exist_ok=True)
+                plan.save(self.workspace.run(plan.run).plan)
+            return Executor(plan, context, journal).run()
+
+    def compared(self, plan: Plan) -> Plan:
+        with self.at_work() as (journal, context):
+            return compare(plan, context, journal)
+
+    @contextmanager
+    def at_work(self) -> Iterator[tuple[Journal, Context]]:
+        """What the one runner of the cluster has."""
+        with (
+            Lease(self.workspace) as journal,
+            Connections(self.target, "hybrid", self.strongbox) as connections,
+        ):
+            yield journal, Context(self.target, "hybrid", self.strongbox, connections, journal)
+
+    @property
+    def workspace(self) -> Workspace:
+        return Workspace.of(self.target, "hybrid")
+
+    @property
+    def strongbox(self) -> Strongbox:
+        return Strongbox(self.workspace.strongbox, self.workspace.strongbox_key)
+
+    @property
+    def owner_id(self) -> str:
+        return Ownership(self.strongbox, None).owner_id()
+
+    def connections(self) -> Connections:
+        """Connections for a test's own calls, after the read lag unless the test controls the clock."""
+        if self.cloud._clock is time.monotonic:
+            seen = self.cloud._visibility
+            until(lambda: not any(map(seen.hidden, tuple(seen._from))), "the end of the read lag")
+        return Connections(self.target, "hybrid", self.strongbox)
+
+    def ours(self, kind: str) -> list[Any]:
+        """What there is, once the cloud shows all that was made."""
+        with self.looking() as aws:
+            return find_by_tag(aws, kind, {TAG: "hybrid"})
+
+    @contextmanager
+    def looking(self) -> Iterator[AwsSession]:
+        """A session, once the cloud shows all that was made."""
+        seen = self.cloud._visibility
+        until(lambda: not any(map(seen.hidden, tuple(seen._from))), "the cloud to show what was made")
+        with self.connections() as connections:
+            yield connections.aws
+
+
+def steps(cluster: Topology, target: Target, purpose: Purpose) -> tuple[Step, ...]:
+    """Gives the steps on AWS of a bring-up, or of a destroy with its proof."""
+    draft = Draft(cluster, target)
+    for add in (aws_steps,) if purpose == "bring-up" else (aws_removal, aws_gone):
+        add(draft)
+    return tuple(draft.steps)
+
+
+@contextmanager
+def opened_account(
+    folder: Path, loop: Loop, moto: MotoBackend, clock: Callable[[], float] = time.monotonic, **settings: Any
+) -> Iterator[Account]:
+    """Start an empty account whose target waits only a little longer than its reads lag."""
+    loop.run(moto.reset())
+    ids = {"us-east-1a": "use1-az1", "us-east-1b": "use1-az2", "us-east-1c": "use1-az6"}
+    cloud = AwsCloud(AwsSettings(zone_ids=ids, **settings), backend=moto, state_dir=folder, clock=clock)
+    loop.run(cloud.start())
+    (folder / "state").mkdir()
+    cloud.credentials.save(folder / "state")
+    lag = 0.01 if cloud.settings.timings == INSTANT else 1.0
+    # A reply is lost where a test says so, and only there.
+    patience = replace(Patience.short(), call=PATIENCE_S, read_lag=lag, poll=0.1)
+    clients, create = Once(), AwsSession._new_client
+
+    def shared(session: AwsSession, *which: Any) -> Any:
+        """Creating boto3 clients for every run would take a quarter of the time."""
+        key = session._credentials.access_key if session._credentials else session
+        same = (key, session.region, session.endpoint_url, session._attempts, *which)
+        return clients.asked(same, lambda: create(session, *which))
+
+    try:
+        with patch.object(AwsSession, "_new_client", shared):
+            yield Account(
+                cloud, Target.for_loopback(folder / "state", aws_endpoint=cloud.endpoint, patience=patience)
+            )
+    finally:
+        loop.run(cloud.stop())
+
+
+@pytest.fixture
+def account(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
+    with opened_account(tmp_path, loop, moto) as opened:
+        yield opened
+
+
+@pytest.fixture
+def instant(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
+    """An account without delays, for tests that are not about timing."""
+    with opened_account(tmp_path, loop, moto, timings=INSTANT) as opened:
+        yield opened

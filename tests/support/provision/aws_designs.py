@@ -1,0 +1,39 @@
+"""Helpers that test_rights.py shares with other tests."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from meshlab.model import Topology
+from support.provision.aws_records import kept_in
+
+
+def whole(cluster: Topology) -> Topology:
+    """Gives the cluster with all that a spec can ask of AWS."""
+    return kept_in(
+        cluster.with_component(
+            replace(cluster.workload("vault-server"), seal="awskms", image="openbao/openbao:2.6.2")
+        )
+    )
+
+
+def grouped(cluster: Topology) -> Topology:
+    """Return the cluster with its Auto Scaling groups provisioned."""
+    return cluster.with_component(replace(cluster["control-plane"], provision=True))
+
+
+def without(document: dict[str, Any], name: str) -> dict[str, Any]:
+    return {**document, "Statement": [one for one in document["Statement"] if one["Sid"] != name]}
+
+
+def organisation(action: str, **condition: Any) -> list[dict[str, Any]]:
+    """Gives service control policies that deny one thing."""
+    return [
+        {"Effect": "Allow", "Action": "*", "Resource": "*"},
+        {"Effect": "Deny", "Action": action, "Resource": "*", **condition},
+    ]
+
+
+def in_region(name: str) -> dict[str, Any]:
+    return {"StringEquals": {"aws:RequestedRegion": name}}

@@ -1,0 +1,29 @@
+"""Helpers that test_crash.py shares with other tests."""
+
+from __future__ import annotations
+
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.run.attach import Attached, start_or_attach
+from meshlab.provision.state.approval import approve, phrase
+from meshlab.provision.state.journal import Journal
+from meshlab.provision.state.workspace import Workspace
+
+BOUNDARIES = (
+    "before-intent",
+    "after-intent",
+    "inside-effect",
+    "after-effect",
+    "before-result",
+    "after-result",
+)
+
+
+def start(plan: Plan, cluster: Topology, target: Target, runner: tuple[str, str]) -> Attached:
+    with Journal(Workspace.of(target, plan.cluster).journal) as journal:
+        approval = approve(plan, phrase(plan), journal)
+    return start_or_attach(plan, cluster, target, approval, runner=runner)
+
+
+STEPS = ("vpc", "gateway", "instance", "bootstrap")

@@ -1,0 +1,14 @@
+"""Helpers that test_steps_omni.py shares with other tests."""
+
+from __future__ import annotations
+
+NO_MACHINES = """
+kind: Cluster
+name: hybrid
+kubernetes: {version: v1.36.3}
+talos: {version: v1.13.9}
+---
+kind: ControlPlane
+---
+kind: Workers
+"""

@@ -1,0 +1,221 @@
+"""Three real servers, of OpenBao or of HashiCorp, as the pods of a Vault: for steps without a cluster."""
+
+from __future__ import annotations
+
+import shutil
+import signal
+import ssl
+import subprocess
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from meshlab.emulate.network.ports import free_port
+from meshlab.emulate.processes.binaries import MissingBinary, find
+from meshlab.live.secret import Secret
+from meshlab.live.talos import pki
+from meshlab.live.vault import InitKeys, VaultClient, VaultError
+from meshlab.provision.manifests.keeper import AUDIT_FILE
+from support import clock, needs
+
+SERVERS = ("bao", pytest.param("vault", marks=pytest.mark.vendor))
+"""What a test that runs on real servers is given: each judges it."""
+IMAGES = {"bao": "openbao/openbao:2.7.2", "vault": "hashicorp/vault:2.0.4"}
+_CONFIG = """
+disable_mlock = true
+api_addr = "https://127.0.0.1:{port}"
+cluster_addr = "https://127.0.0.1:{cluster_port}"
+listener "tcp" {{
+  address = "127.0.0.1:{port}"
+  cluster_address = "127.0.0.1:{cluster_port}"
+  tls_cert_file = "{folder}/tls.crt"
+  tls_key_file = "{folder}/tls.key"
+}}
+storage "raft" {{
+  path = "{data}"
+  node_id = "vault-{number}"
+  performance_multiplier = 1
+  {joins}
+}}
+"""
+_AUDIT = 'audit "file" "stdout" {\n  options {\n    file_path = "stdout"\n  }\n}\n'
+_AUDIT += f'audit "file" "file" {{\n  options {{\n    file_path = "{AUDIT_FILE}"\n  }}\n}}\n'
+
+
+def program(server: str) -> Path:
+    """Gives ``bao`` or ``vault``; skips the test where it is not here."""
+    try:
+        return find(server)
+    except MissingBinary as error:
+        if server == "bao":
+            needs.skip("OpenBao", str(error))
+        needs.skip("HashiCorp Vault")
+
+
+@dataclass
+class VaultSite:
+    """Three servers, `vault-0` to `vault-2`, and how to make clients of them."""
+
+    folder: Path
+    server: str
+    ports: list[int] = field(default_factory=lambda: [free_port() for _ in range(3)])
+    processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
+    authority: pki.CertificateAndKey = field(
+        default_factory=lambda: pki.new_authority("ecdsa", organization="vault")
+    )
+
+    def start(self) -> None:
+        self.bring(
+            pki.issue(
+                self.authority,
+                usage="both",
+                common_name="vault",
+                addresses=["127.0.0.1"],
+                names=["localhost", "vault"],
+            )
+        )
+        (self.folder / "ca.crt").write_text(self.authority.certificate)
+        cluster_ports = [free_port() for _ in range(3)]
+        for number in range(3):
+            joins = "\n".join(
+                f'retry_join {{\n leader_api_addr = "https://127.0.0.1:{port}"\n'
+                f' leader_ca_cert_file = "{self.folder}/ca.crt"\n}}'
+                for other, port in enumerate(self.ports)
+                if other != number
+            )
+            data = self.folder / f"data-{number}"
+            data.mkdir()
+            text = _CONFIG.format(
+                port=self.ports[number],
+                cluster_port=cluster_ports[number],
+                folder=self.folder,
+                data=data,
+                number=number,
+                joins=joins,
+            )
+            (self.folder / f"{number}.hcl").write_text(text + (_AUDIT if self.server == "bao" else ""))
+            self.processes.append(self._run(number))
+
+    def bring(self, pair: pki.CertificateAndKey) -> None:
+        """Puts a certificate where all servers read theirs, as the kubelet does with a Secret."""
+        (self.folder / "tls.crt").write_text(pair.certificate)
+        (self.folder / "tls.key").write_text(pair.key.reveal())
+
+    def _run(self, number: int) -> subprocess.Popen[bytes]:
+        with (self.folder / f"{number}.log").open("ab") as log:
+            argv = [str(program(self.server)), "server", f"-config={self.folder}/{number}.hcl"]
+            return subprocess.Popen(argv, stdout=log, stderr=log, cwd=self.pod(number))
+
+    def pod(self, number: int) -> Path:
+        """Gives the folder in which a server works, with what a pod has mounted there."""
+        folder = self.folder / f"pod-{number}"
+        if not folder.exists():
+            for name in ("audit", "snapshots"):
+                (folder / name).mkdir(parents=True)
+            (folder / "tls").symlink_to(self.folder)
+        return folder
+
+    def restart(self, number: int) -> None:
+        """Ends a server and starts it again on its data: it comes back sealed."""
+        self.processes[number].kill()
+        self.processes[number].wait()
+        self.processes[number] = self._run(number)
+
+    def empty(self, numbers: Sequence[int] = (0, 1, 2)) -> None:
+        """Ends servers and starts them with empty disks."""
+        for number in numbers:
+            self.processes[number].kill()
+            self.processes[number].wait()
+        for number in numbers:
+            shutil.rmtree(self.folder / f"data-{number}")
+            (self.folder / f"data-{number}").mkdir()
+            self.processes[number] = self._run(number)
+
+    def hang_up(self, number: int) -> None:
+        """Sends a server the signal on which it reads its certificate anew."""
+        self.processes[number].send_signal(signal.SIGHUP)
+
+    def end(self) -> None:
+        for process in self.processes:
+            process.kill()
+            process.wait()
+
+    @property
+    def tls(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cadata=self.authority.certificate)
+
+    def client(self, number: int, token: Secret[str] | None = None) -> VaultClient:
+        url = f"https://127.0.0.1:{self.ports[number]}"
+        return VaultClient(url, name=f"vault-{number}", token=token, tls=self.tls, timeout_s=60.0)
+
+    def found(self, keep: Callable[[Secret[bytes]], None], shares: int = 3, threshold: int = 2) -> InitKeys:
+        """Initialises the first server, and waits until all three are unsealed voters."""
+        with self.client(0) as client:
+            until(lambda: client.health().code == 501)
+            keys = client.initialize(keep, shares=shares, threshold=threshold)
+        for number in range(3):
+            with self.client(number) as client:
+                until(lambda client=client: _unsealed(client, keys))
+        with self.client(0, keys.root_token) as client:
+            client.configure_autopilot(server_stabilization_time="1s", min_quorum=3)
+            until(lambda: len(client.autopilot().voters) == 3)
+        return keys
+
+    def whole(self, token: Secret[str]) -> None:
+        """Waits until all three vote: before that, the loss of one may be the loss of the quorum."""
+
+        def vote() -> bool:
+            leads = [n for n in range(3) if self.client(n).health().active]
+            return bool(leads) and len(self.client(leads[0], token).autopilot().voters) == 3
+
+        until(vote)
+
+    @property
+    def connections(self) -> Any:
+        """The servers as the steps reach them: by the names of their pods."""
+
+        @contextmanager
+        def vault(pod: str, token: Secret[str] | None = None) -> Iterator[VaultClient]:
+            with self.client(int(pod[-1]), token) as client:
+                yield client
+
+        return SimpleNamespace(
+            vault=vault, one_look=nullcontext, kubernetes=SimpleNamespace(list=lambda *_: [])
+        )
+
+
+@contextmanager
+def vault_site(folder: Path, server: str) -> Iterator[VaultSite]:
+    """Gives three servers that run, not initialised; skips the test where there is no program for them."""
+    site = VaultSite(folder, server)
+    try:
+        site.start()
+        yield site
+    finally:
+        site.end()
+
+
+def _unsealed(client: VaultClient, keys: InitKeys) -> bool:
+    try:
+        return client.unseal(keys.unseal_keys) or not client.health().sealed
+    except VaultError as error:
+        assert error.kind in ("not-initialised", "invalid", "failed", "sealed"), error
+        return False
+
+
+def until(holds: Callable[[], bool]) -> None:
+    """Waits for a state of a server; one that does not answer yet is asked again."""
+
+    def answered() -> bool:
+        try:
+            return holds()
+        except VaultError as error:
+            assert error.kind != "denied", error
+            return False
+
+    clock.until(answered, "a state of Vault", pause_s=0.1)
