@@ -15,7 +15,9 @@ from scipy.sparse.csgraph import floyd_warshall
 
 from meshlab.planning.latency.all_pairs import all_pairs
 
-MACHINES, SMALL, REPEATS = 1_000, 60, 7
+MACHINES = 1_000
+SMALL = 60
+REPEATS = 7
 
 
 def mesh(count: int) -> np.ndarray:

@@ -36,7 +36,8 @@ from meshlab.model.spec import reference
 
 DATA = Path(__file__).parents[2] / "shared" / "data" / "aralia"
 ERRATA = {"das9204": 2.16942e-11}  # three engines agree; the published table has another number
-REFERENCE_RUNS, PROCESS_RUNS = 7, 3
+REFERENCE_RUNS = 7
+PROCESS_RUNS = 3
 SMALL = ("chinese", "isp9606")
 TREES = "Aralia fault trees"
 
@@ -55,7 +56,8 @@ def published() -> dict[str, tuple[int | None, float | None]]:
 
 
 def timed(work: Callable[[], Any]) -> tuple[Any, float, float]:
-    wall, processor = time.perf_counter(), time.process_time()
+    wall = time.perf_counter()
+    processor = time.process_time()
     answer = work()
     return answer, time.perf_counter() - wall, time.process_time() - processor
 
@@ -191,7 +193,8 @@ def as_processes(models: Sequence[str], timeout: float) -> Row:
     """Gives the row of whole commands: one of ours for all the models, one of SCRAM for each; best of three."""
     files = [str(DATA / f"{model}.xml") for model in models]
     command = [sys.executable, "-m", "meshlab", "availability", "--json", "--open-psa", *files]
-    ours_s, theirs_s = [], []
+    ours_s = []
+    theirs_s = []
     for _ in range(PROCESS_RUNS):
         output, _, processor = child(command, timeout)
         if output is None:
@@ -271,7 +274,8 @@ def measure(asked: argparse.Namespace) -> list[Document]:
         row = as_processes(asked.models or SMALL, asked.timeout)
         return [{"benchmark": "availability-processes", "rows": [row]}]
     availability(reference())
-    trees, found = aralia(asked), cluster()
+    trees = aralia(asked)
+    found = cluster()
     document = {"benchmark": "availability", **trees, "reference_cluster": found}
     return [document | {"rows": rows(trees, found)}]
 

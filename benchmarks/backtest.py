@@ -31,12 +31,14 @@ Case = tuple[Values, Values, float]
 def synthetic(kind: str, rng: np.random.Generator) -> Case:
     """Return 60 days of hourly samples."""
     days = np.arange(60 * 24 + 1) / 24
-    slope, window = rng.uniform(0, 1.5) * (kind != "threshold-sawtooth"), 1.0
+    slope = rng.uniform(0, 1.5) * (kind != "threshold-sawtooth")
+    window = 1.0
     values = 100 + slope * days + rng.normal(0, rng.uniform(0.1, 1), len(days))
     if kind in ("daily", "weekly", "gaps"):
         values += rng.uniform(5, 25) * np.sin(2 * np.pi * (days + rng.random()))
     if kind == "weekly":
-        values, window = values - rng.uniform(10, 30) * ((days + rng.uniform(0, 7)) % 7 < 2), 7.0
+        values = values - rng.uniform(10, 30) * ((days + rng.uniform(0, 7)) % 7 < 2)
+        window = 7.0
     if kind == "drifting":
         values += np.cumsum(rng.normal(0, 0.3, len(days)))
     if kind == "step":
@@ -69,10 +71,12 @@ def forecasts(days: Values, values: Values, cycle: float) -> Iterator[list[float
     history = min(30.0, round(days[-1]) // 2)
     for origin in np.arange(history, days[-1] - history + 0.51, history):
         past = (days >= origin - history) & (days <= origin)
-        t, y = days[past], values[past]
+        t = days[past]
+        y = values[past]
         if not len(t) or not (trend := fit_trend(t * DAY, y)).fitted:
             continue
-        window, ago = cycle or trend.window_days, np.floor(t[-1] - t)
+        window = cycle or trend.window_days
+        ago = np.floor(t[-1] - t)
         whole = np.unique(ago[ago < history])
         lines = np.polyfit(t, y, 1), np.polyfit(t[-1] - whole, [y[ago == k].max() for k in whole], 1)
         for end in (origin + history // 2, origin + history):
@@ -108,10 +112,8 @@ def speed(days: int) -> Row:
     """Time one fit of hourly samples, beside least squares."""
     times = np.arange(days * 24) * 3_600.0
     values = times / DAY + np.random.default_rng(0).normal(100, 1, len(times))
-    ours, theirs = (
-        best(lambda: fit_trend(times, values), 5)[0],
-        best(lambda: np.polyfit(times, values, 1), 5)[0],
-    )
+    ours = best(lambda: fit_trend(times, values), 5)[0]
+    theirs = best(lambda: np.polyfit(times, values, 1), 5)[0]
     return Row(f"trend fit, {days} days", ours, theirs, "s", note="numpy.polyfit")
 
 

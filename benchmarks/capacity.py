@@ -23,8 +23,11 @@ from meshlab.planning.reference_date import today
 from meshlab.planning.tables import SCALE, Key, growth
 from meshlab.planning.tables import Row as Figure
 
-WORLDS, TWIN_WORLDS, REPEATS = 200_000, 5_000, 5
-SMALL, TWIN_SMALL = 2_000, 500
+WORLDS = 200_000
+TWIN_WORLDS = 5_000
+REPEATS = 5
+SMALL = 2_000
+TWIN_SMALL = 500
 AGREE = {False: 0.06, True: 0.25}
 """How far medians may be apart: the widest has a standard error of 1.5 % in 5,000 worlds, of 5 % in 500."""
 
@@ -51,9 +54,11 @@ def one_world(cluster: Topology, rng: np.random.Generator, table: Mapping[Key, F
     chains = [w for w in cluster.workloads if not w.group]
     kinds = {w.name: kind_of(w, cluster) for w in cluster.workloads}
     for w in chains:
-        machine, kind = cluster.machine(w.machines[0]), kinds[w.name]
+        machine = cluster.machine(w.machines[0])
+        kind = kinds[w.name]
         nvme = max(machine.disks, key=lambda disk: disk.size)
-        traffic, reserved = of(kind, "traffic"), 534 * 2.0**20
+        traffic = of(kind, "traffic")
+        reserved = 534 * 2.0**20
         claim(f"{machine.name} disk space", stored(kind), of(kind, "growth"), data_disk(machine))
         claim(f"{machine.name} endurance of {nvme.name}", 0.0, of(kind, "writes"), nvme.endurance)
         more = traffic * of(kind, "traffic-growth")
@@ -72,7 +77,8 @@ def one_world(cluster: Topology, rng: np.random.Generator, table: Mapping[Key, F
 
 def measure(small: bool) -> list[Document]:
     worlds, twin_worlds = (SMALL, TWIN_SMALL) if small else (WORLDS, TWIN_WORLDS)
-    cluster, table = reference(), growth()
+    cluster = reference()
+    table = growth()
     forecast(cluster, samples=1_000)
     cpu, wall, ours = best(lambda: forecast(cluster, samples=worlds), REPEATS)
 

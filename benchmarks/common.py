@@ -46,9 +46,12 @@ class Row:
 
 def best(work: Callable[[], Any], runs: int) -> tuple[float, float, Any]:
     """Gives the least CPU and wall seconds of several runs, and the last result."""
-    cpu, wall, result = [], [], None
+    cpu = []
+    wall = []
+    result = None
     for _ in range(runs):
-        start, began = time.process_time(), time.perf_counter()
+        start = time.process_time()
+        began = time.perf_counter()
         result = work()
         cpu.append(time.process_time() - start)
         wall.append(time.perf_counter() - began)

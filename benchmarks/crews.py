@@ -21,16 +21,21 @@ from meshlab.availability.trees.circuit import Circuit
 from meshlab.availability.trees.formula import Works, all_of, any_of, at_least, failure
 from meshlab.model import Distribution, Reliability
 
-STORM, STORM_S = (0.9979378910, 0.9979378912), 1144.0
-SEEDS, SMALL_SEEDS, WANTED = 100, 20, 93
+STORM = (0.9979378910, 0.9979378912)
+STORM_S = 1144.0
+SEEDS = 100
+SMALL_SEEDS = 20
+WANTED = 93
 HISTORIES, BEGIN, END = 512, 200.0, 1200.0  # hours; by then nothing is left of "all well"
 
 
 def cluster(n: int) -> tuple[Circuit, dict[str, Reliability], Crews]:
     """Gives "premium is not there", how its parts fail (by the hour), and the crew."""
     left, right = ([f"{side}-{i}" for i in range(n)] for side in ("left", "right"))
-    at_left, at_right = tuple(map(Works, left)), tuple(map(Works, right))
-    switches, backbone = (Works("left-switch"), Works("right-switch")), Works("backbone")
+    at_left = tuple(map(Works, left))
+    at_right = tuple(map(Works, right))
+    switches = (Works("left-switch"), Works("right-switch"))
+    backbone = Works("backbone")
     premium = any_of(
         [
             all_of([at_least(n, at_left), switches[0]]),

@@ -19,8 +19,12 @@ from numpy.typing import NDArray
 from meshlab.simulate.kernels.agenda import agenda, queue_of_one_server, timers
 
 ROUNDS = 1024
-COUNTS, EVENTS, CUSTOMERS = (10, 100, 1000, 10_000), 200_000, 50_000
-SMALL_COUNTS, SMALL_EVENTS, SMALL_CUSTOMERS = (10,), 2_000, 500
+COUNTS = (10, 100, 1000, 10_000)
+EVENTS = 200_000
+CUSTOMERS = 50_000
+SMALL_COUNTS = (10,)
+SMALL_EVENTS = 2_000
+SMALL_CUSTOMERS = 500
 Floats = NDArray[np.float64]
 
 
@@ -45,7 +49,8 @@ def simpy_timers(gaps: Floats, until: float) -> tuple[float, int, float]:
 
 
 def our_timers(gaps: Floats, until: float) -> tuple[float, int, float]:
-    queue, turn = agenda(len(gaps) + 1), np.zeros(len(gaps), np.int64)
+    queue = agenda(len(gaps) + 1)
+    turn = np.zeros(len(gaps), np.int64)
     start = time.process_time()
     ended, total = timers(queue, gaps, turn, until)
     return time.process_time() - start, ended, total
@@ -76,7 +81,8 @@ def simpy_server(between: Floats, service: Floats) -> tuple[float, Floats]:
 
 
 def our_server(between: Floats, service: Floats) -> tuple[float, Floats]:
-    came, waits = np.empty(len(between)), np.empty(len(between))
+    came = np.empty(len(between))
+    waits = np.empty(len(between))
     queue = agenda(4)
     start = time.process_time()
     queue_of_one_server(queue, between, service, came, waits)
@@ -102,7 +108,8 @@ def compare_timers(count: int, events: int) -> dict[str, float]:
 
 def compare_servers(customers: int) -> dict[str, float]:
     rng = np.random.default_rng(2)
-    between, service = rng.exponential(1.0, customers), rng.exponential(0.7, customers)
+    between = rng.exponential(1.0, customers)
+    service = rng.exponential(0.7, customers)
     theirs = [simpy_server(between, service) for _ in range(3)]
     ours = [our_server(between, service) for _ in range(5)]
     if not np.allclose(theirs[0][1], ours[0][1], rtol=0, atol=1e-6):
@@ -118,7 +125,8 @@ def compare_servers(customers: int) -> dict[str, float]:
 
 
 def row(name: str, found: dict[str, float]) -> Row:
-    ours, theirs = found["meshlab_M_per_s"], found["simpy_M_per_s"]
+    ours = found["meshlab_M_per_s"]
+    theirs = found["simpy_M_per_s"]
     return Row(name, ours, theirs, "million/s", note="SimPy; target 20 times")
 
 

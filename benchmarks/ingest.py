@@ -28,7 +28,8 @@ from common import Document, Row, best, options, said
 from meshlab.incident.store.ingest import Ingested, ingest
 
 RUNS = 2
-LINES, SMALL_LINES = 4_000_000, 6_000
+LINES = 4_000_000
+SMALL_LINES = 6_000
 MILLION = 1_000_000
 
 
@@ -116,7 +117,8 @@ def on_more_cores(what: str, read: Callable[[], object]) -> Row:
     """Gives the seconds on the wall on all cores, beside those on one."""
     if not hasattr(os, "sched_setaffinity"):
         return Row(what, None, None, "s", note="missing: a system that keeps a process to one core")
-    every, times = os.sched_getaffinity(0), []
+    every = os.sched_getaffinity(0)
+    times = []
     for allowed in ({min(every)}, every):
         os.sched_setaffinity(0, allowed)
         times.append(min(timeit.repeat(read, "gc.enable()", number=1, repeat=RUNS)))
@@ -125,7 +127,8 @@ def on_more_cores(what: str, read: Callable[[], object]) -> Row:
 
 def measure(small: bool) -> list[Document]:
     each = (SMALL_LINES if small else LINES) // (len(LOGS) + 1)
-    rows, understood = [], 0
+    rows = []
+    understood = 0
     with tempfile.TemporaryDirectory() as place:
         folder = Path(place)
         logs = written(folder, each)

@@ -17,8 +17,10 @@ import numpy as np
 from common import Document, Row, best, options, said
 from kernels.mesh import Mesh
 
-MACHINES, SITES = 10_000, 40
-SMALL_MACHINES, SMALL_SITES = 300, 16
+MACHINES = 10_000
+SITES = 40
+SMALL_MACHINES = 300
+SMALL_SITES = 16
 REPEATS = 5
 
 

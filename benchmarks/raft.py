@@ -39,7 +39,8 @@ def heartbeats(members: int, horizon: float) -> tuple[float, int]:
     bound, arrays = front._arrays(group)
     plain = front._settings(group, bound, horizon=horizon, mark=1e18, early=False)._replace(skip=False)
     keys = front._keys(1, 0, 1)
-    times, counts = np.zeros((1, 2)), np.zeros((1, 8), np.int64)
+    times = np.zeros((1, 2))
+    counts = np.zeros((1, 8), np.int64)
     state = front._group(arrays, [], room=1)
     took = seconds(lambda: raft.replicates(state, plain, keys, times, counts))
     return took, int(counts[0, 4])
@@ -74,7 +75,8 @@ def measure(small: bool) -> list[Document]:
     count, kills = (100, 5) if small else (10_000, 100)
     failing = seconds(lambda: failovers(group, n=count))
     by_layer = seconds(lambda: layered(kills), 2) / kills
-    topology, quiet = reference(), Scenario("a quiet year", YEAR, (), {})
+    topology = reference()
+    quiet = Scenario("a quiet year", YEAR, (), {})
     simulate(topology, quiet, replicates=1)
     year = seconds(lambda: simulate(topology, quiet, replicates=1))
     kernel = failing / count

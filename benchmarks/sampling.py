@@ -26,8 +26,14 @@ from meshlab.availability.sampling.intervals import Z95, wilson
 from meshlab.availability.trees.formula import Works, all_of, any_of, at_least, failure
 
 RUNS = 3
-OURS, NAIVE, WIDTH, PLAIN = 200_000_000, 3_000, 0.1, 1 << 28
-SMALL_OURS, SMALL_NAIVE, SMALL_WIDTH, SMALL_PLAIN = 100_000, 50, 0.5, 1 << 20
+OURS = 200_000_000
+NAIVE = 3_000
+WIDTH = 0.1
+PLAIN = 1 << 28
+SMALL_OURS = 100_000
+SMALL_NAIVE = 50
+SMALL_WIDTH = 0.5
+SMALL_PLAIN = 1 << 20
 MACHINE, LINK, ACROSS, SITE = (
     2e-3,
     1e-3,
@@ -55,7 +61,8 @@ def naive(model: MeshModel, worlds: int, seed: int) -> int:
     machines = [(m, [number[c] for c in cs]) for m, cs in model.machines.items()]
     links = [(a, b, [number[c] for c in cs]) for (a, b), cs in model.links.items()]
     groups = [(need.k, set(need.members)) for need in model.needs]
-    rng, failed = np.random.default_rng(seed), 0
+    rng = np.random.default_rng(seed)
+    failed = 0
     for _ in range(worlds):
         lost = (rng.random(p.size) < p).tolist()
         graph = nx.Graph()

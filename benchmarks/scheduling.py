@@ -102,7 +102,8 @@ def kube_scheduler_seconds(topology: Topology) -> float:
 
 
 def measure(workers: int, peer: bool) -> Document:
-    topology, pods = cluster(workers), 10 * workers
+    topology = cluster(workers)
+    pods = 10 * workers
     # `replace` makes a new topology, so no run finds a cached placement.
     table, _, losses = best(lambda: n_plus_one(replace(topology)), 3)
     ours, _, placement = best(lambda: place(replace(topology)), 3)
@@ -133,7 +134,8 @@ def main() -> None:
         "--agreement", type=int, metavar="CLUSTERS", help="compare decisions instead of speed"
     )
     parser.add_argument("--seed", type=int, default=0, help="seed of the first cluster")
-    asked, missing = options(parser), [program for program in PROGRAMS if not find(program)]
+    asked = options(parser)
+    missing = [program for program in PROGRAMS if not find(program)]
     if not asked.agreement:
         said(
             (measure(n, not missing and not asked.small) for n in ((6, 60) if asked.small else (60, 600))),

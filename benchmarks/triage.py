@@ -79,7 +79,8 @@ def line(form: str, seconds: float, rng: random.Random) -> str:
 
 def write_bundle(folder: Path, nodes: int, logs: float, resources: float) -> int:
     """Write a bundle whose logs and resources are scaled by these factors, and return its number of lines."""
-    rng, total = random.Random(0), 0
+    rng = random.Random(0)
+    total = 0
     for node in range(1, nodes + 1):
         files = {}
         for name, (count, *forms) in LOGS.items():
@@ -116,7 +117,8 @@ def run(command: list[str], folder: Path) -> tuple[float, float, bytes]:
 
 def measure(small: bool) -> list[Document]:
     cases = {"one node": (1, 1.0, 1.0), "ten nodes": (10, 1.0, 1.0), "logs only": (1, 364 / 34, 0.0)}
-    rows, memory = [], {}
+    rows = []
+    memory = {}
     for name, size in ({"one node": (1, 0.01, 0.01)} if small else cases).items():
         with tempfile.TemporaryDirectory() as place:
             folder = Path(place)

@@ -25,7 +25,8 @@ class Collections:
     """Counts full collections that begin while an answer is timed."""
 
     def __init__(self) -> None:
-        self.timed, self.count = False, 0
+        self.timed = False
+        self.count = 0
         gc.callbacks.append(self._seen)
 
     def _seen(self, phase: str, info: dict[str, int]) -> None:
@@ -39,7 +40,8 @@ COLLECTIONS = Collections()
 @contextmanager
 def timed(into: list[tuple[float, float]]) -> Iterator[None]:
     COLLECTIONS.timed = True
-    wall, cpu = time.perf_counter(), time.process_time()
+    wall = time.perf_counter()
+    cpu = time.process_time()
     yield
     into.append((1000 * (time.perf_counter() - wall), 1000 * (time.process_time() - cpu)))
     COLLECTIONS.timed = False
@@ -85,7 +87,8 @@ def toggles(small: bool) -> list[tuple[float, float]]:
 
 
 def spread(times: list[tuple[float, float]]) -> dict[str, float]:
-    walls, cpus = [wall for wall, _ in times], [cpu for _, cpu in times]
+    walls = [wall for wall, _ in times]
+    cpus = [cpu for _, cpu in times]
     return {
         "steps": len(times),
         "wall_median": round(statistics.median(walls), 1),

@@ -58,9 +58,12 @@ def with_workloads(workers: int) -> Document:
     for i, machine in enumerate(cluster["machines"][3:]):
         machine["host"] = f"host-{i % 3}-{i // 12}"
     cluster["hosts"] = [rated(0.3, name=h) for h in dict.fromkeys(m["host"] for m in cluster["machines"][3:])]
-    rng, pods, workloads = random.Random(0), 9 * workers, list[Document]()
+    rng = random.Random(0)
+    pods = 9 * workers
+    workloads = list[Document]()
     while pods:
-        i, replicas = len(workloads), min(pods, rng.randint(1, 5))
+        i = len(workloads)
+        replicas = min(pods, rng.randint(1, 5))
         one = {"name": f"app-{i}", "replicas": replicas, "cores": rng.choice([0.25, 1, 2])}
         one["memory"] = f"{rng.randint(1, 8)}GiB"
         if i % 10 == 0:

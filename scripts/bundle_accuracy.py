@@ -120,7 +120,8 @@ def timed(text: str, near: float) -> Iterator[tuple[float, str]]:
 def load_cases(folders: list[Path]) -> Iterator[Case]:
     """Yield the cases that describe a fault."""
     for path in sorted(path for folder in folders for path in folder.glob("*/case.json")):
-        expect, name = json.loads(path.read_text(encoding="utf-8"))["expect"], path.parent.name
+        expect = json.loads(path.read_text(encoding="utf-8"))["expect"]
+        name = path.parent.name
         files = {one.name: _read(one) for one in sorted(path.parent.iterdir()) if one != path}
         if "window_utc" in expect:
             time = datetime.fromisoformat(expect["window_utc"][0]).timestamp()
@@ -143,7 +144,8 @@ def place(case: Case, bundle: Path, at: float) -> None:
         text = shifted(original, case.time, round(at - case.time)) if math.isfinite(case.time) else original
         target = min(bundle.rglob(f"{logs[name][1]}.log"), default=None) if one_node else None
         if target:
-            lines, added = [], list(timed(text, at))
+            lines = []
+            added = list(timed(text, at))
             for time, line in timed(_read(target), at):
                 while added and added[0][0] < time:
                     lines.append(added.pop(0)[1])

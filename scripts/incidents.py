@@ -73,7 +73,8 @@ def main() -> int:
     """Writes the page, or compares."""
     asked = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     asked.add_argument("--check", action="store_true", help="compare only")
-    check, cluster = asked.parse_args().check, reference()
+    check = asked.parse_args().check
+    cluster = reference()
     made = page([(one, predicted(one, cluster)) for one in published()])
     if not check:
         PAGE.write_text(made, encoding="utf-8")

@@ -48,7 +48,8 @@ def main() -> None:
     parser.add_argument("--azure", type=Path)
     parser.add_argument("--output", type=Path, default=CATALOGUE)
     given = parser.parse_args()
-    gcp, azure = gcp_rows(given.gcp) if given.gcp else (), azure_rows(given.azure) if given.azure else ()
+    gcp = gcp_rows(given.gcp) if given.gcp else ()
+    azure = azure_rows(given.azure) if given.azure else ()
     header, *old = csv.reader(CATALOGUE.read_text(encoding="utf-8").splitlines())
     rows = {row[1]: row for row in (*old, *ec2_rows(), *gcp, *azure)}
     with given.output.open("w", encoding="utf-8", newline="") as file:

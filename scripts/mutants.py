@@ -116,10 +116,8 @@ def possible() -> Iterator[Mutant]:
         for node in nodes.values():
             for change in _changes(node):
                 assert isinstance(node, (ast.expr, ast.stmt)) and node.end_lineno and node.end_col_offset
-                begin, end = (
-                    starts[node.lineno - 1] + node.col_offset,
-                    starts[node.end_lineno - 1] + node.end_col_offset,
-                )
+                begin = starts[node.lineno - 1] + node.col_offset
+                end = starts[node.end_lineno - 1] + node.end_col_offset
                 new = ast.unparse(change) if isinstance(change, ast.stmt) else f"({ast.unparse(change)})"
                 name = f"{file}:{node.lineno}: {ast.unparse(node)[:70]} -> {new[:70]}"
                 yield Mutant(name, file, (text[:begin] + new.encode() + text[end:]).decode(), tests)

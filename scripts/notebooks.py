@@ -50,12 +50,14 @@ def from_source(name: str) -> Notebook:
         tags = cell.metadata.get("tags", [])
         cell.metadata = {"tags": tags} if tags else {}
         if cell.cell_type == "code":
-            cell.outputs, cell.execution_count = [], None
+            cell.outputs = []
+            cell.execution_count = None
     notebook.metadata = {
         "kernelspec": {"display_name": "Python 3 (ipykernel)", "language": "python", "name": "python3"},
         "language_info": {"name": "python"},
     }
-    notebook.nbformat, notebook.nbformat_minor = 4, 5
+    notebook.nbformat = 4
+    notebook.nbformat_minor = 5
     return notebook
 
 
@@ -159,7 +161,8 @@ def _output_differences(old: list[Any], new: list[Any]) -> Iterator[str]:
     for before, after in zip(old, new, strict=True):
         if before.get("text", "") != after.get("text", ""):
             yield f"printed {after.get('text', '')!r}, kept {before.get('text', '')!r}"
-        kept, made = before.get("data", {}), after.get("data", {})
+        kept = before.get("data", {})
+        made = after.get("data", {})
         if set(kept) != set(made):
             yield f"shows {sorted(made)}, kept {sorted(kept)}"
             continue
@@ -209,7 +212,8 @@ def run(name: str, folder: Path | None = None, times: int = 1) -> Notebook:
 
 def build(name: str) -> None:
     """Makes a notebook of its source; cells whose source is as before keep their outputs."""
-    notebook, old = from_source(name), committed(name)
+    notebook = from_source(name)
+    old = committed(name)
     known = {cell.source: cell for cell in old.cells if cell.cell_type == "code"} if old else {}
     if old:
         notebook.metadata = old.metadata

@@ -84,7 +84,8 @@ class Counts:
 
     def rows(self) -> Iterator[tuple[str, float, str]]:
         for sort, signs in SIGNS.items():
-            lags, calm = self.lags[sort], self.calm[sort]
+            lags = self.lags[sort]
+            calm = self.calm[sort]
             yield f"{sort}.spread", SPREADS.get(sort, 0.45), "[E]"
             yield f"{sort}.lag", max(0.0, median([0.5, *lags])), _source(len(lags), "lanes")
             yield (
@@ -138,12 +139,11 @@ def played(truth: Truth, topology: Topology) -> list[Candidate]:
 def counted(cases: Sequence[Path], looks: ObservationModel) -> Counts:
     counts = Counts()
     for case in cases:
-        incident, truths = Incident.load(case), noted(case)[0]
+        incident = Incident.load(case)
+        truths = noted(case)[0]
         assert incident.watched is not None
-        topology, observed = (
-            incident.topology,
-            without_stalls(with_parts(incident.watched), incident.topology),
-        )
+        topology = incident.topology
+        observed = without_stalls(with_parts(incident.watched), incident.topology)
         window = Window(0.0, observed.horizon, ())
         what = seen(observed, sorts_of(topology), window, looks)
         if truths[0].kind == NOTHING:
@@ -159,7 +159,8 @@ def counted(cases: Sequence[Path], looks: ObservationModel) -> Counts:
 def main() -> None:
     asked = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     asked.add_argument("folders", type=Path, nargs="*", help="in which incidents are kept")
-    cases, counts = cases_in(asked.parse_args().folders), Counts()
+    cases = cases_in(asked.parse_args().folders)
+    counts = Counts()
     for _ in range(2):  # the second time with the lags that the first has found
         counts = counted(cases, counts.looks())
     table = csv.writer(sys.stdout, lineterminator="\n")

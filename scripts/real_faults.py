@@ -33,7 +33,9 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.run.drive import drive
 from meshlab.provision.state.records import Outcome
 
-CALM_S, WATCHED_S, EVERY_S = 6.0, 48.0, 1.0
+CALM_S = 6.0
+WATCHED_S = 48.0
+EVERY_S = 1.0
 WHOLE_WITHIN_S = 90.0
 QUIET = 5
 ON_ONE_CLUSTER = 15
@@ -190,7 +192,8 @@ def emulate(target: Target, command: str) -> None:
 
 def record(topology: Topology, target: Target, faults: Sequence[Blow], folder: Path) -> None:
     """Watches while faults are made; an incident one of whose commands failed is not kept as a case."""
-    chance, made = Random(folder.name), threading.Event()
+    chance = Random(folder.name)
+    made = threading.Event()
 
     def strike() -> None:
         for number, fault in enumerate(faults):
@@ -230,7 +233,8 @@ def main() -> None:
     asked.add_argument("--part", default="1/1", metavar="K/N", help="only every Nth, from the Kth on")
     asked.add_argument("--only", nargs="+", metavar="FAULT", help="only incidents of these")
     asked.add_argument("--list", action="store_true", help="only say which incidents there would be")
-    options, spec = asked.parse_args(), data_file("reference.yaml")
+    options = asked.parse_args()
+    spec = data_file("reference.yaml")
     topology, (first, every) = load(spec), map(int, options.part.split("/"))
     wanted = list(incidents(topology, options.seed).items())[first - 1 :: every]
     wanted = [one for one in wanted if not options.only or any(f.truth.kind in options.only for f in one[1])]
@@ -240,7 +244,8 @@ def main() -> None:
     left = [(name, faults) for name, faults in wanted if not (options.folder / name / CASE).exists()]
     while left:
         with tempfile.TemporaryDirectory(prefix="meshlab-") as scratch:
-            state, before = Path(scratch) / "embedded", len(left)
+            state = Path(scratch) / "embedded"
+            before = len(left)
             try:
                 target = lifecycle.up(spec, state=state)
                 while left and before - len(left) < ON_ONE_CLUSTER and whole(topology, target):

@@ -16,7 +16,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 SOURCE = ROOT / "src"
 PACKAGE = "meshlab"
-TEXT, PICTURE = ROOT / "docs" / "rooms.txt", ROOT / "docs" / "images" / "rooms.png"
+TEXT = ROOT / "docs" / "rooms.txt"
+PICTURE = ROOT / "docs" / "images" / "rooms.png"
 MADE_BY_PROGRAMS = ("_generated", "proto")
 """Folders that nobody walks through: the Talos and Omni messages and the code made of them."""
 
@@ -149,7 +150,10 @@ def draw(graph: Graph, path: Path) -> None:
     from matplotlib.figure import Figure
 
     rows = [room for floor in house(graph) for room in floor]
-    width, height, left, letter = 15.0, 0.62, 1.75, 0.083
+    width = 15.0
+    height = 0.62
+    left = 1.75
+    letter = 0.083
     tall = [max(len(_stacked(names)) for names in parts) for _, parts in rows]
     figure = Figure(figsize=(width, sum(0.25 + 0.19 * lines for lines in tall) + height))
     axes = figure.add_axes((0, 0, 1, 1))

@@ -89,7 +89,8 @@ def requirements(project: dict[str, Any], extra: str | None) -> set[str]:
 def closure(roots: Iterable[str], locked: Iterable[Pin]) -> set[str]:
     """The names of the locked packages that these bring, themselves included."""
     locked = list(locked)
-    reached, waiting = set(), list(roots)
+    reached = set()
+    waiting = list(roots)
     while waiting:
         name = waiting.pop()
         if name not in reached:

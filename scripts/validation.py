@@ -111,7 +111,8 @@ def _targets(found: dict[str, Document]) -> list[str]:
 def _machines(found: Iterable[Document]) -> list[str]:
     seen = []
     for document in found:
-        m, programs = document["machine"], document["versions"]
+        m = document["machine"]
+        programs = document["versions"]
         software = {"Python": m["python"], "numpy": m["numpy"], "grpcio": m["grpcio"], **programs}
         listed = ", ".join(f"{name} {number}" for name, number in software.items())
         line = (

@@ -61,7 +61,8 @@ CHECKS = {
 
 def tried(extra: str, wheel: Path, scratch: Path) -> bool:
     """Install meshlab for one check and run its commands in an empty folder."""
-    home, folder = scratch / extra, scratch / f"{extra}-project"
+    home = scratch / extra
+    folder = scratch / f"{extra}-project"
     folder.mkdir()
     venv.create(home, with_pip=True)
     url = ROOT.as_uri().replace(

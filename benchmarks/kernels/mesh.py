@@ -92,7 +92,8 @@ class Mesh:
         nat: Sequence[bool] | NDArray[np.bool_] | None = None,
     ) -> Mesh:
         """Gives a mesh in which everything is up."""
-        sites, machines = np.asarray(site, np.int64), len(site)
+        sites = np.asarray(site, np.int64)
+        machines = len(site)
         there = np.ascontiguousarray(direct, float)
         if there.ndim != 2 or there.shape[0] != there.shape[1] or np.isnan(there).any() or (there < 0).any():
             raise ValueError(f"delays between sites are a square of non-negative seconds, not {there.shape}")

@@ -46,7 +46,10 @@ def compare(seeds: Iterable[int]) -> Agreement:
 
 class _Trial:
     def __init__(self, plane: ControlPlane, seed: int, result: Agreement) -> None:
-        self.call, self.seed, self.result, self.rng = plane.call, seed, result, Random(seed)
+        self.call = plane.call
+        self.seed = seed
+        self.result = result
+        self.rng = Random(seed)
         self.topology, self.specs = random_cluster(seed)
         self.workloads, self.machines = self.topology.all_workloads, self.topology.machines
         self.state = Scheduler(Compiled(self.topology))
@@ -61,7 +64,8 @@ class _Trial:
         for pod in self.rng.sample(pods, len(pods)):
             self.submit(pod, "schedulable")
         lost = self.rng.choice([n for n, here in enumerate(state.pods) if here] or [0])
-        predicted, waiting = self.predict(lost), list(state.pods[lost])
+        predicted = self.predict(lost)
+        waiting = list(state.pods[lost])
         taints = [
             {"key": "node.kubernetes.io/unreachable", "effect": one} for one in ("NoSchedule", "NoExecute")
         ]
@@ -104,7 +108,9 @@ class _Trial:
 
     def submit(self, pod: Pod, measure: str) -> list[Pod]:
         """Compare one decision. Return the pods that it leaves without a node."""
-        state, workload, spec = self.state, self.workloads[pod[0]], self.specs[pod[0]]
+        state = self.state
+        workload = self.workloads[pod[0]]
+        spec = self.specs[pod[0]]
         ours = bool(state.bindable(pod).any() or state.copy().preempt(pod))
         if workload.storage and state.homes[pod] != UNBOUND:
             labels = node_object(self.machines[state.homes[pod]])["metadata"]["labels"]
@@ -140,7 +146,8 @@ class _Trial:
         return victims
 
     def create(self, namespace: str, labels: Object, spec: Object) -> str:
-        name, path = f"pod-{next(_NUMBERS)}", f"namespaces/{namespace}/pods"
+        name = f"pod-{next(_NUMBERS)}"
+        path = f"namespaces/{namespace}/pods"
         self.call(
             "POST",
             path,
@@ -164,7 +171,9 @@ class _Trial:
 
     def volume(self, namespace: str, labels: Object) -> Object:
         """Create a bound claim whose volume needs these node labels, and return the part of a pod spec that uses it."""
-        name, size, modes = f"volume-{next(_NUMBERS)}", {"storage": "1Gi"}, {"accessModes": ["ReadWriteOnce"]}
+        name = f"volume-{next(_NUMBERS)}"
+        size = {"storage": "1Gi"}
+        modes = {"accessModes": ["ReadWriteOnce"]}
         spec: Object = {"capacity": size, "csi": {"driver": "example.com", "volumeHandle": name}, **modes}
         if needed := [{"key": key, "operator": "In", "values": [value]} for key, value in labels.items()]:
             spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [{"matchExpressions": needed}]}}
@@ -179,7 +188,8 @@ class _Trial:
     def synchronise(self) -> None:
         """Wait until the scheduler's caches are current, by scheduling a pod that needs a new node and a new volume."""
         name = f"barrier-{next(_NUMBERS)}"
-        taint, labels = {"key": "barrier", "effect": "NoExecute"}, {"barrier": name}
+        taint = {"key": "barrier", "effect": "NoExecute"}
+        labels = {"barrier": name}
         self.call(
             "POST",
             "nodes",

@@ -11,7 +11,9 @@ from meshlab.model.constraints import PodAffinity, TopologySpread, parse_taint, 
 from meshlab.model.scheduling.requests import pod_requests
 from meshlab.model.topology import Topology
 
-HOSTNAME, ZONE, GPU = "kubernetes.io/hostname", "topology.kubernetes.io/zone", "example.com/gpu"
+HOSTNAME = "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
+GPU = "example.com/gpu"
 NAMESPACES = ("default", "other")
 GIB = 2**30
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
@@ -130,7 +132,8 @@ def _node_rules(rng: Random, spec: Object) -> Object:
     fields: Object = {"tolerations": tuple(rng.sample(sorted(_TOLERATIONS), rng.choice((0, 0, 1, 2))))}
     spec["tolerations"] = [_TOLERATIONS[text] for text in fields["tolerations"]]
     if rng.random() < 0.15:
-        spec["nodeSelector"], fields["node_selector"] = {"disk": "ssd"}, "disk=ssd"
+        spec["nodeSelector"] = {"disk": "ssd"}
+        fields["node_selector"] = "disk=ssd"
     if rng.random() < 0.2:
         chosen = [rng.sample(_EXPRESSIONS, rng.randint(1, 2)) for _ in range(rng.randint(1, 2))]
         terms = [

@@ -37,7 +37,8 @@ def find(program: str) -> str:
 
 def wait_for(probe: Callable[[], Any], what: str, timeout: float = 120.0) -> Any:
     """Poll until the probe returns a true value, and return it."""
-    deadline, pause = time.monotonic() + timeout, 0.01
+    deadline = time.monotonic() + timeout
+    pause = 0.01
     while time.monotonic() < deadline:
         time.sleep(pause)
         if result := probe():
@@ -125,11 +126,9 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
             stack.callback(process.kill)
             return process.pid
 
-        authority, token, port = (
-            pki.new_authority("ecdsa", common_name="benchmark"),
-            secrets.token_hex(),
-            free_port(),
-        )
+        authority = pki.new_authority("ecdsa", common_name="benchmark")
+        token = secrets.token_hex()
+        port = free_port()
         serving = pki.issue(authority, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"])
         key = write("serving.key", pki.standard_key_pem(serving.key).reveal())
         etcd, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))

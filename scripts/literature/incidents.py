@@ -15,7 +15,8 @@ from meshlab.model.units import parse
 from meshlab.simulate import load_scenario, simulate
 
 HISTORY = "history.yaml"
-NOT_SAID, FOR_GOOD = "not said", "for good"
+NOT_SAID = "not said"
+FOR_GOOD = "for good"
 REPLICATES = 20
 
 Counts = Literal["away", "not well"]

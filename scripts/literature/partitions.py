@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     import numpy as np
 
 TICK_S = 0.1
-CUT_S, LONG_S = 10.0, 310.0
+CUT_S = 10.0
+LONG_S = 310.0
 LAG_S = 0.05
 """How long before the rest a member loses its leader that is to lack the last entry."""
 

@@ -47,7 +47,9 @@ from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 from support.clock import PATIENCE_S
 
-lab, make_lab, state = awslab.lab, awslab.make_lab, user_clients.state
+lab = awslab.lab
+make_lab = awslab.make_lab
+state = user_clients.state
 pytestmark = pytest.mark.usefixtures("state")
 
 CLUSTER = meshlab.reference()
@@ -134,7 +136,8 @@ def test_bind_makes_no_call_and_reads_create_no_state(server: Server, state: Pat
 
 
 def test_a_bound_machine_equals_the_plain_one_and_its_copies_hold_no_client(server: Server) -> None:
-    live, plain = CLUSTER.bind(**server.clients), CLUSTER.machine("master-1")
+    live = CLUSTER.bind(**server.clients)
+    plain = CLUSTER.machine("master-1")
     machine = live.machine("master-1")
     assert (machine, plain, hash(machine)) == (plain, machine, hash(plain))
     assert type(replace(machine, cores=8)) is type(pickle.loads(pickle.dumps(machine))) is type(plain)
@@ -151,7 +154,8 @@ def test_the_kubernetes_client_supplies_proxy_headers_and_a_fresh_token(server: 
         refresh_api_key_hook=lambda configuration: configuration.api_key.update(authorization=tokens[-1]),
     )
     client.set_default_header("Impersonate-User", "viewer")
-    headers, binding = dict(client.default_headers), bind(CLUSTER, kubernetes=CoreV1Api(client))
+    headers = dict(client.default_headers)
+    binding = bind(CLUSTER, kubernetes=CoreV1Api(client))
     with Connections.read_only(binding.target, CLUSTER.name) as connections:
         assert connections.kubernetes.ready()
         tokens.append("Bearer second")
@@ -174,7 +178,8 @@ def test_port_forwarding_goes_through_the_clients_proxy(server: Server) -> None:
 def test_the_vault_client_supplies_hooks_namespace_and_its_current_token(
     server: Server, adapter: Any
 ) -> None:
-    client, seen = hvac.Client(server.url, token="old", namespace="team", adapter=adapter), []
+    client = hvac.Client(server.url, token="old", namespace="team", adapter=adapter)
+    seen = []
     client.session.hooks["response"].append(lambda response, **_: seen.append(response.request.method))
     live = CLUSTER.bind(vault=client)
     client.token = TOKEN

@@ -76,7 +76,8 @@ def test_status_drift_and_plans_follow_the_cluster(live: Any, tmp_path: Path) ->
     clients = clients_of(live, target, tmp_path)
     elsewhere = replace(target, directory=tmp_path / "elsewhere")
     with Connections.read_only(target, live.name) as connections, connections.vault("vault-0") as pod:
-        token, paths = keys.good(connections.strongbox).root_token.reveal(), []
+        token = keys.good(connections.strongbox).root_token.reveal()
+        paths = []
         clients["vault"] = hvac.Client(pod.url, token=token, session=pod._session)
         pod._session.hooks["response"].append(lambda response, **_: paths.append(response.request.path_url))
         reader = dict(clients)

@@ -71,7 +71,9 @@ def eventually(holds: Callable[[], object], what: str) -> None:
 
 
 def kubernetes_clients(start: Start, folder: Path) -> tuple[dict[str, Any], subprocess.Popen[bytes]]:
-    etcd, peer, port = f"http://{HOST}:{free_port(HOST)}", f"http://{HOST}:{free_port(HOST)}", free_port(HOST)
+    etcd = f"http://{HOST}:{free_port(HOST)}"
+    peer = f"http://{HOST}:{free_port(HOST)}"
+    port = free_port(HOST)
     flags = f"--listen-client-urls={etcd} --advertise-client-urls={etcd} --listen-peer-urls={peer}"
     start(
         find("etcd"),

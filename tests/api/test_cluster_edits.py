@@ -147,7 +147,8 @@ def test_an_import_is_a_cluster_and_keeps_its_released_attributes(tmp_path):
 
     file = tmp_path / "talconfig.yaml"
     file.write_text("clusterName: lab\nnodes:\n- {hostname: a, ipAddress: 10.0.0.5, controlPlane: true}")
-    new, old = meshlab.import_design(file), import_design(file)
+    new = meshlab.import_design(file)
+    old = import_design(file)
     assert (new.topology, new.gaps, new.questions) == (old.topology, old.gaps, old.questions)
     with pytest.raises(meshlab.InputError, match="import_design"):
         meshlab.load(file)

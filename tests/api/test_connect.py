@@ -137,7 +137,8 @@ def test_denied_pods_are_unknown_and_denied_nodes_are_an_error(plane, tmp_path):
 
 @pytest.mark.parametrize("expiry", ["2999-01-01T00:00:00Z", "2001-01-01T00:00:00Z"])
 def test_the_credential_plugin_runs_once_for_all_parallel_reads(plane, tmp_path, expiry):
-    version, runs = "client.authentication.k8s.io/v1", tmp_path / "runs"
+    version = "client.authentication.k8s.io/v1"
+    runs = tmp_path / "runs"
 
     def plugin(user):
         reply = {

@@ -104,7 +104,8 @@ def test_a_store_is_reopened_or_parsed_again_without_being_changed(example, tmp_
     store = tmp_path / "store"
     meshlab.load_incident("slow-disk", store=store)
     before = snapshot(store)
-    reopened, later = meshlab.load_incident(store), meshlab.load_incident(store, since="2026-03-10 03:18")
+    reopened = meshlab.load_incident(store)
+    later = meshlab.load_incident(store, since="2026-03-10 03:18")
     pd.testing.assert_frame_equal(reopened.causes(), example.causes())
     pd.testing.assert_frame_equal(later.logs(), example.logs())
     assert later.to_frame().empty
@@ -113,7 +114,8 @@ def test_a_store_is_reopened_or_parsed_again_without_being_changed(example, tmp_
 
 
 def test_a_cluster_that_does_not_match_the_logs_is_pointed_out():
-    cluster, aliases = meshlab.reference(), {f"cp-{n}": f"master-{n}" for n in (1, 2, 3)}
+    cluster = meshlab.reference()
+    aliases = {f"cp-{n}": f"master-{n}" for n in (1, 2, 3)}
     assert any("aliases=" in note for note in meshlab.load_incident("slow-disk", cluster).notes)
     mapped = meshlab.load_incident("slow-disk", cluster, aliases=aliases)
     assert mapped.causes().loc[1, "components"] == "master-1"
@@ -202,7 +204,8 @@ def test_a_recording_is_explained_by_simulation_without_being_changed(tmp_path):
 
 
 def test_a_drill_injects_one_fault_by_role_and_returns_the_recording(tmp_path, monkeypatch):
-    injected, written = [], {}
+    injected = []
+    written = {}
 
     def watch(topology, target, folder, *, progress, **_):
         for now in (1.0, 11.0, 12.0):

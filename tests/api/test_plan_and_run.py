@@ -125,7 +125,8 @@ def test_a_killed_runner_is_replaced_and_obeys_the_stop_point(
     monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:a")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(world.path / "killed"))
     command = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
-    plan, detached = planned("a", "b").plan, replace(target, clients=None)
+    plan = planned("a", "b").plan
+    detached = replace(target, clients=None)
     with Journal(Workspace.of(target, "hybrid").journal) as journal:
         approval = approve(plan, phrase(plan), journal)
     assert (
@@ -187,7 +188,8 @@ def test_a_voter_lost_during_a_pause_makes_the_guard_refuse(
 
 
 def test_a_time_critical_sequence_is_never_split(planned: Planner, world: World) -> None:
-    first, last = "omni/talos-version", "vault/kept-unsealed"
+    first = "omni/talos-version"
+    last = "vault/kept-unsealed"
     plan = planned(step(world.path, first, "slow"), step(world.path, last, "named", first), "z")
     with pytest.raises(InputError, match=last):
         plan.apply(plan.approval, until=first)
@@ -209,7 +211,8 @@ def test_upgrade_plans_have_their_critical_sequence_and_pause_warnings() -> None
 
 
 def test_a_paused_run_keeps_the_lease_until_it_is_replaced(planned: Planner, world: World) -> None:
-    first, second = planned("a", "b"), planned("c", serial=1)
+    first = planned("a", "b")
+    second = planned("c", serial=1)
     run = first.apply(first.approval, step=True)
     with pytest.raises(RunStillOpen):
         second.apply(second.approval)
@@ -253,7 +256,8 @@ db.executescript("PRAGMA journal_mode=WAL; BEGIN IMMEDIATE")
 print(flush=True)
 sys.stdin.read()
 """
-    journal, pipe = tmp_path / "journal.sqlite", subprocess.PIPE
+    journal = tmp_path / "journal.sqlite"
+    pipe = subprocess.PIPE
     with subprocess.Popen([sys.executable, "-c", code, journal], stdin=pipe, stdout=pipe) as kernel:
         kernel.stdout.readline()
         assert not end_who_blocks(journal)

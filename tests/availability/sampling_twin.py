@@ -42,7 +42,8 @@ class Stream:
     def exponential(self) -> float:
         """Minus the logarithm of 2^-(zeros + 1) (1 + f): zeros at the low end of 12 bits, f of the 52 above them."""
         word = self.word()
-        low, zeros = word & 0xFFF, 0
+        low = word & 0xFFF
+        zeros = 0
         while low == 0:
             zeros += 12
             low = self.word() & 0xFFF
@@ -120,8 +121,10 @@ def weights_of(
     circuit: Circuit, task: Weighted, chunk: int, tiles: int, bounds: list[int]
 ) -> Iterator[float]:
     """The weights of a chunk's failed worlds: true probability over that of the mixture, both as products."""
-    program, cuts = task.program, task.cuts
-    names, q = program.events, program.q
+    program = task.program
+    cuts = task.cuts
+    names = program.events
+    q = program.q
     chooser = Stream(int(streams(task.seed, task.label, chunk, ["which cut set"])[0]))
     sets = [cuts.events[a:b] for a, b in pairwise(cuts.starts)]
     running = cuts.running()

@@ -154,7 +154,8 @@ def test_a_formula_that_fits_into_no_pipe_reaches_the_counter_whole(
 def test_a_wide_gate_does_not_make_a_narrow_formula_wide() -> None:
     """Neighbours in a row of 120; by hand, step by step: nobody beside one who is down is down."""
     q = 1e-3
-    up, down = 1.0, 0.0
+    up = 1.0
+    down = 0.0
     for _ in range(120):
         up, down = (up + down) * (1 - q), up * q
     circuit = ring(120)

@@ -180,7 +180,8 @@ def test_rounding_to_one_node_leaves_a_gap_that_the_bounds_show() -> None:
 def test_a_part_that_shares_nothing_is_a_module_and_one_that_shares_is_not() -> None:
     builder = CircuitBuilder("abcd")
     a, b, c, d = map(builder.event, "abcd")
-    alone, shared = builder.any_of([a, b]), builder.any_of([c, d])
+    alone = builder.any_of([a, b])
+    shared = builder.any_of([c, d])
     circuit = builder.circuit(builder.all_of([alone, builder.any_of([shared, c])]))
     found = modules(circuit)
     assert abs(alone) in found
@@ -197,7 +198,8 @@ def test_every_order_names_every_event_once(circuit: Circuit) -> None:
 
 def test_a_negation_makes_a_circuit_incoherent_and_a_dual_gate_does_not() -> None:
     builder = CircuitBuilder("ab")
-    a, b = builder.event("a"), builder.event("b")
+    a = builder.event("a")
+    b = builder.event("b")
     assert is_coherent(builder.circuit(builder.any_of([a, b])))
     assert not is_coherent(builder.circuit(builder.all_of([a, -b])))
 
@@ -253,8 +255,10 @@ def test_a_cache_of_any_size_gives_the_same_diagram(entries: float) -> None:
             edge = store.either(edge, store.both(store.variable(int(a)), store.variable(int(b))))
         return edge
 
-    store, roomy = Store(26, entries=entries), Store(26)
-    ours, theirs = store.diagram(built(store)), roomy.diagram(built(roomy))
+    store = Store(26, entries=entries)
+    roomy = Store(26)
+    ours = store.diagram(built(store))
+    theirs = roomy.diagram(built(roomy))
     assert ours.nodes > 500 and ours.root == theirs.root
     for mine, its in zip(
         (ours.levels, ours.lows, ours.highs), (theirs.levels, theirs.lows, theirs.highs), strict=True

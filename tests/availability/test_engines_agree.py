@@ -123,7 +123,8 @@ def disagreements(topology: Topology, most: int, engine) -> list[tuple[tuple[str
     formulas = structure(topology, complete=True)
     found = []
     for down in failures(topology, most):
-        states, works = engine(topology, down), dict.fromkeys(down, False)
+        states = engine(topology, down)
+        works = dict.fromkeys(down, False)
         found += [(down, s) for s in topology.service_names if states[s].serving != holds(formulas[s], works)]
     return found
 
@@ -172,14 +173,17 @@ def test_mesh_is_down_when_a_site_is_cut_off(name: str, down: tuple[str, ...], s
 @pytest.mark.parametrize("name", ["workloads", "full", "hypervisors"])
 def test_workload_downtime_agrees_in_exact_sampled_and_simulated(name: str) -> None:
     topology = shape(name)
-    exact, formulas, down = availability(topology), structure(topology), steady(rates(topology))
+    exact = availability(topology)
+    formulas = structure(topology)
+    down = steady(rates(topology))
     runs = [
         simulate(topology, Scenario("one", 2 * REPAIR, (Fault.fail(part.name, 10, REPAIR),)), replicates=4)
         for part in topology
         if part.reliability
     ]
     for service in (workload.name for workload in topology.applications):
-        expected, samples = exact[service].unavailability, 2**25
+        expected = exact[service].unavailability
+        samples = 2**25
         sampled = sample(Program.of(failure(formulas[service]), down), samples=samples)
         # Five standard deviations: a false alarm is rarer than 1 in 10,000.
         assert abs(sampled.failed - expected * samples) <= 5 * math.sqrt(expected * samples) + 1
@@ -193,9 +197,12 @@ def test_workloads_of_the_same_shape_keep_their_own_names_and_rates() -> None:
     topology = rack(*(app(f"web{i}", f"w{i}") for i in range(12)), workers=12)
     flaky = replace(topology.machine("w7"), reliability=replace(YEARLY, rate=5 / YEAR))
     topology = topology.with_component(flaky)
-    exact, formulas, down = availability(topology), structure(topology), steady(rates(topology))
+    exact = availability(topology)
+    formulas = structure(topology)
+    down = steady(rates(topology))
     for i in range(12):
-        answer, diagrams = exact[f"web{i}"], service_diagrams(formulas[f"web{i}"])
+        answer = exact[f"web{i}"]
+        diagrams = service_diagrams(formulas[f"web{i}"])
         separately = probabilities(diagrams, np.array([[down.get(event, 0.0)] for event in diagrams.events]))
         assert answer.unavailability == pytest.approx(separately[0], rel=1e-9)
         assert answer.importance[0].component == answer.cut_sets[0].events[0] == f"w{i}"
@@ -265,7 +272,8 @@ def test_tolerance_suggests_the_nearest_name() -> None:
 
 
 def test_mesh_formula_does_not_grow_with_the_number_of_workers() -> None:
-    small, large = cluster("abcab", "abcde"), cluster("abcab", "abcde" * 400)
+    small = cluster("abcab", "abcde")
+    large = cluster("abcab", "abcde" * 400)
     assert structure(large)["mesh"] == structure(small)["mesh"]
     assert tolerance(large) == {"etcd": 2, "api": 2, "chain": 1, "mesh": 4}
     assert standing(large, ["a--e", "b--e", "c--e"])["mesh"] is State.DOWN

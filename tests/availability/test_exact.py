@@ -119,7 +119,8 @@ def test_the_interval_has_the_ends_of_the_one_uncertain_rate() -> None:
 
 
 def test_what_is_not_known_of_like_parts_is_one_draw_and_the_same_every_time() -> None:
-    first, again = sampled(reference(), 200), sampled(reference(), 200)
+    first = sampled(reference(), 200)
+    again = sampled(reference(), 200)
     assert np.array_equal(first["us-east-1a"], first["us-east-1b"])
     assert not np.array_equal(first["us-east-1a"], first["dc-1"])
     assert all(np.array_equal(first[name], again[name]) for name in first)

@@ -72,7 +72,8 @@ def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) 
     """A second engine (dd with CUDD), with an order and a traversal of its own."""
     cudd = needs.package("dd.cudd", "dd with CUDD")
     tree = read_open_psa(aralia / "isp9603.xml")
-    circuit, down = tree.circuit(), tree.events
+    circuit = tree.circuit()
+    down = tree.events
     manager = cudd.BDD()
     manager.configure(reordering=True)
     manager.declare(*circuit.events)

@@ -47,7 +47,8 @@ def test_wilson_is_the_textbooks() -> None:
 def test_plain_samples_of_the_reference_are_the_exact_answer(service: str) -> None:
     """2^27 worlds, five standard errors: a false alarm has probability 6e-7 for each service."""
     cluster = reference()
-    circuit, down = failure(structure(cluster)[service]), steady(rates(cluster))
+    circuit = failure(structure(cluster)[service])
+    down = steady(rates(cluster))
     u = availability(cluster, service)[service].unavailability
     found = sample(Program.of(circuit, down), samples=1 << 27, method="plain", workers=2, seed=5)
     assert found.samples == 1 << 27
@@ -97,7 +98,8 @@ def test_weighted_intervals_hold_the_exact_answer_as_often_as_they_say() -> None
     has a probability below 2e-5 (binomial)."""
     formula, down = mixed()
     circuit = failure(formula)
-    u, program = exact(circuit, down), Program.of(circuit, down)
+    u = exact(circuit, down)
+    program = Program.of(circuit, down)
     task = suited(program, seed=1)
     assert task is not None
     totals = [task.chunk(number) for number in range(300)]
@@ -141,7 +143,8 @@ def test_another_seed_gives_other_worlds() -> None:
 def test_a_service_is_sampled_the_same_whatever_else_is() -> None:
     """Streams are named after components: the same worlds for two services that share their parts."""
     cluster = reference()
-    formulas, down = structure(cluster), steady(rates(cluster))
+    formulas = structure(cluster)
+    down = steady(rates(cluster))
     one, two = (sample(Program.of(failure(formulas[s]), down), samples=1 << 24) for s in ("etcd", "vault"))
     assert one == two
 
@@ -302,7 +305,8 @@ def test_a_mission_with_one_crew_is_sampled_beside_the_exact_bounds(
     options = ("--service", "solana", "--mission", "365d", "--crews", "1", "--samples", "20000", "--json")
     assert run(monkeypatch, *options) == 0
     solana = json.loads(capsys.readouterr().out)["services"]["solana"]
-    mission, exact = solana["mission"], solana["crews"]["mission"]
+    mission = solana["mission"]
+    exact = solana["crews"]["mission"]
     low, high = mission["unreliability"]
     assert low < mission["sampled"]["unreliability"] < high
     assert mission["sampled"]["crews"] == 1

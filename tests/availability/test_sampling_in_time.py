@@ -17,7 +17,8 @@ from meshlab.availability.trees.rates import Rates
 from meshlab.model import Distribution, InputError, Reliability
 
 NAMES = [f"x{i}" for i in range(6)]
-FAILS, REPAIRS = 0.05, 1.0
+FAILS = 0.05
+REPAIRS = 1.0
 PARTS = {name: Reliability(FAILS, Distribution.exponential(1 / REPAIRS)) for name in NAMES}
 
 

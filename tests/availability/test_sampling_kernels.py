@@ -36,7 +36,8 @@ def counts(words: np.ndarray, out: np.ndarray) -> None:
 
 
 def test_the_tables_logarithm_is_the_librarys() -> None:
-    state, twin = np.array([12345], np.uint64), Stream(12345)
+    state = np.array([12345], np.uint64)
+    twin = Stream(12345)
     found = np.zeros(20_000)
     draws(state, found)
     assert found == pytest.approx([twin.exponential() for _ in found], rel=0, abs=2e-13)

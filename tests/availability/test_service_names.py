@@ -21,7 +21,8 @@ def test_the_reference_cluster_serves_what_is_documented() -> None:
 
 
 def test_a_chain_of_another_name_is_answered_for() -> None:
-    found, plain = availability(renamed()), availability(reference())
+    found = availability(renamed())
+    plain = availability(reference())
     assert "sol-main" in found and "solana" not in found
     assert found["sol-main"].unavailability == plain["solana"].unavailability
 

@@ -23,7 +23,8 @@ NESTED = "a: " + "[" * 300
 def test_a_spec_that_is_no_file_ends_every_command_in_a_word(
     meshlab: Callable[..., Done], command: str, tmp_path: Path
 ) -> None:
-    pipe, nested = tmp_path / "pipe.yaml", tmp_path / "nested.yaml"
+    pipe = tmp_path / "pipe.yaml"
+    nested = tmp_path / "nested.yaml"
     os.mkfifo(pipe)
     nested.write_text(NESTED)
     for path, words in (

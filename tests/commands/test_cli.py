@@ -233,7 +233,8 @@ def test_an_interrupted_exploration_ends_without_an_answer(
 def test_a_capacity_plan_is_written_and_its_answer_is_told(
     meshlab: Callable[..., Done], tmp_path: Path
 ) -> None:
-    page, text = tmp_path / "plan.html", tmp_path / "plan.md"
+    page = tmp_path / "plan.html"
+    text = tmp_path / "plan.md"
     done = meshlab("report", REFERENCE, "-o", str(page), "--samples", "200", "--horizon", "3y")
     assert done.returncode == 0
     assert "Until when?" in done.stdout and f"wrote {page}" in done.stdout

@@ -27,7 +27,8 @@ def frame_of(thread: threading.Thread) -> FrameType:
 
 
 def test_who_is_inside_of_threading_is_interrupted_only_where_it_waits() -> None:
-    gate, later = threading.Event(), list[Interrupt]()
+    gate = threading.Event()
+    later = list[Interrupt]()
     thread = threading.Thread(target=gate.wait, daemon=True)
     thread.start()
     heard = Interrupt(later.append)

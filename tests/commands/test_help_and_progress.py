@@ -66,14 +66,17 @@ def test_snapshot_names_a_file_only_in_a_recovery() -> None:
 
 def test_capacity_hides_distant_limits(meshlab: Callable[..., Done]) -> None:
     words = ("capacity", "reference", "--samples", "100")
-    brief, full = meshlab(*words).stdout, meshlab(*words, "--verbose").stdout
+    brief = meshlab(*words).stdout
+    full = meshlab(*words, "--verbose").stdout
     hidden = int(re.findall(r"(\d+) .*--verbose", brief)[0])
     assert len(re.findall(r"\d%", full)) - len(re.findall(r"\d%", brief)) == hidden > 0
 
 
 def quiet(operation: str = "aws.vpc") -> tuple[PhaseTelling, list[str], list[str]]:
     steps = tuple(Step(id=n, system="aws", title=f"Step {n}", why="", operation=operation) for n in "ab")
-    plan, lines, status = Plan("Test", "bring-up", "hybrid", "embedded", "direct", steps), [], []
+    plan = Plan("Test", "bring-up", "hybrid", "embedded", "direct", steps)
+    lines = []
+    status = []
     return PhaseTelling(plan, (), lines.append, status.append, dict.fromkeys("ab", "Network")), lines, status
 
 

@@ -67,7 +67,8 @@ def test_notebooks_load_the_project_spec_and_have_no_outputs(meshlab: Run) -> No
 
 def test_an_import_is_short_and_keeps_its_values_and_assumptions(meshlab: Run) -> None:
     result = meshlab("init", "--from", DESIGN, "--json").document
-    full, short = import_design(DESIGN).topology, load("cluster.yaml")
+    full = import_design(DESIGN).topology
+    short = load("cluster.yaml")
     assert Path("cluster.yaml").read_text().count("\n") < dump(full).count("\n") / 4
     assert values(document(short)) == values(document(full))
     assert {"address", "fails", "memory", "loss", "talos"} <= set(result["assumed"])

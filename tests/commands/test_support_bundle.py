@@ -54,7 +54,8 @@ def bundle_of(folder, documents):
 
 @pytest.fixture(scope="module")
 def store(tmp_path_factory):
-    folder, nodes = tmp_path_factory.mktemp("bundle"), {"items": [node(*pair) for pair in NODES.items()]}
+    folder = tmp_path_factory.mktemp("bundle")
+    nodes = {"items": [node(*pair) for pair in NODES.items()]}
     nodes["metadata"] = {"resourceVersion": "7"}  # A list without it looks truncated.
     load_incident(bundle_of(folder, {"kubernetesResources/nodes.yaml": [nodes]}), store=folder / "store")
     return str(folder / "store")
@@ -127,7 +128,8 @@ def test_a_narrow_screen_keeps_the_line_and_the_commands_whole(
     meshlab, store, monkeypatch, options, kind, lines
 ):
     monkeypatch.setenv("COLUMNS", "50")
-    document, done = meshlab("triage", store, *options, "--json").document, meshlab("triage", store, *options)
+    document = meshlab("triage", store, *options, "--json").document
+    done = meshlab("triage", store, *options)
     screen = [line.strip() for line in done.stdout.splitlines()]
     assert document["causes"][0]["kind"] == kind and done.stderr == ""
     assert any(line in shown for line in lines for shown in screen[:40])
@@ -148,7 +150,8 @@ def test_a_bad_rule_is_reported_by_file_and_line(meshlab, store, tmp_path):
 
 def test_reports_quote_the_line_as_text(meshlab, store, tmp_path):
     assert meshlab("incident", store, "--episode", "2", "--report", str(tmp_path / "r.html")).returncode == 0
-    html, markdown = (tmp_path / "r.html").read_text(), (tmp_path / "r.md").read_text()
+    html = (tmp_path / "r.html").read_text()
+    markdown = (tmp_path / "r.md").read_text()
     assert "figure-topology" in html and "&lt;img src=x" in html and "<img src=x" not in html
     assert any(f"````\n{line}\n````" in markdown for line in SLOW)
 

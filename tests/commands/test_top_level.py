@@ -31,7 +31,8 @@ def test_version_says_its_own_and_pythons(meshlab: Callable[..., Done]) -> None:
 
 @pytest.mark.parametrize("words", [(), ("review",), ("emulate",), ("emulate", "up")])
 def test_h_is_help(meshlab: Callable[..., Done], words: tuple[str, ...]) -> None:
-    short, long = meshlab(*words, "-h"), meshlab(*words, "--help")
+    short = meshlab(*words, "-h")
+    long = meshlab(*words, "--help")
     assert (short.returncode, short.stdout) == (0, long.stdout)
     assert "Usage:" in short.stdout
 

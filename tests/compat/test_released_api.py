@@ -54,7 +54,8 @@ def breaks(old: list[str], new: list[str]) -> list[str]:
     kept = {name.rstrip("=") for name in new} | {"*"}
     found = [f"removed {name.rstrip('=')}" for name in old if name.rstrip("=") not in kept]
     found += [f"requires {name}" for name in new if name.isidentifier() and name not in old]
-    before, after = positional(old), positional(new)
+    before = positional(old)
+    after = positional(new)
     if before != after[: len(before)] and not ("*args" in new and after == before[: len(after)]):
         found.append("reordered")
     return found
@@ -127,7 +128,8 @@ def test_answers_ticks_steps_times_per_design() -> None:
         "{meshlab: v1, name: tiny, sites: [{name: dc, network: 10.40.0.0/24}],"
         " machines: [{name: cp, role: control-plane, site: dc, address: 10.40.0.11}]}"
     )
-    tick, progress = Mock(), Mock()
+    tick = Mock()
+    progress = Mock()
     answers(cluster, samples=100, changed={"same": cluster}, tick=tick, progress=progress)
     assert tick.call_count == 2 * STEPS
     assert progress.called

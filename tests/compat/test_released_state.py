@@ -41,7 +41,9 @@ from meshlab.provision.state.workspace import Workspace
 from meshlab.simulate import load_scenario
 
 DATA = Path(__file__).parent / "data"
-FIRST, SECOND, THIRD = "b71deb8", "440d48ed", "eb32e012"
+FIRST = "b71deb8"
+SECOND = "440d48ed"
+THIRD = "eb32e012"
 
 every_release = pytest.mark.parametrize("release", sorted(path.parent.name for path in DATA.glob("*/*.xz")))
 first_release = pytest.mark.parametrize("release", [FIRST])
@@ -123,7 +125,9 @@ def test_interrupted_run_is_resumed_despite_new_wording(
     state: Path, workspace: Workspace, plan_file: Path
 ) -> None:
     sql(workspace.journal, "UPDATE runs SET outcome = 'running'")
-    cluster, target, old = load(state / "reference.yaml"), Target.embedded(state), Plan.load(plan_file)
+    cluster = load(state / "reference.yaml")
+    target = Target.embedded(state)
+    old = Plan.load(plan_file)
     new = plan_bringup(cluster, target, fresh=True, looked=False)
     assert {(step.id, step.operation) for step in new} >= {(step.id, step.operation) for step in old}
     assert new.name == old.name  # a plan without changes finds its last finished run by name
@@ -132,7 +136,8 @@ def test_interrupted_run_is_resumed_despite_new_wording(
 
 @pytest.mark.parametrize("release", [THIRD])
 def test_paused_run_keeps_its_plan_and_stop_points(state: Path, plan_file: Path) -> None:
-    target, name = Target.embedded(state / "paused"), plan_file.parent.name
+    target = Target.embedded(state / "paused")
+    name = plan_file.parent.name
     assert open_runs(target, "hybrid") == [name]
     run = attach(target, "hybrid", name)
     standing = run.standing()
@@ -144,7 +149,8 @@ def test_paused_run_keeps_its_plan_and_stop_points(state: Path, plan_file: Path)
 
 @every_release
 def test_saving_a_released_plan_only_adds_the_marker(plan_file: Path) -> None:
-    written, plan = json.loads(plan_file.read_text()), Plan.load(plan_file)
+    written = json.loads(plan_file.read_text())
+    plan = Plan.load(plan_file)
     plan.save(plan_file)
     assert json.loads(plan_file.read_text()) == written | {"format": marker("plan", plan.format)}
     assert Plan.load(plan_file).hash == Plan.from_dict(plan.to_dict()).hash == written["hash"]
@@ -235,7 +241,8 @@ def test_sealed_journal_cannot_be_edited_by_downgrading_it(workspace: Workspace)
 
 @later_releases
 def test_backup_and_snapshot_restore(state: Path, workspace: Workspace) -> None:
-    original, restored = Strongbox.of(workspace), Strongbox(state / "new.bin", state / "new.key")
+    original = Strongbox.of(workspace)
+    restored = Strongbox(state / "new.bin", state / "new.key")
     passphrase = Secret("throwaway test passphrase", name="passphrase")
     Strongbox(state / "strongbox.backup", passphrase=passphrase).fill(restored)
     for name in set(original.names()) - {"copies/key"}:  # the snapshot was taken after the backup
@@ -310,7 +317,8 @@ def test_evidence_table_opens_unless_it_is_newer(state: Path) -> None:
 def test_ingest_marks_its_tables_and_never_overwrites_a_newer_incident(tmp_path: Path) -> None:
     from pyarrow import parquet
 
-    log, folder = tmp_path / "etcd.log", tmp_path / "incident"
+    log = tmp_path / "etcd.log"
+    folder = tmp_path / "incident"
     log.write_text('{"level":"info","ts":"2026-01-01T00:00:00Z","msg":"starting an etcd server"}\n')
     gather([log], folder)
     assert parquet.read_metadata(folder / "evidence.parquet").metadata[b"format"].decode() == marker(

@@ -220,7 +220,8 @@ def test_a_learner_joins_and_is_promoted_to_a_voter(tmp_path: Path) -> None:
     async def scenario(it: Cluster) -> None:
         await it.start("m1")
         etcd = await it.client("m1")
-        m1, m2 = it.members["m1"], it.members["m2"]
+        m1 = it.members["m1"]
+        m2 = it.members["m2"]
         added = await etcd.member_add([m2.peer_url])
         assert added.is_learner
         await m2.start({"m1": m1.peer_url, "m2": m2.peer_url}, state="existing")

@@ -25,7 +25,8 @@ def encoded(value):
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
 def test_only_an_unchanged_token_of_the_same_key_is_accepted(algorithm):
-    ours, claims = signer(algorithm), {"sub": "ops", "exp": 1}
+    ours = signer(algorithm)
+    claims = {"sub": "ops", "exp": 1}
     token = ours.token(claims)
     header, payload, signature = token.split(".")
     assert ours.claims(token) == claims

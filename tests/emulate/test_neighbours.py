@@ -98,7 +98,8 @@ def test_where_users_are_not_told_everybody_is_served_and_that_is_known(
     users_are_told.cache_clear()
     server, client, accepted = pair()
     with server, client, accepted:
-        told, served = users_are_told(), opened_by_this_user(client.getsockname(), server.getsockname())
+        told = users_are_told()
+        served = opened_by_this_user(client.getsockname(), server.getsockname())
     users_are_told.cache_clear()
     assert (told, served) == (False, True)
 

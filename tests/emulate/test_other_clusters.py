@@ -109,7 +109,8 @@ def test_effects_refer_to_renamed_components(tmp_path: Path) -> None:
 def test_a_firewall_missing_from_an_import_is_assumed_only_for_the_emulator(tmp_path: Path) -> None:
     bare = Topology("bare", [one for one in reference() if not isinstance(one, Firewall)])
     imported = bare.with_component(replace(bare["us-east-1"], gaps=("firewall: not in the design",)))
-    emulator, real = Target.for_loopback(tmp_path), Target("real", tmp_path)
+    emulator = Target.for_loopback(tmp_path)
+    real = Target("real", tmp_path)
     step = plan_bringup(imported, emulator, looked=False)["aws/security-group"]
     assert step.caution
     assert [rule["first"] for rule in step.settings["rules"] if "0.0.0.0/0" in rule["peers"]] == [51820]

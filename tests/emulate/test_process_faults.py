@@ -66,7 +66,8 @@ def test_a_process_that_fails_ends_whenever_it_is_started_until_it_is_healed(tmp
 def test_a_process_that_hangs_stands_still_until_it_is_healed(tmp_path: Path) -> None:
     async def story() -> None:
         here = world(tmp_path)
-        faults, hangs = Faults(here), {"fault": "pause", "component": "etcd", "machine": "master-1"}
+        faults = Faults(here)
+        hangs = {"fault": "pause", "component": "etcd", "machine": "master-1"}
         child = await here.processes.spawn("etcd-master-1", ["/bin/sleep", "600"], log=tmp_path / "log")
         process = psutil.Process(child.pid)
         await faults.inject(hangs)
@@ -120,7 +121,8 @@ def test_a_process_that_is_throttled_goes_on_when_it_is_healed(tmp_path: Path) -
 
 def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(tmp_path: Path) -> None:
     async def story() -> None:
-        here, runs = world(tmp_path), ["kubelet"]
+        here = world(tmp_path)
+        runs = ["kubelet"]
 
         async def end_kubelet(machine: object) -> None:
             runs.clear()
@@ -163,7 +165,8 @@ def test_what_is_no_process_is_refused_with_the_reason(
 
 def test_a_pulled_disk_is_listed_no_more_and_an_empty_one_comes_when_healed(tmp_path: Path) -> None:
     async def story() -> None:
-        here, store = world(tmp_path), ResourceStore(TALOS_TYPES)
+        here = world(tmp_path)
+        store = ResourceStore(TALOS_TYPES)
         data = tmp_path / "u-chain" / "head.json"
         data.parent.mkdir()
         data.touch()

@@ -197,7 +197,8 @@ def test_a_task_ends_although_its_first_cancellation_was_lost(monkeypatch: pytes
     monkeypatch.setattr(tasks, "AGAIN_S", 0.01)
 
     async def story() -> int:
-        lost, begun = [], asyncio.Event()
+        lost = []
+        begun = asyncio.Event()
 
         async def work() -> None:
             begun.set()

@@ -143,7 +143,8 @@ def test_a_second_cluster_runs_beside_the_first_and_is_selected_by_name(
     other = parse(SPEC.replace("tiny", "other").replace(f"{RACKS}.0.", f"{RACKS}.8."))
     with pytest.raises(NoTarget, match="tiny"):
         running.target_for(other)
-    target, cli = embedded.start(other), CliRunner()
+    target = embedded.start(other)
+    cli = CliRunner()
     try:
         assert (running.target_for(other), running.target_for(parse(SPEC)).directory) == (target, world)
         assert isinstance(cli.invoke(app, ["down"]).exception, MeshlabError)
@@ -279,7 +280,8 @@ def test_the_control_port_needs_its_token(control: Control) -> None:
 
 
 def test_a_world_that_cannot_start_says_why_and_leaves_nothing(tmp_path: Path) -> None:
-    spec, state = tmp_path / "wrong.yaml", tmp_path / "state"
+    spec = tmp_path / "wrong.yaml"
+    state = tmp_path / "state"
     spec.write_text(SPEC.replace(f"{RACKS}.0", "203.0.113"))
     with pytest.raises(LiveError, match=r"10\.0\.0\.0/8"):
         lifecycle.up(spec, state=state)

@@ -54,7 +54,8 @@ class Authority:
         if names:
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
         certificate = builder.sign(self._key, hashes.SHA256())
-        cert_path, key_path = self.directory / f"{name}.crt", self.directory / f"{name}.key"
+        cert_path = self.directory / f"{name}.crt"
+        key_path = self.directory / f"{name}.key"
         cert_path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
         key_path.write_bytes(
             key.private_bytes(

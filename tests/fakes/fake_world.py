@@ -299,9 +299,11 @@ def mark_of(marks: Path, boundary: str, step: str) -> Path:
 
 def boundary(name: str, step: str) -> None:
     """Kills (or stops) this process, once, at the boundary that the test names in the environment."""
-    wanted, mark = os.environ.get("MESHLAB_TEST_KILL"), os.environ.get("MESHLAB_TEST_KILL_MARK")
+    wanted = os.environ.get("MESHLAB_TEST_KILL")
+    mark = os.environ.get("MESHLAB_TEST_KILL_MARK")
     if mark and name in os.environ.get("MESHLAB_TEST_KILL_EACH", "").split():  # once for each step
-        wanted, mark = f"{name}:{step}", str(mark_of(Path(mark), name, step))
+        wanted = f"{name}:{step}"
+        mark = str(mark_of(Path(mark), name, step))
     if wanted == f"{name}:{step}" and mark and not Path(mark).exists():
         Path(mark).touch()
         if disk := os.environ.get("MESHLAB_TEST_POWER"):

@@ -372,7 +372,8 @@ class RealLab(Lab):
 
     async def add_server(self, **options: Any) -> Any:
         self._processes = ProcessTable(self.folder / "state")
-        etcd, tls = EtcdAccess(self.etcd_url), self.authority.serving()
+        etcd = EtcdAccess(self.etcd_url)
+        tls = self.authority.serving()
         server = ApiServerProcess(etcd, tls, self._pod("kube-apiserver"))
         await server.start()
         self.servers.append(server)  # type: ignore[arg-type]

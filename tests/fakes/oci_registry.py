@@ -42,7 +42,8 @@ class Registry(ThreadingHTTPServer):
         return f"token-for-{scope}"
 
     def respond(self, url: str, authorization: str) -> tuple[int, dict[str, str], object]:
-        path, query = urlsplit(url).path, parse_qs(urlsplit(url).query)
+        path = urlsplit(url).path
+        query = parse_qs(urlsplit(url).query)
         self.requests.append((path, authorization))
         denied = {"errors": [{"code": "UNAUTHORIZED", "detail": authorization}]}
         if path == "/token":

@@ -83,7 +83,9 @@ class Joined:
     """An Omni with a control plane and a worker that have joined it, and a client of it."""
 
     def __init__(self, site: Cluster, omni: Omni, account: ServiceAccount) -> None:
-        self.site, self.omni, self.account = site, omni, account
+        self.site = site
+        self.omni = omni
+        self.account = account
         boots_with = (f"siderolink.api={omni.url}?jointoken={omni.join_token.reveal()}",)
         self.master = site.machine("master-1", 11, installed=True, kernel_arguments=boots_with)
         self.worker = site.machine("worker-1", 21, kernel_arguments=boots_with)

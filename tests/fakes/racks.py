@@ -152,7 +152,8 @@ class Racks:
 @contextmanager
 def racks(folder: Path, mode: str = "omni") -> Iterator[Racks]:
     """Run the site in a thread, with its machines powered off."""
-    loop, stack = asyncio.new_event_loop(), AsyncExitStack()
+    loop = asyncio.new_event_loop()
+    stack = AsyncExitStack()
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     try:

@@ -257,7 +257,9 @@ async def with_kubernetes(site: Cluster, addresses: Mapping[str, str]) -> AsyncI
     processes = ProcessTable(site.directory / "processes", fabric)
     pods = Pods(fabric, processes, site.directory / "pods", addresses)
     hooks = ClusterHooks(fabric, processes, pods)
-    hooks.site, site.site.hooks, site.site.exposure = site.site, hooks, fabric
+    hooks.site = site.site
+    site.site.hooks = hooks
+    site.site.exposure = fabric
     try:
         yield hooks
         for machine in site.site.machines.values():

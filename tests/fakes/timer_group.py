@@ -72,9 +72,12 @@ class TimerGroup(TimedGroup):
         reconnect: Distribution | None = None,
         commit_interval: Distribution | None = None,
     ) -> None:
-        self.heartbeat, self.election, self.lease = heartbeat, election, lease
+        self.heartbeat = heartbeat
+        self.election = election
+        self.lease = lease
         self.startup = startup
-        self.reconnect, self.commit_interval = reconnect, commit_interval
+        self.reconnect = reconnect
+        self.commit_interval = commit_interval
         settings = Settings(
             prevote=prevote, answers_stale=True, refuses_while_led=True, step_down_on_removal=True
         )
@@ -213,7 +216,9 @@ class TimerGroup(TimedGroup):
 
     def _let_lease_run(self, leader: Host, now: float) -> None:
         leader.lease += 1
-        number, life, term = leader.lease, leader.life, leader.term
+        number = leader.lease
+        life = leader.life
+        term = leader.term
 
         def expired(time: float) -> None:
             valid = leader.life == life and leader.lease == number and leader.missing

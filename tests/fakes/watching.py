@@ -81,7 +81,8 @@ def master_1_dies(at: float = 10.0, end: float = 30.0, election: float = 1.5) ->
 
         return says
 
-    masters, workers = ["master-1", "master-2", "master-3"], ["worker-1", "worker-2", "worker-3"]
+    masters = ["master-1", "master-2", "master-3"]
+    workers = ["worker-1", "worker-2", "worker-3"]
     runs = [asked("machine", name, end, machine(name)) for name in masters + workers]
     runs += [asked("etcd", name, end, etcd(name)) for name in masters]
     runs += [asked("vault", name, end, vault(name)) for name in masters]
@@ -101,7 +102,8 @@ def raw_folder(folder: Path) -> Path:
 MASTERS = ("master-1", "master-2", "master-3")
 MACHINES = (*MASTERS, "worker-1", "worker-2", "worker-3")
 IDS = dict(zip(MASTERS, ("8e9e05c52164694d", "3b9c6f21d07e5a84", "51c2a7e0b3d94f68"), strict=True))
-BEGINS_S, END_S = 20.0, 90.0
+BEGINS_S = 20.0
+END_S = 90.0
 REFUSES: Answer = ("refused", {}, 0.01)
 Other = Mapping[str, Any] | Answer
 """What is otherwise in an answer, or another answer altogether."""
@@ -162,7 +164,8 @@ def _through_omni(
     omni_s: Callable[[float], float], probe: str, name: str, says: Callable[[float], Answer]
 ) -> Callable[[float], Answer]:
     """Omni's delay varies by a third; pods, the API and Omni itself are waited for a second longer than Talos."""
-    dice, patience = Random(f"{probe} {name}"), 2.0 if probe in ("machine", "etcd", "mesh") else 3.0
+    dice = Random(f"{probe} {name}")
+    patience = 2.0 if probe in ("machine", "etcd", "mesh") else 3.0
 
     def answer(time: float) -> Answer:
         outcome, said, took = says(time)

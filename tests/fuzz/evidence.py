@@ -69,7 +69,8 @@ def sound() -> dict[str, list[str]]:
 
 def file_of(reader: str, case: int, size: int = FILE) -> bytes:
     """Gives a file of one reader's texts, of which two in three are spoiled: rules need some that are not."""
-    dice, data = random.Random(f"{reader}/{case}"), bytearray()
+    dice = random.Random(f"{reader}/{case}")
+    data = bytearray()
     while len(data) < size:
         text = dice.choice(sound()[reader])
         one = spoiled(text, "json" if text[0] == "{" else "text", dice) if dice.random() < 2 / 3 else None
@@ -104,13 +105,15 @@ def main() -> int:
         read = case = 0
         slowest = 0.0
         while read < given.bytes and case < 2 * given.bytes / FILE + 10:
-            data, began = file_of(reader, case), time.process_time()
+            data = file_of(reader, case)
+            began = time.process_time()
             try:
                 read += len(data) * take(data)
             except Exception:
                 failed += 1
                 print(f"--- --reader {reader!r} --case {case}\n{traceback.format_exc(-3)}", file=sys.stderr)
-            case, slowest = case + 1, max(slowest, time.process_time() - began)
+            case = case + 1
+            slowest = max(slowest, time.process_time() - began)
         told = (
             f"{read:,} bytes of {len(sound()[reader])} texts in {case} files, the slowest in {slowest:.1f} s"
         )

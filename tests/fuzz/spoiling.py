@@ -197,7 +197,8 @@ def _word(text: str, dice: random.Random) -> str:
     found = list(re.finditer(r"[A-Za-z][\w-]+", text))
     if len(found) < 2:
         return _token(text, dice)
-    one, other = dice.choice(found), dice.choice(found)
+    one = dice.choice(found)
+    other = dice.choice(found)
     return (
         text[: one.start()] + dice.choice((other[0], other[0], "x" * 5_000, "[/b]", "%n")) + text[one.end() :]
     )
@@ -207,7 +208,8 @@ def _attribute(text: str, dice: random.Random) -> str:
     found = list(re.finditer(r'"[^"]*"', text))
     if not found:
         return _token(text, dice)
-    one, other = dice.choice(found), dice.choice(found)
+    one = dice.choice(found)
+    other = dice.choice(found)
     value = dice.choice(
         (
             "",
@@ -231,7 +233,8 @@ def _element(text: str, dice: random.Random) -> str:
     found = list(re.finditer(r"<[\w-]+[^<>]*/>|<(\w[\w-]*)[^<>]*>[^<>]*</\1>", text))
     if not found:
         return _token(text, dice)
-    one, other = dice.choice(found), dice.choice(found)
+    one = dice.choice(found)
+    other = dice.choice(found)
     if dice.random() < 0.3:
         return text[: one.start()] + text[one.end() :]
     return text[: other.start()] + one[0] * dice.choice((1, 1, 2, 500)) + text[other.start() :]

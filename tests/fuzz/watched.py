@@ -89,7 +89,9 @@ class Watched:
         self.folder.mkdir()
         path = case.lay_out(self.folder)
         process = psutil.Process(self._process.pid or 0)
-        began, used, before = time.monotonic(), self._used(process), process.memory_info().rss
+        began = time.monotonic()
+        used = self._used(process)
+        before = process.memory_info().rss
         peak = before
         self._pipe.send((case.kind, path))
         try:

@@ -215,7 +215,8 @@ def test_a_flowchart_that_is_written_reads_back_the_same() -> None:
 def test_the_exported_mermaid_keeps_nodes_and_edges() -> None:
     cluster = reference()
 
-    again, meant = read(to_mermaid(cluster)), flowchart(cluster)
+    again = read(to_mermaid(cluster))
+    meant = flowchart(cluster)
 
     assert set(again.nodes) == set(meant.nodes)
     assert set(again.subgraphs) == set(meant.subgraphs)

@@ -186,8 +186,10 @@ def test_a_shortage_is_proven_without_all_pods_but_not_without_all_nodes() -> No
 
 def test_every_result_reports_an_incomplete_import() -> None:
     partial = meshlab.load(topology_of(snapshot(cluster(), scopes=("kube-system",))))
-    capacity, failure = partial.capacity(samples=200), partial.fail("wk-1")
-    simulation, report = partial.simulate(fail="wk-1", replicates=1), partial.report(samples=200)
+    capacity = partial.capacity(samples=200)
+    failure = partial.fail("wk-1")
+    simulation = partial.simulate(fail="wk-1", replicates=1)
+    report = partial.report(samples=200)
     designs = partial.explore(workers=[3, 4], samples=200)
 
     for result in (capacity, failure, simulation, partial.availability(), designs):

@@ -24,7 +24,8 @@ def lines(folder: Path, machines: int) -> list[str]:
 
 
 def test_a_person_reads_each_assumption_once_however_many_machines_it_is_of(tmp_path: Path) -> None:
-    few, many = lines(tmp_path, 2), lines(tmp_path, 60)
+    few = lines(tmp_path, 2)
+    many = lines(tmp_path, 60)
     assert len(few) == len(many)
     assert "found in lyon: 60 workers (worker-0, worker-1, worker-2 and 57 more)" in many
     assert any(line.startswith("left out: design.mmd:") and "Tape robot" in line for line in many)

@@ -69,8 +69,12 @@ class _Answers:
     def __init__(
         self, topology: Topology, scenario: Scenario, history: Timeline, learners: set[str], *, inside: bool
     ) -> None:
-        self._topology, self._scenario, self._learners, self._inside = topology, scenario, learners, inside
-        self._history, self._parts = history, Timeline("predicted", history.horizon, history.parts)
+        self._topology = topology
+        self._scenario = scenario
+        self._learners = learners
+        self._inside = inside
+        self._history = history
+        self._parts = Timeline("predicted", history.horizon, history.parts)
         self._masters = [one.name for one in topology.control_plane]
         self._grown: dict[str, int] = {}
 
@@ -204,13 +208,15 @@ class _Answers:
         return REFUSES if state is State.DOWN else None
 
     def _vault(self, name: str, time: float) -> Answer:
-        state, group = self._is(f"vault on {name}", time), self._is("vault", time)
+        state = self._is(f"vault on {name}", time)
+        group = self._is("vault", time)
         active = self._leader("vault", time)[0] == name and (group.serving or group is State.DOWN)
         said = {"initialized": True, "sealed": state is State.SEALED, "standby": not active}
         return self._pod(name, state, time) or ("answered", said, 0.01)
 
     def _chain(self, chain: Workload, time: float) -> Answer:
-        state, machine = self._is(chain.name, time), chain.machines[0]
+        state = self._is(chain.name, time)
+        machine = chain.machines[0]
         self._grown[chain.name] = self._grown.get(chain.name, 0) + (state is not State.DEGRADED)
         waited = 0.12 if self._is(f"way to {machine}", time) is State.DEGRADED else 0.02
         said = {

@@ -19,7 +19,8 @@ from meshlab.incident.report.from_logs.simulated import simulated
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 
-ZERO, HOUR = 1_780_000_000, 3600
+ZERO = 1_780_000_000
+HOUR = 3600
 END = 48 * HOUR
 Lines = list[tuple[float, str]]
 Triage = Callable[..., dict[str, Any]]

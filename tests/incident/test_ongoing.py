@@ -68,7 +68,8 @@ def test_a_silence_that_is_over_leaves_no_trace(cluster: Topology) -> None:
 
 def test_the_end_of_a_watch_that_goes_on_is_looked_for_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """It is that of the latest answer: asked for at each sample, an hour of watching took minutes to judge."""
-    asked, horizon = [], Samples.horizon.fget
+    asked = []
+    horizon = Samples.horizon.fget
     assert horizon is not None
     monkeypatch.setattr(Samples, "horizon", property(lambda self: asked.append(self) or horizon(self)))
     silences(master_1_dies())
@@ -91,7 +92,8 @@ def ranked(
 
 
 def test_a_cause_is_one_only_when_it_has_stayed_the_first(cluster: Topology) -> None:
-    found, course = explain(cluster, heard(master_1_dies(at=99.0), cluster)), Course()
+    found = explain(cluster, heard(master_1_dies(at=99.0), cluster))
+    course = Course()
     assert not course.settled(found, 5.0), "nothing deviates"
     assert not course.settled(ranked(found, "master-1"), 10.0)
     assert not course.settled(ranked(found, "master-2"), 10.0 + SETTLED_S), "another one comes first"
@@ -144,6 +146,7 @@ def test_an_incident_is_judged_beside_its_watch_by_the_files_alone(cluster: Topo
 
 
 def test_what_the_cause_and_the_state_both_ask_for_is_said_once() -> None:
-    do, never = {"do": "read its log", "why": "it ended"}, {"never": "do not drain", "why": "it ended"}
+    do = {"do": "read its log", "why": "it ended"}
+    never = {"never": "do not drain", "why": "it ended"}
     both = joined({"do": [do], "never": [never]}, {**RANKING, "advice": [do | never]})
     assert (both["do"], both["never"]) == ([do], [never])

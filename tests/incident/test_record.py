@@ -47,10 +47,12 @@ def test_ctrl_c_ends_a_watch_and_what_was_seen_is_kept(tmp_path, cluster):
 class Wakes:
     """A machine that is silent until the test has been told so some times."""
 
-    kind, component = "machine", "master-1"
+    kind = "machine"
+    component = "master-1"
 
     def __init__(self, times: float) -> None:
-        self.times, self.told = times, 0
+        self.times = times
+        self.told = 0
 
     def ask(self) -> dict[str, object]:
         if self.told < self.times:
@@ -67,7 +69,8 @@ class Wakes:
 def test_a_watch_that_should_begin_calm_is_begun_anew_but_not_for_ever(
     tmp_path, cluster, monkeypatch, times, within_s, outcome
 ):
-    probe, made = Wakes(times), []
+    probe = Wakes(times)
+    made = []
     monkeypatch.setattr(Connections, "probes", lambda _: made.append(probe) or (probe,))
     monkeypatch.setattr("meshlab.incident.watch.CALM_WITHIN_S", within_s)
     incident = watch_through(

@@ -35,7 +35,8 @@ spec:
 def test_only_a_voter_in_maintenance_mode_has_lost_its_disk(
     tmp_path: Path, machine: str, stage: str, expected: list[list[str]]
 ) -> None:
-    members, status = tmp_path / "members.txt", tmp_path / "status.yaml"
+    members = tmp_path / "members.txt"
+    status = tmp_path / "status.yaml"
     members.write_text(MEMBERS)
     status.write_text(STATUS.format(machine=machine, stage=stage))
     causes = gather([members, status], tmp_path / "incident").to_dict()["ranking"]["causes"]

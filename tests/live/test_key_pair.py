@@ -22,7 +22,8 @@ def test_a_pair_longer_than_any_pipe_is_taken_whole() -> None:
 
 def test_a_key_of_another_certificate_is_refused_and_holds_nobody_up() -> None:
     authority = pki.authority()
-    one, other = authority.issue("one", ()), authority.issue("other", ())
+    one = authority.issue("one", ())
+    other = authority.issue("other", ())
     with pytest.raises(ValueError, match="does not match"):
         load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), one.certificate, other.key + b"\n" * 1_000_000)
 
@@ -51,7 +52,8 @@ def test_issued_certificates_pass_the_strict_verification_of_python_3_13(name):
     load_pair(serving, pair.certificate.encode(), pair.key.reveal_bytes())
     strict = ssl.create_default_context(cadata=authority.certificate)
     strict.verify_flags |= ssl.VERIFY_X509_STRICT
-    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    up = ssl.MemoryBIO()
+    down = ssl.MemoryBIO()
     client = strict.wrap_bio(down, up, server_hostname="localhost")
     for side in (client, serving.wrap_bio(up, down, server_side=True)) * 2:
         with suppress(ssl.SSLWantReadError):

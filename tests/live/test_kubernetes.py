@@ -103,7 +103,8 @@ def test_a_silent_server_is_left_and_the_next_one_answers(servers: Servers, sile
 def test_a_server_whose_own_etcd_is_ill_is_left_for_another_one(servers: Servers) -> None:
     """A read goes on there at once; a change ends in its error, for it may have been made, and is repeated there."""
     own = MemoryStorage()
-    healthy, ill = servers.urls()[0], servers.add(own)
+    healthy = servers.urls()[0]
+    ill = servers.add(own)
     own.available = False
     manifest = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "vault"}}
     with servers.connect(ill, healthy) as api:
@@ -345,10 +346,8 @@ def test_concurrent_calls_fail_over_to_the_same_server(servers: Servers) -> None
             raise NoWay("this server is down")
         return host
 
-    kubeconfig, endpoints = (
-        Secret(json.dumps(servers.kubeconfig())),
-        (f"https://{ELSEWHERE}", servers.urls()[0]),
-    )
+    kubeconfig = Secret(json.dumps(servers.kubeconfig()))
+    endpoints = (f"https://{ELSEWHERE}", servers.urls()[0])
     with (
         connect(kubeconfig, dial=dial, timeouts=PATIENT, endpoints=endpoints) as api,
         ThreadPoolExecutor(2) as pool,

@@ -189,7 +189,8 @@ def answering(address: str) -> Iterator[None]:
 
 def test_a_machine_is_reached_through_an_ssh_host(bastion: str, tmp_path: Path) -> None:
     """The machine's two ports answer with their numbers; what is connected to is this machine's end of the way."""
-    machine, there = f"{network(9)}.1.11", f"{dialled(network(9))}.1.11"
+    machine = f"{network(9)}.1.11"
+    there = f"{dialled(network(9))}.1.11"
     way = Jump(ReachRule("10.0.0.0/8", "jump", bastion), Target.for_loopback(tmp_path), "hybrid")
     with answering(there), closing(way):
         here = way.address(machine)

@@ -41,7 +41,8 @@ def joined(cluster: Topology) -> Topology:
 
 
 def test_without_an_overlay_private_addresses_meet_over_a_routed_way_only(apart: Topology) -> None:
-    one, other = apart.machine("master-1"), apart.machine("master-2")
+    one = apart.machine("master-1")
+    other = apart.machine("master-2")
     assert never_meet(apart, one, other)
     assert not never_meet(joined(apart), one, other)
 
@@ -79,7 +80,8 @@ def test_a_request_between_them_never_arrives() -> None:
 
 def test_a_capacity_plan_does_not_call_it_available_or_fast() -> None:
     cluster = reference().without("kubespan", "discovery")
-    found, sources = answers(cluster, samples=100), Sources(cluster, "apart")
+    found = answers(cluster, samples=100)
+    sources = Sources(cluster, "apart")
     for question in (verdict.available, verdict.fast):
         row = question(found, sources)
         assert row is not None and row[1] == (verdict.BAD,)

@@ -50,7 +50,8 @@ def test_a_slider_moves_every_answer_and_the_plan_is_exported(
     shown = planning
     panel = shown.locator(".meshlab-whatif-panel")
     assert unnamed(shown, ".meshlab-whatif-panel") == []
-    answer, room = panel.locator(".meshlab-answer"), panel.locator("table.meshlab-room")
+    answer = panel.locator(".meshlab-answer")
+    room = panel.locator("table.meshlab-room")
     first, years = _first_to_run_out(answer.inner_text())
     look(shown, ".meshlab-whatif-panel", tmp_path / "whatif.png")
 

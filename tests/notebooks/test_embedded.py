@@ -46,7 +46,8 @@ pytestmark = [
     pytest.mark.embedded,
     pytest.mark.filterwarnings("default::ResourceWarning"),
 ]
-BRING_UP, POST_MORTEM = "02-guided-bring-up", "03-incident-post-mortem"
+BRING_UP = "02-guided-bring-up"
+POST_MORTEM = "03-incident-post-mortem"
 DAY_TWO = "05-day-two"
 DRILL = ("DRILL = False", "DRILL = True")
 ROOT = Path(__file__).resolve().parents[2]
@@ -163,7 +164,8 @@ def by_hand(server: Lab, seen: Seen) -> None:
         seen.too_wide = too_wide(shown, ".meshlab-bringup-panel")
         look(shown, ".meshlab-bringup-panel", seen.pictures / "plan.png")
 
-        field_, apply = panel.get_by_label("approval"), panel.get_by_role("button", name="Next step")
+        field_ = panel.get_by_label("approval")
+        apply = panel.get_by_role("button", name="Next step")
         field_.fill("go")
         apply.click()
         panel.get_by_role("alert").filter(has_text="type exactly").wait_for()
@@ -340,7 +342,8 @@ def test_the_slider_shows_another_moment(by_browser: Seen, server: Lab, tmp_path
 
 def top_of(panel: Any, name: str) -> float:
     """Gives how far below the panel's top a button stands."""
-    box, button = panel.bounding_box(), panel.get_by_role("button", name=name).bounding_box()
+    box = panel.bounding_box()
+    button = panel.get_by_role("button", name=name).bounding_box()
     return round(button["y"] - box["y"], 1)
 
 

@@ -94,7 +94,8 @@ def test_headings_of_a_notebook_leave_out_no_level(script: ModuleType, name: str
 
 
 def test_what_varies_is_recorded_and_not_compared(script: ModuleType) -> None:
-    kept, now = script.committed(NAMES[3]), script.committed(NAMES[3])
+    kept = script.committed(NAMES[3])
+    now = script.committed(NAMES[3])
     varying = next(c for c in now.cells if c.cell_type == "code" and script.varies(c) and c.outputs)
     varying.outputs = []
     assert script.differences(kept, now) == []
@@ -139,7 +140,8 @@ def test_a_notebook_has_one_parameter_cell_one_import_and_no_machine_names(
 
 
 def test_another_output_is_told(script: ModuleType) -> None:
-    kept, now = script.committed(NAMES[0]), script.committed(NAMES[0])
+    kept = script.committed(NAMES[0])
+    now = script.committed(NAMES[0])
     table = next(
         c for c in now.cells if c.cell_type == "code" and "cluster.availability()" in c.source and c.outputs
     )

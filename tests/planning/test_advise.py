@@ -85,7 +85,9 @@ def test_the_risk_is_what_a_simulation_of_all_failures_gives() -> None:
 
     Rates times 200 so that losses are seen (the share expected is 0.8 %); 4 standard errors: false alarm 6e-5.
     """
-    cluster, scale, worlds = reference(), 200.0, 20_000
+    cluster = reference()
+    scale = 200.0
+    worlds = 20_000
     [etcd, _] = advise(cluster, {"master-2"})
     machine = cluster.machine("master-2")
     assert machine.reliability is not None

@@ -119,7 +119,8 @@ def test_a_node_that_replays_no_faster_than_its_chain_needs_a_snapshot() -> None
 
 def test_a_chain_is_the_sum_of_its_parts() -> None:
     table = growth()
-    worlds, solana = Worlds(table, 1_000, 0, date(2026, 11, 15)), Kind("solana")
+    worlds = Worlds(table, 1_000, 0, date(2026, 11, 15))
+    solana = Kind("solana")
     whole = worlds(solana, "size")
     low, high = (
         sum(
@@ -234,7 +235,8 @@ def own_names() -> Topology:
     """The reference cluster with a chain twice, under two names of their own, and a Vault of another name."""
     cluster = reference()
     spare = replace(cluster.machine("worker-1"), name="worker-4", address="10.40.0.14")
-    solana, vault = cluster.workload("solana"), cluster.workload("vault-server")
+    solana = cluster.workload("solana")
+    vault = cluster.workload("vault-server")
     kept = cluster.without("solana").without("vault-server").with_component(spare)
     for one in (
         replace(solana, name="solana-a"),
@@ -246,7 +248,8 @@ def own_names() -> Topology:
 
 
 def test_a_chain_under_a_name_of_its_own_grows_as_its_role() -> None:
-    named, plain = forecast(own_names()), forecast(reference())
+    named = forecast(own_names())
+    plain = forecast(reference())
     for what in ("disk space", "memory", "cores", "network", "endurance of nvme0n1"):
         again = replace(row(plain, "worker-1", what), users=("solana-a",))
         assert row(named, "worker-1", what) == again

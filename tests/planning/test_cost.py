@@ -80,7 +80,8 @@ def test_a_chain_on_an_instance_pays_for_what_it_sends_and_not_for_transit() -> 
     """Solana sends 93 to 560 Mbps: 31 to 184 TB a month, at 5 to 9 cents a GB thousands of dollars."""
     cluster = reference()
     moved = cluster.with_component(replace(cluster.machine("worker-1"), instance_type="m6i.4xlarge"))
-    bill, before = monthly_cost(moved), monthly_cost(cluster)
+    bill = monthly_cost(moved)
+    before = monthly_cost(cluster)
     sent = item(bill, "solana to its peers, out of the region")
     assert 31_000 < sent.count < 184_000
     assert sent.monthly.mid > 1_500

@@ -148,7 +148,8 @@ def test_a_second_replica_never_takes_availability(machine: float, site: float, 
 
 
 def test_a_shared_switch_costs_two_replicas_more_than_switches_of_their_own(found: Exploration) -> None:
-    own, shared = found["chain-replicas=2, tor=own"], found["chain-replicas=2, tor=shared"]
+    own = found["chain-replicas=2, tor=own"]
+    shared = found["chain-replicas=2, tor=shared"]
     for chain in ("solana", "ethereum", "tron"):
         assert own.measures.downtime[chain].point < shared.measures.downtime[chain].point
 
@@ -202,7 +203,8 @@ def test_a_spare_shortens_the_repair_as_a_simulation_of_the_machines_says() -> N
     80,000 failures; the mean has a standard error of about 0.5 %, the spare is lost to another in some 15 % of them;
     4 % is beyond six standard errors. Machines go on failing while they are repaired, as Erlang's formula has it.
     """
-    rate, repair = 1 / 100_000, Distribution.lognormal(15_000.0, 0.8)
+    rate = 1 / 100_000
+    repair = Distribution.lognormal(15_000.0, 0.8)
     cluster = reference()
     for worker in cluster.workers:
         cluster = cluster.with_component(replace(worker, reliability=Reliability(rate, repair)))
@@ -220,7 +222,8 @@ def test_a_spare_shortens_the_repair_as_a_simulation_of_the_machines_says() -> N
     arrivals = np.cumsum(rng.exponential(1 / (3 * rate), count))
     mended = np.asarray(repair.sample(rng, count))
     takeover = rng.triangular(900, 1800, 5400, count)
-    free_at, times = 0.0, np.empty(count)
+    free_at = 0.0
+    times = np.empty(count)
     for i in range(count):
         if arrivals[i] >= free_at:
             free_at = arrivals[i] + mended[i]
@@ -312,7 +315,8 @@ def test_a_spec_with_switches_of_its_own_is_not_given_others() -> None:
 def test_a_wider_way_out_carries_what_a_second_replica_of_every_chain_brings() -> None:
     year = Limits(horizon=12)
     found = explore(reference(), ["chain-replicas=2", "uplink=1Gbps,10Gbps"], asked=year, samples=1_000)
-    narrow, wide = found["chain-replicas=2"], found["chain-replicas=2, uplink=10Gbps"]
+    narrow = found["chain-replicas=2"]
+    wide = found["chain-replicas=2, uplink=10Gbps"]
     assert narrow.rejected is not None
     assert "--vary uplink=" in narrow.rejected.reason
     assert wide.rejected is None
@@ -322,7 +326,8 @@ def test_a_wider_way_out_carries_what_a_second_replica_of_every_chain_brings() -
 def test_more_memory_lasts_longer_and_is_paid_for() -> None:
     """As drawn, worker-1's memory may be used up within two years; the rejection says what to try."""
     found = explore(reference(), ["worker-memory=1x,1.5x"], samples=2_000)
-    today, more = found.today, found["worker-memory=1.5x"]
+    today = found.today
+    more = found["worker-memory=1.5x"]
     assert today.rejected is not None and today.rejected.constraint == "horizon"
     assert "worker-1's memory" in today.rejected.reason and "--vary worker-memory=" in today.rejected.reason
     assert more.rejected is None
@@ -369,7 +374,8 @@ def test_the_first_exhaustion_is_no_later_than_any_and_as_early_as_the_draws_say
     rng = np.random.default_rng(6)
     draw = lambda low, mid, high: rng.triangular(low, mid, high, 20_000)  # noqa: E731
     memory = (512 - 384 - 0.375) / 384 / draw(0, 0.1, 0.22) * 12
-    daily, since = draw(1.61, 1.79, 3.2) / 1000, (today() - date(2024, 11, 1)).days
+    daily = draw(1.61, 1.79, 3.2) / 1000
+    since = (today() - date(2024, 11, 1)).days
     disk = (7.68 - draw(2.2, 2.3, 2.42) - since * daily) / daily / 30.4375
     cores = (16 - 12.5) / 12 / draw(0, 0, 0.15) * 12
     quota = (2.147 - draw(0.05, 0.2, 1)) / draw(0, 0.00012, 0.0012) / 30.4375

@@ -35,8 +35,10 @@ def with_links(way: Distribution, loss: float = 0.0) -> Topology:
 
 
 def test_at_rest_a_commit_is_the_quorums_slowest_disk_and_way() -> None:
-    own, there = np.array([0.010]), np.array([[0.001], [0.040]])
-    disks, back = np.array([[0.004], [0.004]]), np.array([[0.002], [0.040]])
+    own = np.array([0.010])
+    there = np.array([[0.001], [0.040]])
+    disks = np.array([[0.004], [0.004]])
+    back = np.array([[0.002], [0.040]])
     assert commit_at_rest(own, there, disks, back, 2) == pytest.approx([0.010])
     assert commit_at_rest(np.array([0.001]), there, disks, back, 2) == pytest.approx([0.007])
     assert commit_at_rest(own, there, disks, back, 3) == pytest.approx([0.084])
@@ -44,7 +46,10 @@ def test_at_rest_a_commit_is_the_quorums_slowest_disk_and_way() -> None:
 
 def test_far_apart_entries_under_load_commit_as_at_rest() -> None:
     rng = np.random.default_rng(0)
-    own, there, disks, back = rng.random(50), rng.random((2, 50)), rng.random((2, 50)), rng.random((2, 50))
+    own = rng.random(50)
+    there = rng.random((2, 50))
+    disks = rng.random((2, 50))
+    back = rng.random((2, 50))
     wait, commit = commit_under_load(np.arange(50) * 100.0, own, there, disks, back, 2)
     assert wait == pytest.approx(np.zeros(50))
     assert commit == pytest.approx(commit_at_rest(own, there, disks, back, 2))
@@ -70,7 +75,8 @@ def test_commits_under_load_are_those_of_the_readable_twin_to_the_bit(
     followers: int, entries: int, rate: float, cut: bool, seed: int
 ) -> None:
     rng = np.random.default_rng(seed)
-    arrivals, own = np.cumsum(rng.exponential(1 / rate, entries)), rng.random(entries)
+    arrivals = np.cumsum(rng.exponential(1 / rate, entries))
+    own = rng.random(entries)
     there, disks, back = rng.random((3, followers, entries))
     if cut and followers:
         there[0] = np.inf
@@ -89,9 +95,13 @@ def batch_by_batch(
     quorum: int,
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """`commit_under_load` as one would say it: entry by entry, the largest of what has to be waited for."""
-    followers, wait, commit = range(len(there)), np.empty(len(arrivals)), np.empty(len(arrivals))
-    free, idle = 0.0, [0.0] * len(there)
-    first, batch = 0, 0
+    followers = range(len(there))
+    wait = np.empty(len(arrivals))
+    commit = np.empty(len(arrivals))
+    free = 0.0
+    idle = [0.0] * len(there)
+    first = 0
+    batch = 0
     while first < len(arrivals):
         start = max(free, arrivals[first])
         taken = [entry for entry in range(first, len(arrivals)) if arrivals[entry] <= start]
@@ -101,15 +111,18 @@ def batch_by_batch(
         answers = sorted(idle[i] + back[i][batch] for i in followers)
         committed = max(free, answers[quorum - 2]) if quorum > 1 else free
         for entry in taken:
-            wait[entry], commit[entry] = start - arrivals[entry], committed - start
-        first, batch = first + len(taken), batch + 1
+            wait[entry] = start - arrivals[entry]
+            commit[entry] = committed - start
+        first = first + len(taken)
+        batch = batch + 1
     return wait, commit
 
 
 def test_one_client_alone_sees_what_the_simulators_commit_path_gives() -> None:
     """Two models, written apart: no overhead, one closed-loop client; medians within 2 %."""
     rng = np.random.default_rng(4)
-    fsync, hop = Distribution.lognormal(0.001, 0.3), Distribution.lognormal(0.0005, 0.3)
+    fsync = Distribution.lognormal(0.001, 0.3)
+    hop = Distribution.lognormal(0.0005, 0.3)
     costs = Costs(
         overhead=lambda: 0.0,
         fsync=lambda: float(fsync.sample(rng)),
@@ -126,9 +139,13 @@ def test_one_client_alone_sees_what_the_simulators_commit_path_gives() -> None:
 def test_the_wait_for_a_processor_is_erlangs(servers: int) -> None:
     """M/M/c simulated by Kiefer and Wolfowitz' recursion; mean wait within 6 % (4 standard errors at this size)."""
     rng = np.random.default_rng(servers)
-    queue, rate, count = Queue(servers, 1.0), 0.7 * servers, 200_000
-    gaps, works = rng.exponential(1 / rate, count).tolist(), rng.exponential(1.0, count).tolist()
-    busy, waits = [0.0] * servers, 0.0
+    queue = Queue(servers, 1.0)
+    rate = 0.7 * servers
+    count = 200_000
+    gaps = rng.exponential(1 / rate, count).tolist()
+    works = rng.exponential(1.0, count).tolist()
+    busy = [0.0] * servers
+    waits = 0.0
     for gap, work in zip(gaps, works, strict=True):
         busy = sorted(max(0.0, left - gap) for left in busy)
         waits += busy[0]
@@ -229,7 +246,9 @@ def test_false_alarms_are_those_of_the_simulators_member_behind_a_lossy_stream(
     from meshlab.simulate.raft.storage import Storage
 
     rng = np.random.default_rng(11)
-    count, beat, first = 4_000_000, 0.1, 0.2 + 0.002
+    count = 4_000_000
+    beat = 0.1
+    first = 0.2 + 0.002
     lost = rng.geometric(1 - loss, count) - 1
     arrives = np.maximum.accumulate(np.arange(count) * beat + first * (2.0**lost - 1))
     silent = np.flatnonzero(np.diff(arrives) > (ticks - 1) * beat)
@@ -255,7 +274,8 @@ def test_false_alarms_are_those_of_the_simulators_member_behind_a_lossy_stream(
 
 
 def _tries_of(gap: float, first: float) -> int:
-    held, tries = 0.0, 0
+    held = 0.0
+    tries = 0
     while held <= gap:
         held += first * 2**tries
         tries += 1
@@ -290,7 +310,8 @@ def test_the_chosen_timers_keep_to_etcds_guide_and_are_among_the_quickest() -> N
 def test_stretching_changes_the_ways_that_were_asked_for_and_no_other() -> None:
     cluster = reference()
     far = stretched(cluster, masters=0.09, workers=0.02)
-    between, out = far.link_between("master-1", "master-2"), far.link_between("worker-1", "master-3")
+    between = far.link_between("master-1", "master-2")
+    out = far.link_between("worker-1", "master-3")
     assert between is not None and out is not None
     assert 2 * between.latency.quantile(0.5) == pytest.approx(0.09)
     assert 2 * out.latency.quantile(0.5) == pytest.approx(0.02)

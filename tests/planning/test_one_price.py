@@ -81,7 +81,8 @@ def test_today_has_every_number_of_the_other_commands(switched: Exploration) -> 
 def test_a_difference_is_shown_on_top_of_todays_own_number(switched: Exploration) -> None:
     buys = switched.recommendation.buys
     assert buys is not None and switched.recommendation.design == "spare-workers=1, tor=shared"
-    chosen, base = switched[switched.recommendation.design], switched.base
+    chosen = switched[switched.recommendation.design]
+    base = switched.base
     assert chosen.measures.cost_mid == pytest.approx(base.measures.cost_mid + buys.costs.mid)
     assert buys.costs.low < buys.costs.mid < buys.costs.high
     raw = float(base.measures.cost.mean()) - float(switched.today.measures.cost.mean())

@@ -115,7 +115,8 @@ def test_a_quorum_that_one_region_ends_is_not_simply_safe(plan: Report, found: A
 
 
 def test_every_code_of_the_tables_and_of_the_reference_design_has_a_document() -> None:
-    known, code = documents(), re.compile(r"\b[A-Z]\.[a-z0-9]{2,}(?: [a-z][a-z0-9_]*_[a-z0-9_]+)?")
+    known = documents()
+    code = re.compile(r"\b[A-Z]\.[a-z0-9]{2,}(?: [a-z][a-z0-9_]*_[a-z0-9_]+)?")
     texts = []
     for name in ("prices", "growth", "latency", "traffic", "explore", "parameters", "regions"):
         with data_file(f"{name}.csv").open(newline="", encoding="utf-8") as file:
@@ -194,7 +195,8 @@ def test_no_word_of_a_picture_is_clipped(found: Answers, kind: str) -> None:
     figure = draw(replace(found, bill=tuple(long)))
     canvas = FigureCanvasAgg(figure)
     canvas.draw()
-    width, renderer = figure.get_figwidth() * figure.dpi, canvas.get_renderer()
+    width = figure.get_figwidth() * figure.dpi
+    renderer = canvas.get_renderer()
     texts = [text for ax in figure.axes for text in (*ax.get_yticklabels(), *ax.texts)]
     assert len(texts) > 6
     for text in texts:

@@ -25,7 +25,8 @@ def with_constant_delays(latency: float, fsync: float):  # type: ignore[no-untyp
 def test_commit_takes_a_round_trip_and_a_followers_disk() -> None:
     """etcd docs: the floor is RTT to the nearest quorum follower + its fdatasync, the leader's disk in parallel."""
     [first, *_] = commit_latency(with_constant_delays(0.001, 0.0007))
-    low, high = 2 * WIREGUARD_DELAY.a, 2 * WIREGUARD_DELAY.c
+    low = 2 * WIREGUARD_DELAY.a
+    high = 2 * WIREGUARD_DELAY.c
     assert 0.0027 + low < first.p50 < 0.0027 + high
 
 

@@ -107,7 +107,8 @@ def test_a_quick_answer_is_every_model_asked_anew(quick: Quick, change: Change) 
 
     To the bit; latencies are the plan's times what the change does to them in the few worlds.
     """
-    design, named = changed(reference(), change), {"samples": quick.worlds, "seed": quick.seed}
+    design = changed(reference(), change)
+    named = {"samples": quick.worlds, "seed": quick.seed}
     found = quick(change, YEAR)
     assert found.services == availability(design, top=1)
     assert found.total == monthly_cost(design, **named)[-1]

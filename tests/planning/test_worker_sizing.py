@@ -101,7 +101,8 @@ def test_virtual_machines_are_free_only_on_a_host_known_to_have_room(host, price
 
 @pytest.mark.parametrize("seed", range(4))
 def test_no_uniform_count_and_size_is_cheaper(seed):
-    rng, cluster = random.Random(seed), in_aws()
+    rng = random.Random(seed)
+    cluster = in_aws()
     for name in "abc":
         requests = {"cores": rng.choice([0.25, 1]), "memory": f"{rng.randint(2, 7)}GiB"}
         cluster = cluster.add_workload(name, replicas=rng.randint(4, 6), **requests)

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 RUN = Path(__file__).parents[2] / ".ci" / "run"
-BROWSER, SSH_HOST = "chromium fonts-dejavu-core", "openssh-server"
+BROWSER = "chromium fonts-dejavu-core"
+SSH_HOST = "openssh-server"
 
 
 @pytest.mark.parametrize(

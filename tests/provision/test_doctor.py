@@ -130,7 +130,8 @@ def test_a_healthy_site_has_no_failure(lab: Lab, omni: bool) -> None:
 
 def test_no_interface_starts_without_the_name_of_the_occupied_disk(lab: Lab) -> None:
     live = lab.start(**OCCUPIED)
-    plan, report = live.plan(), live.doctor()
+    plan = live.plan()
+    report = live.doctor()
     assert report.wipes == (WIPE,) and "<b>SSD" not in report._repr_html_()
     assert lab.command("doctor").exit_code == 1
     wrong = f"{plan.approval} wipe rack-1:sda:OTHER"
@@ -208,7 +209,8 @@ def test_an_approval_that_names_the_disk_installs_on_it(lab: Lab) -> None:
 def stopped_at_the_occupied_disk(lab: Lab) -> tuple[Any, Plan]:
     """Start the machine's steps without the checklist, as when a disk first appears during a run."""
     live = lab.start(**OCCUPIED)
-    whole, last = plan_bringup(live, lab.target, looked=False), "talos/rack-1-volumes"
+    whole = plan_bringup(live, lab.target, looked=False)
+    last = "talos/rack-1-volumes"
     # Without the bootstrap step, the quorum guard would take etcd for running.
     steps = (replace(step, effects=()) for step in whole if step.id in {last, *whole.ancestors(last)})
     plan = replace(whole, steps=tuple(steps))

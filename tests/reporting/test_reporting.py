@@ -40,7 +40,8 @@ WRITERS = {
 
 @pytest.mark.parametrize("write", WRITERS.values(), ids=WRITERS)
 def test_text_is_escaped_exactly_once(write):
-    harmless, written = write('"WORD"'), write(TEXT)
+    harmless = write('"WORD"')
+    written = write(TEXT)
     assert unescape(written).count(SHOWN) == harmless.count("WORD") > 5
     assert written.count("<") == harmless.count("<") and "\x1b" not in written
 

@@ -407,7 +407,8 @@ def test_a_pair_may_stay_down_after_its_endpoint_was_changed_as_often_as_the_tab
     table = Parameters.for_topology(cluster).with_value("kubespan.stuck-pair", 0.5, "[E] test")
     stuck = 0
     for seed in range(10):
-        streams, scenario = Streams(seed, 0), Scenario("x", 3600.0, faults)
+        streams = Streams(seed, 0)
+        scenario = Scenario("x", 3600.0, faults)
         done = apply_faults(cluster, scenario, table, streams)
         found = build_overlay(cluster, table, build_underlay(cluster, scenario), done, streams)
         for a, b in ((f"master-{i}", f"worker-{j}") for i in (1, 2, 3) for j in (1, 2, 3)):

@@ -97,7 +97,8 @@ def test_a_rescheduled_pod_preempts_one_of_lower_priority() -> None:
 
 
 def test_a_pod_stays_on_its_new_node_and_fails_with_it() -> None:
-    topology, first = rack(app("web", "w0"), workers=2), Fault.fail("w0", 100, 600)
+    topology = rack(app("web", "w0"), workers=2)
+    first = Fault.fail("w0", 100, 600)
     assert 340 < run(topology, first, Fault.fail("w0", 1500))["web"].mean < 400
     assert 680 < run(topology, first, Fault.fail("w1", 1500))["web"].mean < 800
 

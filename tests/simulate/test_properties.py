@@ -114,6 +114,7 @@ def test_what_has_not_happened_yet_changes_nothing(chosen: list[Fault], seed: in
         without = simulate(topology, Scenario("any", HORIZON, others), replicates=1, seed=seed)
     except InputError:
         return
-    a, b = with_it.timelines[0], without.timelines[0]
+    a = with_it.timelines[0]
+    b = without.timelines[0]
     for service in b.components:
         assert abs(a.downtime(service, 0.0, last.at) - b.downtime(service, 0.0, last.at)) < 1e-6, service

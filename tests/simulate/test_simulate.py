@@ -51,7 +51,8 @@ def test_another_seed_gives_another_history() -> None:
 
 
 def test_a_stream_does_not_depend_on_the_others() -> None:
-    alone, among = Streams(1, 2), Streams(1, 2)
+    alone = Streams(1, 2)
+    among = Streams(1, 2)
     among.of("other").random(7)
     assert alone.of("etcd").random(5).tolist() == among.of("etcd").random(5).tolist()
     assert Streams(1, 3).of("etcd").random() != Streams(1, 2).of("etcd").random()
@@ -78,7 +79,8 @@ def test_the_document_has_the_fixed_form() -> None:
 def test_the_typical_replicate_is_near_the_medians() -> None:
     found = simulate(cluster(), lose_master(), replicates=30, seed=5)
     typical = found.typical()
-    etcd, vault = found.services["etcd"], found.services["vault"]
+    etcd = found.services["etcd"]
+    vault = found.services["vault"]
     assert typical in found.timelines
     assert etcd.p05 <= typical.downtime("etcd") <= etcd.p95
     assert vault.p05 <= typical.downtime("vault") <= vault.p95

@@ -175,7 +175,8 @@ class Isolation:
             pytest.fail(f"wrote outside the test folders (use tmp_path): {', '.join(changed)}", pytrace=False)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        before, after = self._before, self._scan()
+        before = self._before
+        after = self._scan()
         self._violations = sorted(path for path in {*before, *after} if before.get(path) != after.get(path))
         if self._violations and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED

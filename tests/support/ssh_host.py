@@ -25,7 +25,8 @@ def ssh_host(
 
     With `knows`, what is dialled in the first network (two octets) is found by the host in the second.
     """
-    server, client = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin"), shutil.which("ssh")
+    server = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")
+    client = shutil.which("ssh")
     if server is None or client is None:
         needs.skip("sshd")
     for name in ("host", "user"):

@@ -71,7 +71,8 @@ def main(arguments: list[str] | None = None) -> int:
     except MeshlabError as error:
         print(f"{error}\nNo machine was changed.", file=sys.stderr)
         return 2
-    phrase, typed = consent_phrase(lab), options.consent
+    phrase = consent_phrase(lab)
+    typed = options.consent
     print(f"This suite DESTROYS DATA on these machines:\n\n{lab.inventory()}\n")
     if not typed and sys.stdin.isatty():
         typed = input(f"To continue, type `{phrase}`: ")

@@ -36,7 +36,9 @@ class Lab:
     """A spec's machines. Raises `MeshlabError` unless all are in maintenance mode with usable disks."""
 
     def __init__(self, spec: Path, target: Target, output: Path, full: bool) -> None:
-        self.spec, self.output, self.full = spec, output, full
+        self.spec = spec
+        self.output = output
+        self.full = full
         self.target_file = output / "target.json"
         self._bind(target)
         self.machines, self.control_plane = self.live.topology.machines, self.live.topology.control_plane
@@ -71,7 +73,8 @@ class Lab:
 
     def _installed(self, name: str) -> list[BlockDevice]:
         """Return a machine's disks as they will be once Talos is installed."""
-        disks, path = self.disks[name], self.needs[name]["install_disk"]
+        disks = self.disks[name]
+        path = self.needs[name]["install_disk"]
         if any(disk.system for disk in disks):
             return list(disks)
         return [layout.after_installation(d) if path in (d.path, *d.symlinks) else d for d in disks]
@@ -111,7 +114,8 @@ class Lab:
             steps = plan.plan.steps
             until = steps[[step.system for step in steps].index("kubernetes") - 1].id
         approval = " ".join([plan.approval, *(f"wipe {disk}" for disk in self.occupied)])
-        self.configured, self.occupied = True, []
+        self.configured = True
+        self.occupied = []
         try:
             assert plan.apply(approval, until=until, replace=True).state == ("paused" if until else "done")
         finally:
@@ -122,7 +126,8 @@ class Lab:
 
     def wait(self, condition: Callable[[], Any], what: str) -> Any:
         """Return the first true result. Machines may be unreachable meanwhile."""
-        deadline, last = time.monotonic() + self.target.patience.machine_running, ""
+        deadline = time.monotonic() + self.target.patience.machine_running
+        last = ""
         while time.monotonic() < deadline:
             try:
                 if result := condition():

@@ -12,7 +12,8 @@ from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.layout import size_of
 from meshlab.provision.systems.talos.maintenance.recovering import copies
 
-BEFORE, AFTER = "/meshlab-test/before-snapshot", "/meshlab-test/after-snapshot"
+BEFORE = "/meshlab-test/before-snapshot"
+AFTER = "/meshlab-test/after-snapshot"
 EXPECTED_CAUSES = {
     "volume-too-large": {"talos-volume"},
     "encrypted-wrong-key": {"talos-volume"},
@@ -78,7 +79,8 @@ def test_encrypted_volume_opens_only_with_its_key(lab: Lab) -> None:
         return lab.extra_volume(machine, name, match, "512MiB", encryption=encryption)
 
     # The key is fixed so that later runs can reuse the partition, which holds no data.
-    right, wrong = "meshlab-test-right-key", "meshlab-test-wrong-key"
+    right = "meshlab-test-right-key"
+    wrong = "meshlab-test-wrong-key"
     with with_key(right):
         created = lab.volume(machine, name)
         assert created["encryptionProvider"] == "luks2"
@@ -95,7 +97,9 @@ def test_encrypted_volume_opens_only_with_its_key(lab: Lab) -> None:
 
 def test_wiped_bootstrap_node_is_replaced(lab: Lab) -> None:
     """This is the node on which a repeated bootstrap would create a second cluster."""
-    machine, members, volumes = lab.control_plane[0], lab.voters(), lab.volume_ids()
+    machine = lab.control_plane[0]
+    members = lab.voters()
+    volumes = lab.volume_ids()
     collect = lab.begin_fault("node-wiped", machine.name)
     with lab.talos(machine) as client:
         client.reset(graceful=False, wipe=("STATE", "EPHEMERAL"))
@@ -109,7 +113,8 @@ def test_wiped_bootstrap_node_is_replaced(lab: Lab) -> None:
 
 
 def test_etcd_is_recovered_from_the_snapshot(lab: Lab) -> None:
-    lost, volumes = lab.control_plane[1:], lab.volume_ids()
+    lost = lab.control_plane[1:]
+    volumes = lab.volume_ids()
     collect = lab.begin_fault("quorum-lost", *(machine.name for machine in lost))
     for machine in lost:
         with lab.talos(machine) as client:

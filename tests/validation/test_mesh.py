@@ -65,7 +65,8 @@ def test_the_programs_own_message_is_told() -> None:
 
 def test_pairs_are_hit_at_every_phase_of_keys_and_of_attempts() -> None:
     plans = planned(setting(), 200, random.Random(1))
-    starts, extra = [p.start for p in plans], [p.heal - p.cut - 200.0 for p in plans]
+    starts = [p.start for p in plans]
+    extra = [p.heal - p.cut - 200.0 for p in plans]
     assert min(starts) < 5 and max(starts) > 115 and min(extra) < 0.5 and max(extra) > 9.5
     assert all(p.cut - p.join > 120 for p in plans), "keys have been renewed once"
 

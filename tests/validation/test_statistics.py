@@ -37,7 +37,8 @@ def test_no_failure_in_n_still_has_an_upper_bound() -> None:
 
 def test_the_comparison_says_ks_p_value_and_errors_in_percent() -> None:
     rng = np.random.default_rng(3)
-    real, simulated = list(rng.normal(1000, 100, 200)), list(rng.normal(1100, 100, 4000))
+    real = list(rng.normal(1000, 100, 200))
+    simulated = list(rng.normal(1100, 100, 4000))
     found = compare(real, simulated)
     oracle = stats.ks_2samp(real, simulated)
     assert (found.ks, found.p_value) == pytest.approx((oracle.statistic, oracle.pvalue))

@@ -70,7 +70,8 @@ def test_a_heap_that_the_program_has_frozen_stays_frozen() -> None:
 
 def test_a_slider_and_a_toggle_are_answered_with_the_heap_set_aside(monkeypatch: pytest.MonkeyPatch) -> None:
     seen: dict[str, int] = {}
-    answer_html, standing = whatif_panel.answer_html, failure_panel.standing_with_stopped
+    answer_html = whatif_panel.answer_html
+    standing = failure_panel.standing_with_stopped
 
     def slider(*args: object, **named: object) -> str:
         seen["slider"] = walked()
@@ -80,7 +81,8 @@ def test_a_slider_and_a_toggle_are_answered_with_the_heap_set_aside(monkeypatch:
         seen["toggle"] = walked()
         return standing(*args)  # type: ignore[arg-type]
 
-    panel, failures = WhatIfPanel(reference()), FailurePanel(reference())
+    panel = WhatIfPanel(reference())
+    failures = FailurePanel(reference())
     panel.widget()
     monkeypatch.setattr(whatif_panel, "answer_html", slider)
     monkeypatch.setattr(failure_panel, "standing_with_stopped", toggle)

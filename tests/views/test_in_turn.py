@@ -38,7 +38,8 @@ def alone() -> Iterator[None]:
 
 def at_once(*acts: Callable[[], object]) -> None:
     """Does things in threads of their own, which all begin together, and raises what any of them raised."""
-    start, raised = threading.Barrier(len(acts)), []
+    start = threading.Barrier(len(acts))
+    raised = []
 
     def work(act: Callable[[], object]) -> None:
         start.wait(PATIENCE_S)
@@ -65,7 +66,8 @@ def test_the_numbers_of_a_scenario_never_stand_under_another_ones_name(
     alone = ScenarioPanel(cluster, files, "lose-zone", replicates=5).table()
     panel = ScenarioPanel(cluster, files, "lose-zone", replicates=2)
     panel.widget()
-    begun, gate = threading.Event(), threading.Event()
+    begun = threading.Event()
+    gate = threading.Event()
 
     def slow(*args: object, **named: object) -> object:
         if not begun.is_set():
@@ -102,7 +104,8 @@ def test_the_numbers_of_a_scenario_never_stand_under_another_ones_name(
 
 def test_an_overtaken_answer_is_never_shown() -> None:
     shown: list[int] = []
-    gate, begun = threading.Event(), threading.Event()
+    gate = threading.Event()
+    begun = threading.Event()
 
     def work(what: int) -> int:
         begun.set()

@@ -103,7 +103,8 @@ def test_the_buttons_step_through_a_plan_and_pause_before_each_irreversible_step
 ) -> None:
     kinds = {"a": "named", "b": "named", "c": "named", "d": "slow", "e": "named", "f": "once", "g": "once"}
     plan = plan_of(*(step(world.path, name, kind, *["d"] * (name == "e")) for name, kind in kinds.items()))
-    panel, observer = panel_of(plan, cluster, target), panel_of(plan, cluster, target)
+    panel = panel_of(plan, cluster, target)
+    observer = panel_of(plan, cluster, target)
     panel.widget()
     observer.widget()
     assert panel._steps.irreversible == ["f", "g"]
@@ -519,7 +520,10 @@ def test_the_map_follows_the_slider_and_is_marked_until_it_has(
     panel = IncidentPanel(cluster, Timeline("observed", 60.0, tuple(lane.until(60.0))))
     panel.widget()
     assert panel.settle()
-    begun, gate, drawn, draw = threading.Event(), threading.Event(), [], panel._draw
+    begun = threading.Event()
+    gate = threading.Event()
+    drawn = []
+    draw = panel._draw
 
     def slow(time: float) -> str:
         drawn.append(time)
@@ -644,7 +648,8 @@ def test_more_can_be_broken_than_a_machine(
 def test_nothing_is_broken_before_the_watch_was_calm(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    panel, dealt = BreakPanel(cluster, target, tmp_path / "incident"), []
+    panel = BreakPanel(cluster, target, tmp_path / "incident")
+    dealt = []
     monkeypatch.setattr(panel, "_fault", lambda body: dealt.append(panel._now))
 
     def watch(*_: object, calm_s: float, progress: Any, **__: object) -> None:

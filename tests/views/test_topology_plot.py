@@ -48,7 +48,8 @@ ALL_STATES = {
 
 def larger() -> Topology:
     """Five masters, twelve workers, two sites."""
-    master, worker = CLUSTER.machine("master-1"), CLUSTER.machine("worker-2")
+    master = CLUSTER.machine("master-1")
+    worker = CLUSTER.machine("worker-2")
     cluster = CLUSTER
     for i, zone in ((4, "us-east-1a"), (5, "us-east-1b")):
         cluster = cluster.with_component(
@@ -65,7 +66,8 @@ def larger() -> Topology:
 def three_sites() -> Topology:
     """A second data centre with thirty workers, and etcd over two sites."""
     cluster = larger().with_component(replace(CLUSTER.sites[-1], name="dc-2"))
-    worker, wan = CLUSTER.machine("worker-2"), CLUSTER.links[-1]
+    worker = CLUSTER.machine("worker-2")
+    wan = CLUSTER.links[-1]
     for i in range(20, 50):
         cluster = cluster.with_component(
             replace(worker, name=f"worker-{i}", site="dc-2", address=f"10.41.0.{i}")

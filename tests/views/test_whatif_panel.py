@@ -101,7 +101,8 @@ def test_a_toggle_does_not_wait_for_its_picture(cluster: Topology) -> None:
     panel = FailurePanel(cluster)
     panel.widget()
     assert panel.settle()
-    drawing, gate = threading.Event(), threading.Event()
+    drawing = threading.Event()
+    gate = threading.Event()
 
     def held(asked: object) -> str:
         drawing.set()
@@ -121,7 +122,10 @@ def test_a_toggle_does_not_wait_for_its_picture(cluster: Topology) -> None:
 
 
 def test_what_is_overtaken_is_never_drawn() -> None:
-    gate, begun, drawn, shown = threading.Event(), threading.Event(), [], []
+    gate = threading.Event()
+    begun = threading.Event()
+    drawn = []
+    shown = []
 
     def draw(what: int) -> int:
         drawn.append(what)
@@ -167,9 +171,11 @@ def test_export_runs_in_the_background_and_writes_the_current_design(
 ) -> None:
     panel = WhatIfPanel(cluster, tmp_path / "out", design="reference.yaml")
     panel.widget()
-    gate, begun = threading.Event(), threading.Event()
+    gate = threading.Event()
+    begun = threading.Event()
     panel.turn(workers=1)
-    export, written = panel.export, []
+    export = panel.export
+    written = []
 
     def held(progress: Progress) -> object:
         progress(3, 20, "availability")
@@ -209,7 +215,8 @@ def test_a_plan_goes_to_html_or_markdown_only(found: Answers, tmp_path: Path) ->
 
 @pytest.mark.long
 def test_the_pictures_of_a_plan_are_the_same_each_time(found: Answers) -> None:
-    first, again = plan_figures(found, dpi=60), plan_figures(found, dpi=60)
+    first = plan_figures(found, dpi=60)
+    again = plan_figures(found, dpi=60)
     assert set(first) == {"design", "availability", "latency", "runout", "cost"}
     assert first == again
 

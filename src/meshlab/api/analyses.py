@@ -205,7 +205,8 @@ class Analyses(Design):
         from meshlab.api.analysis.latency import Latencies
 
         ends = [self[arguments.name(end)].name for end in (a, b) if end is not None]
-        down, load = arguments.names(self, fail), arguments.number("load", load)
+        down = arguments.names(self, fail)
+        load = arguments.number("load", load)
         return Latencies(self._valid, ends, request, load, down, **arguments.sampling(samples, seed))
 
     def review(self, *, upgrade: str | None = None) -> Table:
@@ -347,7 +348,8 @@ class Analyses(Design):
         from meshlab.api.analysis.capacity import Capacity
         from meshlab.planning.inputs import with_inputs
 
-        ahead, day = arguments.seconds("horizon", horizon), arguments.day(on)
+        ahead = arguments.seconds("horizon", horizon)
+        day = arguments.day(on)
         table: Any = None if isinstance(growth, Real) else growth
         factor = arguments.number("growth", growth) if table is None else 1.0
         design = with_inputs(self._analysed(), growth=table, requirements=requirements)
@@ -390,7 +392,8 @@ class Analyses(Design):
         from meshlab.api.analysis.capacity import Cost
         from meshlab.planning.inputs import with_inputs
 
-        design, aws = with_inputs(self._valid, prices=prices), None
+        design = with_inputs(self._valid, prices=prices)
+        aws = None
         if live_prices and (binding := getattr(self, "binding", None)):
             from meshlab.live.aws.prices import pricing_session
 
@@ -556,7 +559,8 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.report import CapacityReport
 
-        ahead, found = arguments.seconds("horizon", horizon), comparison.exploration if comparison else None
+        ahead = arguments.seconds("horizon", horizon)
+        found = comparison.exploration if comparison else None
         against = arguments.mapping("against", against, "{'bigger': other_cluster}")
         return CapacityReport(
             self._analysed(), files, ahead, against, found, **arguments.sampling(samples, seed)

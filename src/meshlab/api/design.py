@@ -175,7 +175,8 @@ class Design(Topology):
         >>> "sepolia" in cluster.service_names
         True
         """
-        hosts, where = arguments.names(self, machines), f"add_workload({name!r})"
+        hosts = arguments.names(self, machines)
+        where = f"add_workload({name!r})"
         model = self[arguments.name(like)] if like else None
         if model and model.kind not in ("workload", "application"):
             raise InputError.single(where, f"like={model.name!r} is a {model.kind}, not a workload")

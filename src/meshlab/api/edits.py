@@ -122,7 +122,8 @@ def add(topology: Topology, section: str, fields: Entry, like: str | None, where
 
 def add_machine(topology: Topology, name: str, like: Machine | None, fields: Entry) -> Topology:
     """Add a machine, with a free address and the memberships of its role."""
-    where, spec = f"add_machine({name!r})", spec_of(topology)
+    where = f"add_machine({name!r})"
+    spec = spec_of(topology)
     if str(name) in topology:
         raise InputError.single(where, f"the name is taken by a {topology[name].kind}", "choose another")
     entry = copy.deepcopy(_entry(spec, like.name)) if like else {"role": "worker"}
@@ -142,7 +143,9 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
 
 def update(topology: Topology, name: str, fields: Entry) -> Topology:
     """Change fields of a component or of a settings section; a new name is applied to all references."""
-    where, spec, given = f"update({name!r})", spec_of(topology), plain(fields)
+    where = f"update({name!r})"
+    spec = spec_of(topology)
+    given = plain(fields)
     if name not in topology:
         if name in SETTINGS:
             set_fields(spec.setdefault(SETTINGS[name], {}), given)
@@ -151,7 +154,8 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
         else:
             raise UnknownComponent(name, [*(component.name for component in topology), *SETTINGS])
         return validated(spec, where, topology.origin)
-    component, entry = topology[name], _entry(spec, name)
+    component = topology[name]
+    entry = _entry(spec, name)
     set_fields(entry, given)
     moved = isinstance(component, Machine) and (entry.get("zone") or entry.get("site")) != component.place
     if moved and "address" not in given:
@@ -297,7 +301,8 @@ def _assign_address(topology: Topology, entry: Entry, where: str) -> None:
     taken |= {address for machine in topology.machines for address in machine.other_addresses}
     taken.add(urlsplit(topology.networks.endpoint).hostname or "")
     offsets = (int(address) - int(subnet.network_address) + 1 for address in used if address in subnet)
-    start, end = max(offsets, default=_AWS_RESERVED), subnet.num_addresses - 1
+    start = max(offsets, default=_AWS_RESERVED)
+    end = subnet.num_addresses - 1
     for offset in chain(range(start, end), range(_AWS_RESERVED, min(start, end))):
         if str(subnet[offset]) not in taken:
             entry["address"] = str(subnet[offset])

@@ -58,7 +58,8 @@ class Result(ABC):
     def _repr_html_(self) -> str:
         from meshlab.views.tables import Prose, Sheet
 
-        frame, notes = self._display_frame(), list(self.notes)
+        frame = self._display_frame()
+        notes = list(self.notes)
         if len(frame) > MAX_HTML_ROWS:
             notes.insert(0, f"{len(frame) - MAX_HTML_ROWS} more rows are in .to_frame().")
         cells = _formatted(frame.head(MAX_HTML_ROWS))
@@ -81,7 +82,9 @@ class Table(Result):
     """A result that is only a table."""
 
     def __init__(self, title: str, frame: pd.DataFrame, notes: Iterable[str] = ()) -> None:
-        self._title, self._frame, self._notes = title, frame, tuple(notes)
+        self._title = title
+        self._frame = frame
+        self._notes = tuple(notes)
 
     @property
     def title(self) -> str:

@@ -34,7 +34,9 @@ class Command(TyperCommand):
         for option in tuple(self.params):
             if former := FORMER_OPTIONS.get(option.opts[0]):
                 alias: Any = copy(option)  # parses into the same destination
-                alias.opts, alias.hidden, alias.expose_value = [former], True, False
+                alias.opts = [former]
+                alias.hidden = True
+                alias.expose_value = False
                 self.params.append(alias)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:

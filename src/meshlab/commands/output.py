@@ -65,7 +65,8 @@ def progress_bar(what: str) -> Iterator[Progress]:
     with tqdm(total=0, desc=what, file=sys.stderr, leave=False, disable=not sys.stderr.isatty()) as bar:
 
         def told(done: int, count: int, begun: str) -> None:
-            bar.total, bar.n = count, done
+            bar.total = count
+            bar.n = done
             bar.set_postfix_str(begun)
 
         yield told

@@ -51,7 +51,8 @@ def lab(
     """
     given = list(context.args)
     if str(notebooks).startswith("-"):  # an option of JupyterLab where the folder was left out
-        given, notebooks = [str(notebooks), *given], Path("notebooks")
+        given = [str(notebooks), *given]
+        notebooks = Path("notebooks")
     can_offer = notebooks.name == "notebooks" and not as_json and sys.stdin.isatty() and sys.stderr.isatty()
     if not notebooks.is_dir() and not can_offer:
         raise _no_notebooks(notebooks)

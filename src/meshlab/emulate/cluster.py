@@ -197,7 +197,8 @@ class World:
         link = self.topology.link_between(a, b)
         if link is None:
             return LinkPolicy()
-        median, p90 = link.latency.quantile(0.5), link.latency.quantile(0.9)
+        median = link.latency.quantile(0.5)
+        p90 = link.latency.quantile(0.9)
         return LinkPolicy(delay_s=median, jitter_s=max(0.0, min(median, p90 - median)), loss=link.loss)
 
     def reachable(self, source: str, target: str) -> bool:

@@ -116,7 +116,8 @@ def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *
         raise EmulatorConflict(f"{found} is already running; delete it with `{found.stop_command}`")
     clean(folder)
     own_loopback.insist(own_loopback.needed(topology))
-    log, spec = folder / "supervisor.log", folder / running.SPEC
+    log = folder / "supervisor.log"
+    spec = folder / running.SPEC
     argv = [sys.executable, "-P", "-m", running.SUPERVISOR_MODULE, str(folder), str(spec), *how]
     with reservations.reserved(topology) as held:
         _make(folder)

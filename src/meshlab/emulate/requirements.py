@@ -37,7 +37,8 @@ def check(topology: Topology, *, omni: bool = False) -> None:
 def _address_problems(topology: Topology) -> Iterator[str]:
     used = {"127.0.0.1": "localhost"}
     for machine in topology.machines:
-        name, address = machine.name, machine.address
+        name = machine.name
+        address = machine.address
         if range_of(address) is None:
             has = f"the address {address}" if address else "no address"
             yield f"{name} has {has}: set its `address` to one in {_PRIVATE}"
@@ -57,7 +58,8 @@ def _version_problems(topology: Topology) -> Iterator[str]:
         ("kubernetes", versions.kubernetes, "ghcr.io/siderolabs/kubelet"),
     ):
         newest = {numbers(release)[:2]: f"v{release}" for release in releases(software)}
-        minor, image = numbers(version)[:2], f"{repository}:{version}"
+        minor = numbers(version)[:2]
+        image = f"{repository}:{version}"
         change = (
             f"{software.title()} {version} is not available in the emulator: set `versions.{software}` to"
         )

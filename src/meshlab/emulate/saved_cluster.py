@@ -83,7 +83,8 @@ class SavedCluster:
 
     def kubeconfig(self, address: str) -> Object:
         """Gives what kubectl takes to read it."""
-        name, trusted = "incident", base64.b64encode(self._authority.certificate.encode()).decode()
+        name = "incident"
+        trusted = base64.b64encode(self._authority.certificate.encode()).decode()
         return {
             "apiVersion": "v1",
             "kind": "Config",
@@ -150,7 +151,8 @@ class SavedCluster:
         lasts_s = min(count(request.query, "timeoutSeconds") or LONGEST_WATCH_S, LONGEST_WATCH_S)
         response = web.StreamResponse(headers={"Content-Type": JSON})
         await response.prepare(request)
-        as_list, how = wished(request.query, "sendInitialEvents"), wanted_table(request)
+        as_list = wished(request.query, "sendInitialEvents")
+        how = wanted_table(request)
         if as_list or request.query.get("resourceVersion", "") in ("", "0"):
             for one in found:
                 item = one if how is None else _table(info, [one], how)

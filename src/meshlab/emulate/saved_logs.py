@@ -68,7 +68,8 @@ class Asked:
 
     def cut(self, every: Sequence[Row]) -> bytes:
         """Gives that part, with corrected stamps. What has no time is not left out for being early."""
-        since, lines = self.since, []
+        since = self.since
+        lines = []
         if self.last_s is not None:
             since = max((row.time for row in every if row.dated), default=0.0) - self.last_s
         for row in every:

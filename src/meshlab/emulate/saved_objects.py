@@ -18,7 +18,8 @@ Object = dict[str, Any]
 Programs = dict[tuple[str, str], tuple[str, str]]
 """Machine and program, by the namespace and name of the pod that stands for it."""
 
-SYSTEM, ALL = "kube-system", "default"
+SYSTEM = "kube-system"
+ALL = "default"
 _IN_PODS = re.compile(r"etcd|vault|openbao|kube-.*|coredns|cilium.*|flannel.*")
 """Programs that run in pods; those of chain nodes do too."""
 _REASON = re.compile(r"[A-Z][A-Za-z]+")
@@ -56,7 +57,8 @@ def _machines(incident: Incident) -> list[str]:
 
 
 def _node(incident: Incident, name: str) -> Object:
-    machine, observed = incident.topology.machine(name), incident.timeline
+    machine = incident.topology.machine(name)
+    observed = incident.timeline
     state = observed.state_at(name, max(0.0, observed.horizon - 1e-6))
     ready = {"type": "Ready", "status": _READY.get(state, "Unknown"), "reason": str(state)} if state else None
     roles = {"node-role.kubernetes.io/control-plane": ""} if machine.role == "control-plane" else {}
@@ -94,7 +96,8 @@ def _pods(spoke: Programs, machines: list[str]) -> Iterator[Object]:
 
 
 def _events(incident: Incident, spoke: Programs) -> Iterator[Object]:
-    machines, spaces = set(_machines(incident)), {named: key for key, named in spoke.items()}
+    machines = set(_machines(incident))
+    spaces = {named: key for key, named in spoke.items()}
     for number, row in enumerate(incident.rows):
         if row.kind in _NOT_EVENTS or not row.dated:
             continue
@@ -105,7 +108,8 @@ def _events(incident: Incident, spoke: Programs) -> Iterator[Object]:
         else:
             name = pod or _named(row.component)
             about = {"kind": "Pod", "name": name, "namespace": namespace, "uid": _uid("Pod", namespace, name)}
-        at, reason = stamp(row.time), str(row.keys.get("reason", ""))
+        at = stamp(row.time)
+        reason = str(row.keys.get("reason", ""))
         yield {
             **_meta("Event", f"{_named(row.component or 'incident')}.{number:08x}", namespace, at),
             "involvedObject": about,

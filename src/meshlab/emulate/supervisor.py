@@ -163,14 +163,18 @@ def _say_what_waits() -> None:
 
 def main() -> None:
     """Runs the supervisor as the command line says: state directory, spec, the way to EC2 machines, who manages."""
-    state, spec, reach, mode = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3], sys.argv[4]
+    state = Path(sys.argv[1])
+    spec = Path(sys.argv[2])
+    reach = sys.argv[3]
+    mode = sys.argv[4]
     install_cni = "--install-cni" in sys.argv[5:]
     weather = next((int(word) for word in sys.argv[5:] if word != "--install-cni"), None)
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     look_seldom()  # all traffic waits meanwhile: on a busy host longer than etcd waits for its leader
 
     async def supervise() -> None:
-        private, omni = reach == "private", mode == "omni"
+        private = reach == "private"
+        omni = mode == "omni"
         await Supervisor(
             state, spec, private=private, omni=omni, weather=weather, install_cni=install_cni
         ).run()

@@ -116,7 +116,8 @@ def _application(part: Part, components: dict[str, Component], updated: set[str]
     gaps = ("role: imported as an application, so that plans do not deploy it",) if part.get("role") else ()
     if part.get("role") == "vault":
         fields["min_ready"] = fields.get("replicas", 1) // 2 + 1
-    namespace, short = part.get("namespace", "default"), part.ids.get("controller", part.name)
+    namespace = part.get("namespace", "default")
+    short = part.ids.get("controller", part.name)
     names = (part.name, f"{namespace}-{short}"[:63], f"{part.name[:51]}-application")
     for name in (*names, short):
         old = components.get(name)

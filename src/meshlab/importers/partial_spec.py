@@ -278,12 +278,14 @@ def _renamed(part: Part, names: Mapping[str, str]) -> Part:
 def _both(first: Part, second: Part) -> Part:
     """What two parts say together: of each field what the first says, or the second where the first guesses."""
     said = {**second.said, **first.said}
-    guessed, sure = _guessed(first), second.said.keys() - _guessed(second)
+    guessed = _guessed(first)
+    sure = second.said.keys() - _guessed(second)
     disagreements = []
     metadata = node_metadata(first, second) if "observed" in said else {}
     said |= metadata
     for key in sorted((first.said.keys() & second.said.keys()) - metadata.keys()):
-        one, other = first.said[key], second.said[key]
+        one = first.said[key]
+        other = second.said[key]
         if key == "machines" and "replicas" in said:  # one entry per pod
             said[key] = one if "replicas" in first.said else other
         elif key == "labels":

@@ -115,7 +115,8 @@ class _Reading:
                 yield line
 
     def box(self, found: re.Match[str], label: str, line: int) -> None:
-        name, other = found["name"] or "", found["as"] or ""
+        name = found["name"] or ""
+        other = found["as"] or ""
         id_, title = (name, other) if other[:1] in '"[' and other else (other or name, name)
         kind = found["kind"] or ""
         stereotype = "\n".join(re.findall(r"<<\s*([^$>]{1,60}?)\s*>>", found["rest"] or ""))
@@ -147,7 +148,8 @@ class _Reading:
         for end, written in zip(ends, (found["a"], found["b"]), strict=True):
             if end not in self.boxes:
                 self.add(end, _plain(written), line)
-        left, right = found["arrow"][:1] == "<", found["arrow"][-1:] == ">"
+        left = found["arrow"][:1] == "<"
+        right = found["arrow"][-1:] == ">"
         a, b = reversed(ends) if left and not right else ends
         label = _plain("\n".join(filter(None, (found["label"], found["one"], found["other"]))))
         self.edges.append(Edge(a, b, label, left and right, "." in found["arrow"], line))

@@ -176,7 +176,8 @@ class _Sources:
     """Reads the inputs of one import. The files of a Terraform module belong together, as do all Kubernetes objects."""
 
     def __init__(self, said_as: Mapping[str, str], base: Topology | None) -> None:
-        self.said_as, self.base = said_as, base
+        self.said_as = said_as
+        self.base = base
         self.stated: dict[str, Stated] = {}
         self.releases: list[Record] = []
         """The Helm releases and overlays that were not rendered."""

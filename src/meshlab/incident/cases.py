@@ -29,7 +29,9 @@ from meshlab.parameters import Parameters
 from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.simulate.scenario.written import dump_scenario
 
-CASE, SCENARIO, FORMAT = "case.json", "scenario.yaml", "meshlab-case-1"
+CASE = "case.json"
+SCENARIO = "scenario.yaml"
+FORMAT = "meshlab-case-1"
 NOTHING = "nothing"
 """In the place of a fault's kind: it was a false alarm."""
 
@@ -197,7 +199,8 @@ def entries_of(told: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 def holds(entry: Mapping[str, Any], truths: Sequence[Truth], topology: Topology) -> bool:
     """Says whether an entry of a ranking names these faults and no more, or cannot be told from one that does."""
     roots = [link for link in entry.get("chain", ()) if link["caused_by"] is None]
-    kinds, parts = entry.get("kinds", [entry["kind"]]), set(entry["components"])
+    kinds = entry.get("kinds", [entry["kind"]])
+    parts = set(entry["components"])
     if len(roots) <= len(truths) and all(
         one.kind in kinds and parts.issuperset(one.components) for one in truths
     ):

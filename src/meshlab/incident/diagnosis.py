@@ -24,7 +24,9 @@ from meshlab.incident.store.rows import ALWAYS
 
 PER_LOG = 3
 """Unusual errors listed per log before any other log has to give way."""
-MAX_ANOMALIES, MAX_CHANGES, MAX_LINES = 10, 5, 6
+MAX_ANOMALIES = 10
+MAX_CHANGES = 5
+MAX_LINES = 6
 Json = dict[str, Any]
 
 
@@ -122,7 +124,9 @@ class _Writer:
         bursts: Sequence[Burst],
     ) -> None:
         self.numbers = {id(one): number for number, one in enumerate(found)}
-        self._evidence, self._capture, self._baseline = evidence, capture, baseline
+        self._evidence = evidence
+        self._capture = capture
+        self._baseline = baseline
         self._bursts = [one for one in bursts if one.reason != "background"]
         events = ((midpoint(one.start), n) for n, one in enumerate(found) if not one.state and not one.fault)
         self._events = sorted(event for event in events if math.isfinite(event[0]))
@@ -137,7 +141,8 @@ class _Writer:
             target["text"] = target["text"] or target[key]
 
     def episode(self, episode: Episode, ranking: EpisodeRanking) -> Json:
-        status, hypotheses = episode.status, ranking.hypotheses
+        status = episode.status
+        hypotheses = ranking.hypotheses
         end = self._capture.at if status.confirmed and math.isfinite(episode.start) else episode.last
         causes = [self._cause(one, hypotheses) for one in hypotheses]
         members = [one for one in (*episode.signals, *episode.context) if one.finding]
@@ -180,7 +185,8 @@ class _Writer:
     def _anomalies(self, episode: Episode, end: float) -> list[Burst]:
         """Return the episode's unclassified errors, then the other unusual messages of its period."""
         own = sorted((one for one in episode.signals if one.burst), key=lambda one: -suspicion(one, episode))
-        since, components = episode.start - GAP_S / 2, {one.component for one in episode.signals}
+        since = episode.start - GAP_S / 2
+        components = {one.component for one in episode.signals}
         others = [
             one
             for one in self._bursts

@@ -36,7 +36,8 @@ def open_incident(
     **options
         Arguments of `gather`. They override those that an incident folder was created with.
     """
-    first, name = paths[0], paths[0].resolve().name
+    first = paths[0]
+    name = paths[0].resolve().name
     if len(paths) > 1:
         name += f" and {len(paths) - 1} more"
     elif (first / ABOUT).is_file() and is_ours(first):
@@ -45,7 +46,9 @@ def open_incident(
             return incident, summary if at is None else select(summary, at=at)
         if not (first / SAMPLES).is_file():
             stored = Incident.load(first)
-            paths, name, options = [first / SOURCES], stored.name, stored_options(stored) | options
+            paths = [first / SOURCES]
+            name = stored.name
+            options = stored_options(stored) | options
     gathered = gather(paths, folder, name=name, progress=progress, at=at, **options)
     return gathered.incident, gathered.to_dict()
 

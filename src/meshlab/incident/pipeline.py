@@ -44,7 +44,8 @@ from meshlab.model.parsing import read_json
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.spec import load
 
-GATHERED, FORMAT = "gathered.json", "meshlab-gathered-1"
+GATHERED = "gathered.json"
+FORMAT = "meshlab-gathered-1"
 CUT_SHORT = "logs and events: the recording was cut short before they were collected"
 _NOTHING_YET = Timeline("observed", 0.0)
 MOST_LINES = 20
@@ -192,7 +193,8 @@ def read_incident(folder: Path) -> Incident:
     """
     said = head(folder)
     if said.get("unfinished"):
-        topology, name = load(folder / TOPOLOGY), str(said.get("name", folder.name))
+        topology = load(folder / TOPOLOGY)
+        name = str(said.get("name", folder.name))
         return of_watch(folder, topology, name, not_collected=(CUT_SHORT,), about=_about(said))
     known = Incident.load(folder)
     if not (folder / SAMPLES).is_file() or (
@@ -256,7 +258,9 @@ def _analyse(
     at: float | None = None,
 ) -> Gathered:
     """Run the stages that follow the store, and save the result. `known` holds the incident's name and options."""
-    folder, cluster, within = read.folder, known.topology, asked_within(known)
+    folder = read.folder
+    cluster = known.topology
+    within = asked_within(known)
     samples, unwatched = (samples, []) if samples else _watch(read, cluster, designed)
 
     stored_rows, mixed = without_mixed_clusters(ordered(rows(folder, bursts=True)))

@@ -21,14 +21,12 @@ from meshlab.model.spec import dump, load
 
 FORMAT = "meshlab-incident-1"
 FINDINGS = "findings.json"
-SAMPLES, TIMELINE, TOPOLOGY, NOTES, ROWS, ABOUT = (
-    "samples.jsonl",
-    "timeline.json",
-    "topology.yaml",
-    "notes.md",
-    "rows.jsonl",
-    "incident.json",
-)
+SAMPLES = "samples.jsonl"
+TIMELINE = "timeline.json"
+TOPOLOGY = "topology.yaml"
+NOTES = "notes.md"
+ROWS = "rows.jsonl"
+ABOUT = "incident.json"
 
 
 _AGAIN = "is this an incident's folder? `meshlab observe` writes one"
@@ -108,7 +106,8 @@ class Incident:
             raise InputError.single(
                 folder / ABOUT, "this is not an incident", f"its format must be {FORMAT!r}"
             )
-        told, missing = about.get("about", {}), about.get("not_collected", [])
+        told = about.get("about", {})
+        missing = about.get("not_collected", [])
         if not isinstance(told, dict) or not isinstance(missing, list):
             raise InputError.single(
                 folder / ABOUT, "`about` must be a map and `not_collected` a list", _AGAIN

@@ -128,7 +128,9 @@ def watch_through(
         Of these AWS and Omni are asked who did what, and our own journal is kept with the logs.
     """
     begin(folder, connections.topology, name or folder.name, dict(about or {}))
-    probes, enough, restless = connections.probes(), time.monotonic() + CALM_WITHIN_S, ""
+    probes = connections.probes()
+    enough = time.monotonic() + CALM_WITHIN_S
+    restless = ""
 
     def told(now: float, end: float, silent: str) -> None:
         nonlocal restless
@@ -162,7 +164,8 @@ def watch_through(
         if others is not None:
             sources = replace(sources, aws=others.aws, omni=others.omni, journal=others.journal)
         missing = collect(sources, folder / LOGS).missing
-    lacking, notes = (*connections.notes, *missing), " ".join(filter(None, (notes, restless)))
+    lacking = (*connections.notes, *missing)
+    notes = " ".join(filter(None, (notes, restless)))
     return of_watch(folder, connections.topology, name, notes=notes, not_collected=lacking, about=about)
 
 

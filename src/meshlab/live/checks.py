@@ -62,7 +62,8 @@ def check_version(software: str, version: str) -> CheckResult:
     >>> check_version("talos", "v1.13.9").status, check_version("omni", "v2.0.0").status
     ('pass', 'unknown')
     """
-    check, supported = f"version.{software}", span("meshlab", software)
+    check = f"version.{software}"
+    supported = span("meshlab", software)
     if supported is None:
         return CheckResult(check, "unknown", f"meshlab has no supported versions of {software}", _REHEARSE)
     limits = " to ".join(dict.fromkeys(map(written, (supported.lowest, supported.highest))))

@@ -102,7 +102,8 @@ def reissued(
     """Gives a kubeconfig whose present context trusts another authority, and asks with another pair; all in PEM."""
     config = yaml_text.load(text.reveal_text())
     context = _entry(config, "context", config.get("current-context"))
-    cluster, user = _entry(config, "cluster", context["cluster"]), _entry(config, "user", context["user"])
+    cluster = _entry(config, "cluster", context["cluster"])
+    user = _entry(config, "user", context["user"])
     cluster["certificate-authority-data"] = base64.b64encode(authority.encode()).decode()
     user["client-certificate-data"] = base64.b64encode(certificate.encode()).decode()
     user["client-key-data"] = base64.b64encode(key.reveal_bytes()).decode()

@@ -355,7 +355,8 @@ class KubernetesApi(Transport):
             No server answers, or the API refuses.
         """
         end = None if deadline_s is None else time.monotonic() + deadline_s
-        version, failures = since, 0
+        version = since
+        failures = 0
         known: dict[str, Object] = {}
         while end is None or time.monotonic() < end:
             try:
@@ -364,7 +365,8 @@ class KubernetesApi(Transport):
                     before, known = known, {item["metadata"]["uid"]: item for item in items}
                     yield from _changes(before, known)
                 for event, item in self._stream(api_version, kind, namespace, labels, fields, version, end):
-                    version, failures = item["metadata"]["resourceVersion"], 0
+                    version = item["metadata"]["resourceVersion"]
+                    failures = 0
                     if event == "BOOKMARK":
                         continue
                     known[item["metadata"]["uid"]] = item

@@ -21,8 +21,11 @@ from meshlab.live.kubernetes import KubernetesApi
 from meshlab.live.kubernetes_transport import KubernetesError, refusal
 
 _PROTOCOL = "v4.channel.k8s.io"
-_OUT, _ERRORS, _STATUS = 1, 2, 3
-_DATA, _PORT_ERRORS = 0, 1
+_OUT = 1
+_ERRORS = 2
+_STATUS = 3
+_DATA = 0
+_PORT_ERRORS = 1
 _PIECE = 1 << 16
 _PORT_BYTES = 2
 """A channel of a port begins with the port's number."""
@@ -126,7 +129,9 @@ class _Relay(threading.Thread):
 
     def __init__(self, channels: _Channels, end: socket.socket, opened: ExitStack) -> None:
         super().__init__(name="port-forward", daemon=True)
-        self._channels, self._end, self._opened = channels, end, opened
+        self._channels = channels
+        self._end = end
+        self._opened = opened
         self._greeted = {_DATA: 0, _PORT_ERRORS: 0}
         self.refusal = ""
         """What the kubelet said where the port could not be reached."""
@@ -205,7 +210,8 @@ def _channels(
     """
     import websocket
 
-    server, limits = urlsplit(api.server), api.timeouts
+    server = urlsplit(api.server)
+    limits = api.timeouts
     path = f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/{what}?{urlencode(query)}"
     permission.insist()
     try:

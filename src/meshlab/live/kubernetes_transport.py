@@ -171,7 +171,8 @@ class Transport:
         failures = []
         first = self._current
         for number in (*range(first, len(self._servers)), *range(first)):
-            url, pool = self._hosts[number], self._servers[number][1]
+            url = self._hosts[number]
+            pool = self._servers[number][1]
             headers = {**(extra or {}), **self._headers}
             if body is not None:
                 headers["Content-Type"] = content_type

@@ -57,11 +57,13 @@ class ImageReference:
         """Parse a reference as containerd does; raise `RegistryError` if it is invalid."""
         host, slash, name = image.partition("/")
         if not slash or not (re.search(r"[.:A-Z]", host) or host == "localhost"):
-            host, name = DOCKER_HUB, image
+            host = DOCKER_HUB
+            name = image
         match = _NAME.fullmatch(name)
         if match is None or not re.fullmatch(HOST, host):
             raise RegistryError("invalid", "not a valid image reference")
-        host, repository = endpoint(host), match[1]
+        host = endpoint(host)
+        repository = match[1]
         if host == DOCKER_HUB and "/" not in repository:
             repository = f"library/{repository}"
         return cls(host, repository, match[3] or match[2] or "latest")
@@ -127,7 +129,8 @@ class _Repository:
     """GET requests to one repository. Errors never quote a response, which could echo a credential."""
 
     def __init__(self, image: ImageReference, login: RegistryLogin | None, timeout_s: float) -> None:
-        self._image, self._timeout_s = image, timeout_s
+        self._image = image
+        self._timeout_s = timeout_s
         self._basic = Secret(f"Basic {login.encoded.reveal()}" if login else "")
         self._authorization = Secret("")
 
@@ -168,7 +171,8 @@ class _Repository:
         import requests
         import urllib3
 
-        host, origin = self._image.host, urlsplit(url).netloc
+        host = self._image.host
+        origin = urlsplit(url).netloc
         for _ in range(_MAX_REDIRECTS):
             if not (is_loopback(url) if self._image.local else urlsplit(url).scheme == "https"):
                 allowed = "on this machine" if self._image.local else "HTTPS"

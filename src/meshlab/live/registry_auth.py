@@ -66,7 +66,8 @@ def read_logins(path: str) -> dict[str, RegistryLogin]:
             continue
         if not (match := _KEY.fullmatch(key)):
             raise InputError.single(path, f"key {number} of `auths` is not a registry host", _HINT)
-        host, login = endpoint(match[1]), _login(entry)
+        host = endpoint(match[1])
+        login = _login(entry)
         if login is None:
             problem = "no user name and password (credential helpers and identity tokens are not supported)"
             raise InputError.single(path, f"{host} has {problem}", _HINT)
@@ -78,7 +79,8 @@ def read_logins(path: str) -> dict[str, RegistryLogin]:
 def _login(entry: Any) -> RegistryLogin | None:
     if not isinstance(entry, dict):
         return None
-    username, password = entry.get("username"), entry.get("password")
+    username = entry.get("username")
+    password = entry.get("password")
     if entry.get("auth"):
         try:
             username, _, password = base64.b64decode(entry["auth"]).decode().partition(":")

@@ -80,7 +80,8 @@ class DialRule:
             host = ipaddress.ip_address(address)
         except ValueError:
             return None
-        source, to = ipaddress.ip_network(self.source), ipaddress.ip_network(self.to)
+        source = ipaddress.ip_network(self.source)
+        to = ipaddress.ip_network(self.to)
         if host not in source:
             return None
         offset = int(host) - int(source.network_address)

@@ -20,7 +20,8 @@ TOPOLOGY_KEYS = {
 """The node label that each short topology name stands for."""
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
-_KEY, _VALUE = r"[A-Za-z0-9][\w./-]*", r"[\w.-]*"
+_KEY = r"[A-Za-z0-9][\w./-]*"
+_VALUE = r"[\w.-]*"
 _REQUIREMENT = re.compile(
     rf"!\s*(?P<absent>{_KEY})|(?P<key>{_KEY})(?:\s*(?P<sign>==|=|!=|>|<)\s*(?P<value>{_VALUE})"
     r"|\s+(?P<set>in|notin)\s*\((?P<values>[\w.,\s-]*)\))?",

@@ -71,7 +71,8 @@ def check_format(kind: str, found: object, file: str | Path, line: int = 0) -> i
     match = re.fullmatch(rf"(?:meshlab[- ]{kind}[- ]|v)?([1-9][0-9]{{0,8}})", text)
     if match is None:
         return None
-    version, supported = int(match[1]), VERSIONS[kind]
+    version = int(match[1])
+    supported = VERSIONS[kind]
     if version > supported:
         raise NewerFormat.single(
             file,

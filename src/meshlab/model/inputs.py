@@ -35,7 +35,8 @@ class Trend:
 
     def interval(self, days: float) -> tuple[float, float, float]:
         """Return the 5th, 50th and 95th percentile of the peak, `days` after `end`."""
-        mid, margin = self.level + self.slope * days, self.level_margin + self.slope_margin * days
+        mid = self.level + self.slope * days
+        margin = self.level_margin + self.slope_margin * days
         return max(mid - margin, 0.0), max(mid, 0.0), max(mid + margin, 0.0)
 
 

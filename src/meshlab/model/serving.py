@@ -88,7 +88,8 @@ def path_components(topology: Topology, a: str, b: str) -> tuple[Component, ...]
 
     Only the direct path counts: KubeSpan does not relay through a third node.
     """
-    one, two = topology.machine(a), topology.machine(b)
+    one = topology.machine(a)
+    two = topology.machine(b)
     local = one.site == two.site
     directions = (topology.link_between(a, b), topology.link_between(b, a))
     links = tuple({link.name: link for link in directions if link}.values())
@@ -243,7 +244,8 @@ def dependencies(topology: Topology, workload: Workload) -> list[tuple[str, str]
     Vault's pods stand for their Raft group and a controller for the Kubernetes API. Jobs are not services.
     """
     edges: dict[tuple[str, str], None] = {}
-    clients, seen = [workload], {workload.name}
+    clients = [workload]
+    seen = {workload.name}
     for client in clients:
         for need in (topology[name] for name in client.needs if name in topology):
             if isinstance(need, Service) and need.role == "controller":
@@ -328,7 +330,8 @@ def services_available(
     @cache
     def met(client: str, service: str) -> T:
         need = topology[service]
-        near, far = given.nodes_of(topology[client]), given.nodes_of(need)
+        near = given.nodes_of(topology[client])
+        far = given.nodes_of(need)
         # A DaemonSet on all of the client's nodes is ready wherever the client is; its other nodes do not matter.
         daemon = isinstance(need, Workload) and need.controller == "daemonset" and need.min_ready == 1
         if daemon and all(far) and set(far).issuperset(near):

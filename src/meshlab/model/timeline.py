@@ -274,7 +274,8 @@ class Timeline:
             raise ValueError(
                 f"the timeline's origin must be one of {', '.join(get_args(Origin))}: {data['origin']!r}"
             )
-        horizon, epoch = _number(data["horizon_s"], "horizon_s"), data.get("epoch")
+        horizon = _number(data["horizon_s"], "horizon_s")
+        epoch = data.get("epoch")
         if horizon < 0:
             raise ValueError(f"the timeline's horizon is not a valid duration: {horizon:g}")
         if epoch is not None and not 0 <= _number(epoch, "epoch") <= LAST_EPOCH:
@@ -360,7 +361,8 @@ def _differences(a: Timeline, b: Timeline) -> Iterator[Difference]:
         cuts = sorted({t for i in (*a.of(component), *b.of(component)) for t in (i.start, i.end) if t <= end})
         last: Difference | None = None
         for start, stop in itertools.pairwise(cuts):
-            ours, theirs = a.state_at(component, start), b.state_at(component, start)
+            ours = a.state_at(component, start)
+            theirs = b.state_at(component, start)
             if ours is None or theirs is None or ours == theirs:
                 continue
             if last and last.end == start and (last.ours, last.theirs) == (ours, theirs):

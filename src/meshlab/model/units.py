@@ -148,7 +148,8 @@ def go_duration(text: str) -> float | None:
 
 def sum_duration(text: str, units: Mapping[str, float]) -> float | None:
     """Add up the terms of an unsigned duration (``1m8.5s``); return None if it is invalid."""
-    total, at = 0.0, 0
+    total = 0.0
+    at = 0
     while at < len(text):
         term = DURATION_TERM.match(text, at)
         if term is None or term[2] not in units:

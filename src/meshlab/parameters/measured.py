@@ -21,7 +21,8 @@ def with_file(parameters: Parameters, path: str | Path, topology: Topology | Non
     InputError
         The file cannot be read, or has invalid rows or unknown names.
     """
-    file, data = str(path), read_bytes(path, JSON)
+    file = str(path)
+    data = read_bytes(path, JSON)
     if Path(path).suffix.lower() not in (".csv", ".tsv", ".txt") or data.lstrip().startswith(b"{"):
         return parameters.with_rows(Calibration.parse(text_of(data, file), file).rows())
     known = (Parameters.for_topology(topology) if topology else Parameters.defaults()).with_rows(parameters)

@@ -81,7 +81,8 @@ class Parameters:
             if general is not None:
                 rows.setdefault(key, replace(general, name=key))
             else:
-                low, high = value.quantile(0.05), value.quantile(0.95)
+                low = value.quantile(0.05)
+                high = value.quantile(0.95)
                 rows.setdefault(key, Parameter(key, value, unit, low, high, f"[T] {value.source or source}"))
 
         for machine in topology.machines:
@@ -237,13 +238,16 @@ def read_csv(text: str, file: str, known: Mapping[str, Parameter] | None = None)
 def _parameter(
     row: TableRow, source: str, decimal: str, unit: str, known: Mapping[str, Parameter] | None
 ) -> Parameter:
-    name, unit = row["name"].lower(), row["unit"] or unit
+    name = row["name"].lower()
+    unit = row["unit"] or unit
     if row["value"][:1].isalpha():
         kind, *words = row["value"].lower().split()
         numbers = [cells.number(word, decimal) for word in words]
     else:
         number, own = cells.amount(row["value"], decimal)
-        kind, numbers, unit = "constant", [number], own or unit
+        kind = "constant"
+        numbers = [number]
+        unit = own or unit
     value = parse_distribution(" ".join([kind, *map(repr, numbers)]), source)
     low, high = (
         cells.number(row[column], decimal) if row[column] else value.quantile(share)
@@ -269,7 +273,8 @@ def _expected_unit(name: str, known: Mapping[str, Parameter]) -> str:
     """Return a parameter's unit. Component names are checked only if `known` has rows for a topology."""
     if name in known:
         return known[name].unit
-    kind, quantity = name.partition(".")[0], name.rpartition(".")[2]
+    kind = name.partition(".")[0]
+    quantity = name.rpartition(".")[2]
     quantities = {
         "machine": ("boot", "fsync"),
         "link": ("latency",),

@@ -174,7 +174,8 @@ def input_notes(topology: Topology) -> tuple[str, ...]:
             asked += [(Kind(f"talos/{role}"), quantities) for role in {m.role for m in topology.machines}]
         used = {row.origin for kind, which in asked for one in which for _, row in kind.rows(table, one)}
         notes += table_notes(topology, name, used)
-    table, measured = tables.growth(topology), {found.subject for found in topology.inputs.measurements}
+    table = tables.growth(topology)
+    measured = {found.subject for found in topology.inputs.measurements}
     for kind in (kind_of(w, topology) for w in topology.applications if w.name not in measured):
         for has, lacks in (("growth", "size"), ("size", "growth")):
             if (rows := kind.rows(table, has)) and not kind.rows(table, lacks):

@@ -27,7 +27,8 @@ class Steps:
     """Counts the steps of one computation and tells of each before it begins."""
 
     def __init__(self, count: int, progress: Progress | None = None) -> None:
-        self.count, self.done = count, 0
+        self.count = count
+        self.done = 0
         self._progress = progress
 
     def begin(self, what: str) -> None:

@@ -41,12 +41,14 @@ def pieces(text: str) -> tuple[str | Document, ...]:
     text = re.sub(r"(?:^|(?<=[;\]] ))\[([SDREMT])\] ?", lambda tag: f"{_TAGS[tag[1]]}: ", text)
     text = re.sub(r"\[([SDREMT])\]", lambda tag: f"({_TAGS[tag[1]]})", text.removesuffix(": "))
     text = re.sub(r"\[([SDREMT]) ([^\]]*)\]", lambda tag: f"({_TAGS[tag[1]]}: {tag[2]})", text)
-    known, at = documents(), 0
+    known = documents()
+    at = 0
     found: list[str | Document] = []
     for match in _KEY.finditer(text):
         key = match[0] if match[0] in known else match[0].split()[0]
         if key in known:
-            before, at = text[at : match.start()], match.start() + len(key)
+            before = text[at : match.start()]
+            at = match.start() + len(key)
             if known[key].title.startswith(_ESTIMATE):  # an adjacent tag would repeat the title
                 before = before.removesuffix(f"{_ESTIMATE}: ")
                 at = len(text) - len(text[at:].removeprefix(f" ({_ESTIMATE})"))

@@ -37,7 +37,8 @@ class Worlds:
 
     def __init__(self, table: Mapping[Key, Row], count: int, seed: int, day: date | None = None) -> None:
         self.table = table
-        self.count, self.seed = count, seed
+        self.count = count
+        self.seed = seed
         self.day = day or today()
         self._rows: dict[tuple[Kind, str], tuple[tuple[Key, Row], ...]] = {}
         self._drawn: dict[Key, NDArray[np.float64]] = {}

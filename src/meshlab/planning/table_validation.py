@@ -202,7 +202,8 @@ def _dimension(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, i
     text = re.sub(r"\bper\b", "/", re.sub(r"([MG])b/s", r"\1bps", unit).lower())
     for symbol, word in _SYMBOLS.items():
         text = text.replace(symbol, word)
-    dimensions, scale = [], 1.0
+    dimensions = []
+    scale = 1.0
     for index, word in enumerate(part.strip() for part in re.split("[/-]", text)):
         if is_exchange_rate(word) and word not in rates:
             raise ValueError(f"bills are in USD; add a row with the item {word.upper()} and its price in USD")
@@ -224,7 +225,8 @@ def _key(row: TableRow, kind: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
         units = (u for items, u in _PRICE_UNITS.items() if any(fnmatchcase(name, i) for i in items.split()))
         return (name, normalised(row["region"])), ("USD" if is_exchange_rate(name) else next(units),)
     _, quantity, client, mode, since = (normalised(row[column]) for column in _KEYS)
-    quantity, known = quantity.replace("cpu", "cores").removeprefix("storage-"), _QUANTITIES[kind]
+    quantity = quantity.replace("cpu", "cores").removeprefix("storage-")
+    known = _QUANTITIES[kind]
     if quantity not in known:
         near = near_names(quantity, known)
         hint = f"did you mean {near[0]!r}?" if near else f"use one of: {', '.join(known)}"
@@ -239,7 +241,8 @@ def _amounts(
 ) -> tuple[float, float, float, str]:
     columns = ("least", "advised") if kind == "requirements" else ("mid", "low", "high")
     values: dict[str, float] = {}
-    default, headers = row["unit"], dict(zip(table.columns, table.headers, strict=True))
+    default = row["unit"]
+    headers = dict(zip(table.columns, table.headers, strict=True))
     for column in (column for column in columns if row[column].lower() not in cells.MISSING):
         try:
             value, own = cells.amount(row[column], table.decimal)
@@ -259,7 +262,9 @@ def _amounts(
             raise ValueError(
                 f"`{headers[column]}` is {'negative' if value < 0 else 'too large'}: {row[column]}"
             )
-        values[column], units, default = value * factor, (target,), default or unit
+        values[column] = value * factor
+        units = (target,)
+        default = default or unit
     if kind == "requirements" and values:
         return values.get("least", 0.0), values.get("least", 0.0), values.get("advised", 0.0), units[0]
     if "mid" not in values:

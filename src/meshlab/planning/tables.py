@@ -118,7 +118,8 @@ def user_tables(topology: Topology | None, kind: str) -> tuple[CsvTable, ...]:
     """Return the user's tables of one kind, in rising precedence: beside the spec, in the spec, by option."""
     if topology is None:
         return ()
-    stated, spec = getattr(topology.tables, kind), Path(topology.origin)
+    stated = getattr(topology.tables, kind)
+    spec = Path(topology.origin)
     found = []
     if stated and isinstance(stated, str):
         found.append(_table(spec.parent / stated, kind))
@@ -145,7 +146,8 @@ def _inline(rows: tuple[tuple[tuple[str, str], ...], ...], kind: str, origin: st
     """Return rows written in a spec, located by their lines in its file or else by their row numbers."""
     from meshlab.model.spec.source_map import Places
 
-    file, lines = f"`{kind}` row", list(range(1, len(rows) + 1))
+    file = f"`{kind}` row"
+    lines = list(range(1, len(rows) + 1))
     with suppress(InputError):
         root = parse_yaml(read_text(origin, YAML), origin) if Path(origin).is_file() else None
         if isinstance(root, dict) and isinstance(root.get(kind), list) and len(root[kind]) == len(rows):

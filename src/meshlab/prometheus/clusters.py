@@ -116,7 +116,8 @@ def _unlabelled_beside_labelled(series: Iterable[Sampled], label: str) -> bool:
         group = labelled if one.labels.get(label) else unlabelled
         group.setdefault(one.metric, set()).update(one.times)
     for metric in labelled.keys() & unlabelled.keys():
-        first, last = min(labelled[metric]), max(labelled[metric])
+        first = min(labelled[metric])
+        last = max(labelled[metric])
         overlap = sum(first <= time <= last for time in unlabelled[metric])
         if overlap > _RELABELLING_SAMPLES or last in unlabelled[metric]:
             return True

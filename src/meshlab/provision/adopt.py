@@ -84,13 +84,15 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
             return stack.enter_context(ways.talos(address, talosconfig, timeout_s=_CALL_S))
 
         first, specs = _members(talos, (*talosconfig.endpoints, *talosconfig.nodes))
-        configurations, silent = {}, []
+        configurations = {}
+        silent = []
         for member in map(_member, specs):
             try:
                 configurations[member.name] = talos(str(member.said["address"])).machine_configuration()
             except LiveError as error:
                 silent.append(f"{member.name}: {error}")
-        secrets, kubeconfig = _secrets(configurations.values()), first.kubeconfig()
+        secrets = _secrets(configurations.values())
+        kubeconfig = first.kubeconfig()
         stated = [stated_in(text.reveal(), f"{name}.yaml") for name, text in configurations.items()]
         members = tuple(_member(spec, stated) for spec in specs)
         masters = [str(m.said["address"]) for m in members if m.said["role"] == "control-plane"]
@@ -229,7 +231,8 @@ def look_after(draft: Draft) -> None:
 
     Nothing of the cluster is made or changed: no spec can say all that its makers decided.
     """
-    topology, masters = draft.topology, draft.control_plane
+    topology = draft.topology
+    masters = draft.control_plane
     credentials = draft.add(
         "strongbox/talosconfig",
         "strongbox.talosconfig",

@@ -105,7 +105,8 @@ def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
     turns = list(_turns(plan, topology))
     if not turns or not topology.all_workloads:
         return ()
-    state, found = initial_placement(topology).scheduler(), []
+    state = initial_placement(topology).scheduler()
+    found = []
     clients: dict[str, list[str]] = {}
     for workload in topology.all_workloads:
         for _, need in dependencies(topology, workload):
@@ -180,7 +181,8 @@ def _take_down(
         for pod in state.pods[node]
         if cluster.workloads[pod[0]].controller not in ("daemonset", "static")
     }
-    waiting, stopped = dict(leaving), set[int]()
+    waiting = dict(leaving)
+    stopped = set[int]()
     displaced: dict[Pod, int] = {}
     # Each round evicts what the budgets allow, then waits for the replacements.
     while evicted := [pod for pod in waiting if _evict(state, pod, action)]:
@@ -221,7 +223,8 @@ def _evict(state: Scheduler, pod: Pod, action: Action) -> bool:
 def _outcome(state: Scheduler, pod: Pod, source: int, blocked: bool, action: Action) -> PodOutcome:
     from meshlab.model.scheduling import Placement
 
-    workload, names = state.cluster.workloads[pod[0]], state.cluster.names
+    workload = state.cluster.workloads[pod[0]]
+    names = state.cluster.names
     subject = workload.name, names[source]
     if workload.controller == "none":
         return PodOutcome(

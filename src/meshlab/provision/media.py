@@ -72,7 +72,8 @@ def write_media(topology: Topology, target: Target, folder: Path, run: Callable[
         found = _join_arguments(topology, target)
     if found is None:
         raise LiveError(f"{topology.name} has no valid Omni join token yet: see `meshlab status`")
-    arguments, expires = found[0].reveal(), found[1]
+    arguments = found[0].reveal()
+    expires = found[1]
     extensions = list(topology.orchestrator.extensions) if topology.orchestrator else []
     more = {"systemExtensions": {"officialExtensions": extensions}} if extensions else {}
     schematic = {"customization": {"extraKernelArgs": arguments.split(), **more}}

@@ -55,7 +55,8 @@ class Situation:
         CannotPlan
             The cluster was begun in the other mode: its machines take their configuration from there only.
         """
-        begun, target = self._begun(), self.context.target
+        begun = self._begun()
+        target = self.context.target
         if begun and asked and asked != begun:
             own = "managed by Omni" if begun == "omni" else "configured directly by meshlab"
             raise CannotPlan(
@@ -65,7 +66,8 @@ class Situation:
         return "omni" if (begun or asked or target.mode or by_spec) == "omni" else "direct"
 
     def _begun(self) -> str:
-        now, connections = standing(self.context.target, self.topology.name), self.context.connections
+        now = standing(self.context.target, self.topology.name)
+        connections = self.context.connections
         if now is not None and now.open:
             return now.plan.mode
         if connections.talosconfig is None:

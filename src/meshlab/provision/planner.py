@@ -125,7 +125,8 @@ def _same_request(old: Plan, new: Plan, situation: Situation) -> bool:
     def request(plan: Plan) -> object:
         return plan.purpose, plan.mode, {step.operation for step in plan} & _REQUESTED
 
-    run, target = situation.journal.run(old.run), situation.context.target
+    run = situation.journal.run(old.run)
+    target = situation.context.target
     if new.purpose != "bring-up" or request(old) != request(new) or run is None or run.outcome.final:
         return False
     stored = Workspace.of(target, old.cluster).run(old.run)

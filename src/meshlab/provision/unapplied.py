@@ -45,7 +45,8 @@ def _node_notices(topology: Topology) -> Iterator[str]:
 
     notices: dict[str, list[str]] = {}
     for machine in map(desired, topology.machines):
-        taints, found = applied_taints(machine, topology), []
+        taints = applied_taints(machine, topology)
+        found = []
         if labels := sorted(dict(machine.labels).keys() - applied_labels(machine).keys()):
             found.append(
                 f"this plan does not apply the reserved labels {', '.join(labels)}; use `kubectl label`"

@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 
 _PACKAGE = Path(__file__).parents[1]
 _TONES = {"●": "good", "▲": "look", "✖": "bad"}
-_SHORT_CELL, _LONG_CELL, _LONG_WORD = 13, 32, 26
+_SHORT_CELL = 13
+_LONG_CELL = 32
+_LONG_WORD = 26
 
 
 @dataclass(frozen=True)

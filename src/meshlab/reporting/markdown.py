@@ -60,7 +60,8 @@ class _Writer:
             case blocks.Table():
                 return self.table(block)
             case blocks.Figure():
-                caption, description = _escape(blocks.plain(block.caption)), _escape(block.description)
+                caption = _escape(blocks.plain(block.caption))
+                description = _escape(block.description)
                 if file := self.figures.get(block.name):
                     return f"![{caption}]({quote(file, safe='/:')})" + (
                         description and f"\n\n*{description}*"

@@ -25,10 +25,12 @@ def checks(document: dict[str, Any]) -> list[tuple[str, bool]]:
     The bounds are those of the protocol, not of this machine: an election cannot begin before the shortest time-out,
     less one heartbeat that was already counted; a busy machine only makes it later.
     """
-    setting, real = document["setting"], document["real"]
+    setting = document["setting"]
+    real = document["real"]
     times = real["leader_after_ms"]
     simulated = simulated_side(document, SIMULATED)["leader_after_ms"]
-    election, heartbeat = 1000 * setting["election"], 1000 * setting["heartbeat"]
+    election = 1000 * setting["election"]
+    heartbeat = 1000 * setting["heartbeat"]
     earliest = election - 2 * heartbeat
     return [
         ("every kill was followed by a new leader", len(times) == real["n"]),

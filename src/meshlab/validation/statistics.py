@@ -101,7 +101,8 @@ def compare(real: Sequence[float], simulated: Sequence[float], *, seed: int = 0)
     """Compares two samples of one quantity."""
     from scipy.stats import ks_2samp
 
-    ours, theirs = quantiles(simulated, seed=seed), quantiles(real, seed=seed)
+    ours = quantiles(simulated, seed=seed)
+    theirs = quantiles(real, seed=seed)
     test = ks_2samp(real, simulated, method="auto")
     errors = {
         name(a.p): round(100.0 * (b.value - a.value) / a.value, 2) if a.value else float("nan")

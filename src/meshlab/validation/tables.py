@@ -55,7 +55,8 @@ def remarks(document: dict[str, Any]) -> list[str]:
                 f"{title}: real {real['count']} of {real['of']} [{real['low']:.3f}, {real['high']:.3f}], "
                 f"simulated {found['simulated']:.3f}"
             )
-    setting, machine = document["setting"], document["machine"]
+    setting = document["setting"]
+    machine = document["machine"]
     how = f"polled every {setting['poll'] * 1000:g} ms; client timeout {setting['client_timeout']:g} s"
     if setting["system"] == "mesh":
         how = f"a packet each way every {setting['poll'] * 1000:g} ms"

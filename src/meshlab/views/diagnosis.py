@@ -10,7 +10,8 @@ from meshlab.reporting.html import render
 
 def diagnosis_html(summary: Summary) -> str:
     """Return the state at capture and the selected episode, with the content of the triage screen."""
-    causes, others = limited(content.causes(summary), 3, ".causes()"), len(summary["episodes"]) - 1
+    causes = limited(content.causes(summary), 3, ".causes()")
+    others = len(summary["episodes"]) - 1
     more = [Entry(f"{others} more in .episodes(); choose one with .select()")] if others > 0 else []
     parts = {
         "State": limited(content.state(summary), 4, ".state()"),

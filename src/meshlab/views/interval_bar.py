@@ -37,7 +37,9 @@ def interval_bar(
     def at(value: float) -> float:
         return 4 + (WIDE - 8) * min(1.0, max(0.0, _part(value, ends, logarithmic)))
 
-    x0, x, x1 = at(low), at(mid), at(high)
+    x0 = at(low)
+    x = at(mid)
+    x1 = at(high)
     middle = HIGH / 2
     parts = [
         f'<line x1="4" y1="{middle:g}" x2="{WIDE - 4}" y2="{middle:g}" stroke="currentColor" stroke-opacity=".2"/>',

@@ -18,7 +18,10 @@ UNIT = r"(?:%|[a-zA-Zµ°][\w/·]{0,5})"
 GLUE = "\ufdd0"
 """Stands for a space at which no line may end; no text that people write holds it."""
 _BESIDE = re.compile(rf"(?<=\d) (?={UNIT}(?:[\s,;)]|$))|(?<=[±<>~]) (?=\d)")
-_RED, _YELLOW, _GREEN, _BOLD = "31", "33", "32", "1"
+_RED = "31"
+_YELLOW = "33"
+_GREEN = "32"
+_BOLD = "1"
 _WORDS = {
     _RED: "error|down|unreachable|no-quorum|sealed|failed|refused|needs-you|delete|irreversible|no",
     _YELLOW: "warning|degraded|no-leader|booting|syncing|change|held|unknown|starting",

@@ -148,10 +148,13 @@ def _widened(
 
 def _lines(words: Sequence[int], room: int) -> int:
     """Gives the lines that words of so many characters take."""
-    count, used = 1, 0
+    count = 1
+    used = 0
     for word in words:
         if used and used + 1 + word > room:
-            count, used = count + 1, 0
+            count = count + 1
+            used = 0
         used += word + (1 if used else 0)
-        count, used = count + (used - 1) // room, (used - 1) % room + 1
+        count = count + (used - 1) // room
+        used = (used - 1) % room + 1
     return count

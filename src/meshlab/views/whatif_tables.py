@@ -33,7 +33,9 @@ _WORLDS = (
 _LEGEND = "Bar: 90 % interval; line: estimate; circle: before the change; dashed: planning horizon. "
 
 
-GOOD, LOOK, BAD = "●", "▲", "✖"
+GOOD = "●"
+LOOK = "▲"
+BAD = "✖"
 _GRAVEST_FIRST = (BAD, LOOK, GOOD)
 
 

@@ -19,12 +19,14 @@ State = tuple[tuple[tuple[str, int], ...], tuple[str, ...]]
 
 def moves(state: State, parts: Mapping[str, Reliability], crews: Crews) -> Iterator[tuple[float, State]]:
     """Everything that can happen next, with its rate."""
-    mended, line = dict(state[0]), state[1]
+    mended = dict(state[0])
+    line = state[1]
     for name, part in parts.items():
         if name not in mended and name not in line:
             yield from begun(part.rate, mended, (*line, name), parts, crews)
     for name, stage in mended.items():
-        law, others = law_of(parts[name], crews), {k: v for k, v in mended.items() if k != name}
+        law = law_of(parts[name], crews)
+        others = {k: v for k, v in mended.items() if k != name}
         rate = law.rates[stage]
         for following, chance in law.onward[stage]:
             yield rate * chance, (tuple(sorted({**others, name: following}.items())), line)
@@ -90,5 +92,6 @@ def gathered(q: np.ndarray, values: np.ndarray, end: float) -> float:
     """What rewards add up to from state 0 on: one more state that collects them."""
     size = len(q)
     wider = np.zeros((size + 1, size + 1))
-    wider[:size, :size], wider[:size, size] = q, values
+    wider[:size, :size] = q
+    wider[:size, size] = values
     return float(expm(wider * end)[0, size])

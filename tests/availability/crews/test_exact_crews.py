@@ -136,13 +136,15 @@ def test_nothing_that_can_fail_is_never_down() -> None:
 def test_a_sweep_solves_each_equation_for_itself() -> None:
     """The kernel beside its readable twin: a chain of four states, two columns."""
     rates = np.array([[0, 2, 0, 0], [3, 0, 1, 0], [0, 3, 0, 1], [1, 0, 2, 0]], float)
-    exits, given_ = rates.sum(axis=1), np.array([[1, 0], [1, 2], [1, 0], [1, 5]], float)
+    exits = rates.sum(axis=1)
+    given_ = np.array([[1, 0], [1, 2], [1, 0], [1, 5]], float)
     expected = np.ones((4, 2))
     expected[0] = 0
     found = expected.copy()
     for s in (1, 2, 3):
         expected[s] = (given_[s] + rates[s] @ expected) / exits[s]
-    starts, targets = np.array([0, 1, 3, 5, 7], np.int32), np.nonzero(rates)[1].astype(np.int32)
+    starts = np.array([0, 1, 3, 5, 7], np.int32)
+    targets = np.nonzero(rates)[1].astype(np.int32)
     change = sweep(starts, targets, rates[rates > 0], exits, given_, found)
     assert found == pytest.approx(expected)
     assert change == pytest.approx(np.abs(1 / expected[1:] - 1).max())

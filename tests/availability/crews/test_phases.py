@@ -16,7 +16,8 @@ def moments_of(law: Phases) -> tuple[float, float, float]:
     for i, following in enumerate(law.onward):
         for j, chance in following:
             inside[i, j] += law.rates[i] * chance
-    left, found = np.ones(size), []
+    left = np.ones(size)
+    found = []
     for n in (1, 2, 3):
         left = n * np.linalg.solve(-inside, left)
         found.append(float(np.array(law.start) @ left))

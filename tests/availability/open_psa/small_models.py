@@ -10,7 +10,9 @@ from meshlab.availability.exact.solve import solve
 from meshlab.availability.trees.open_psa.read import fault_trees
 from meshlab.model import InputError
 
-A, B, C = ('<basic-event name="a"/>', '<basic-event name="b"/>', '<basic-event name="c"/>')
+A = '<basic-event name="a"/>'
+B = '<basic-event name="b"/>'
+C = '<basic-event name="c"/>'
 EVENTS = """<model-data>
 <define-basic-event name="a"><float value="0.1"/></define-basic-event>
 <define-basic-event name="b"><float value="0.2"/></define-basic-event>

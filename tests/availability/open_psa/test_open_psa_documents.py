@@ -14,7 +14,8 @@ XI = 'xmlns:xi="http://www.w3.org/2001/XInclude"'
 
 
 def test_files_that_need_each_other_are_one_model(tmp_path: Path) -> None:
-    file, data = written(tmp_path, TREE), written(tmp_path, document(EVENTS), "data.xml")
+    file = written(tmp_path, TREE)
+    data = written(tmp_path, document(EVENTS), "data.xml")
     assert answers(file, data) == answers(data, file) == {"top": pytest.approx(0.28)}
     assert [one.file for one in fault_trees([data, file])] == [str(file)], "where the top stands"
 

@@ -130,7 +130,10 @@ def test_repair_after_a_periodic_test_is_a_chain_that_each_test_moves(repair: fl
     """Beside the same chain with the exponential of its rates; a failure waits for the test, then for its repair."""
     from scipy.linalg import expm
 
-    rate, every, first, time = 0.002, 100.0, 30.0, 456.0
+    rate = 0.002
+    every = 100.0
+    first = 30.0
+    time = 456.0
     rates = np.array([[-rate, 0, repair], [rate, 0, 0], [0, 0, -repair]])
     found = np.array([[1, 0, 0], [0, 0, 0], [0, 1, 1]])
     state = found @ expm(rates * first) @ [1, 0, 0]

@@ -67,7 +67,8 @@ def test_names_that_clash_or_lead_nowhere_are_refused(
 
 
 def test_each_top_gate_of_each_tree_is_answered_or_the_one_that_is_named(tmp_path: Path) -> None:
-    api, vault = gate("api", f"<or>{A}{B}</or>"), gate("vault", f"<and>{A}{B}</and>")
+    api = gate("api", f"<or>{A}{B}</or>")
+    vault = gate("vault", f"<and>{A}{B}</and>")
     above = tree("above", gate("all", '<not><gate name="api"/></not>'))
     file = written(tmp_path, document(tree("below", api, vault), above, EVENTS))
     found = {"api": pytest.approx(0.28), "vault": pytest.approx(0.02), "all": pytest.approx(0.72)}

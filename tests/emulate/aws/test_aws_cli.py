@@ -57,7 +57,8 @@ class Cli:
 
 
 def test_the_aws_cli_launches_a_machine_waits_for_it_and_takes_it_away(lab: Lab, tmp_path: Path) -> None:
-    aws, net = Cli(lab, tmp_path), lab.net()
+    aws = Cli(lab, tmp_path)
+    net = lab.net()
     launch = net.launch()
     asked = (
         f"ec2 run-instances --image-id {launch['ImageId']} --instance-type {launch['InstanceType']}"
@@ -82,7 +83,8 @@ def test_the_aws_cli_launches_a_machine_waits_for_it_and_takes_it_away(lab: Lab,
 
 
 def test_the_aws_cli_reads_pages_to_their_end(lab: Lab, tmp_path: Path) -> None:
-    aws, vpc = Cli(lab, tmp_path), lab.net().vpc
+    aws = Cli(lab, tmp_path)
+    vpc = lab.net().vpc
     for number in range(2, 9):
         lab.ec2.create_subnet(VpcId=vpc, CidrBlock=f"10.20.{number}.0/24")
     ours = f"ec2 describe-subnets --filters Name=vpc-id,Values={vpc}"

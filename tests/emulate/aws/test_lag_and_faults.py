@@ -33,7 +33,8 @@ def test_a_new_object_is_not_found_then_found(make_lab: Callable[..., Lab]) -> N
 def test_a_new_profile_is_unknown_to_ec2_for_a_while(make_lab: Callable[..., Lab]) -> None:
     clock = HandClock()
     lab = make_lab(AwsTimings(0, 0, 0, 0, (0, 0), 3.0, 0), clock=clock)
-    net, iam = lab.net(), lab.client("iam")
+    net = lab.net()
+    iam = lab.client("iam")
     iam.create_role(RoleName="cp", AssumeRolePolicyDocument="{}")
     iam.create_instance_profile(InstanceProfileName="cp")
     launch = net.launch(IamInstanceProfile={"Name": "cp"})
@@ -108,7 +109,10 @@ def test_in_bad_weather_what_was_changed_or_deleted_is_shown_as_it_was_for_some_
     lab = make_lab(clock=clock)
     lab.cloud.faults.weather = storm = Storm()
     storm.always = frozenset({Trouble.OUTDATED})
-    net, ec2, iam, kms = lab.net(), lab.ec2, lab.client("iam"), lab.client("kms")
+    net = lab.net()
+    ec2 = lab.ec2
+    iam = lab.client("iam")
+    kms = lab.client("kms")
     clock.sleep(PAST_S + 0.1)
     iam.create_role(RoleName="r", AssumeRolePolicyDocument="{}")
     key = kms.create_key()["KeyMetadata"]["KeyId"]
@@ -153,7 +157,8 @@ def test_an_unsigned_request_is_refused(lab: Lab) -> None:
 
 def test_a_role_that_was_taken_out_of_its_profile_is_not_found_there_again(lab: Lab) -> None:
     """A destroy whose first answer was lost asked again, and met an internal error for ever."""
-    iam, names = lab.client("iam"), {"InstanceProfileName": "twice", "RoleName": "twice"}
+    iam = lab.client("iam")
+    names = {"InstanceProfileName": "twice", "RoleName": "twice"}
     iam.create_role(RoleName="twice", AssumeRolePolicyDocument="{}")
     iam.create_instance_profile(InstanceProfileName="twice")
     assert refused(iam.remove_role_from_instance_profile, **names) == "NoSuchEntity"

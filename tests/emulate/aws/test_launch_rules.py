@@ -50,7 +50,8 @@ def test_a_launch_is_carried_out_for(lab: Lab, changes: dict[str, Any]) -> None:
 
 
 def test_a_type_that_the_zone_does_not_offer_is_refused(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     subnet = ec2.create_subnet(VpcId=net.vpc, CidrBlock="10.20.5.0/24", AvailabilityZone="us-east-1e")
     launch = net.launch(SubnetId=subnet["Subnet"]["SubnetId"], PrivateIpAddress=None)
     assert refused(ec2.run_instances, **launch) == "Unsupported"
@@ -65,14 +66,16 @@ def test_a_taken_address_is_refused_and_free_after_the_end(lab: Lab) -> None:
 
 
 def test_a_group_of_another_network_is_refused(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     other = ec2.create_vpc(CidrBlock="10.30.0.0/16")["Vpc"]["VpcId"]
     group = ec2.create_security_group(GroupName="cp", Description="d", VpcId=other)["GroupId"]
     assert refused(ec2.run_instances, **net.launch(SecurityGroupIds=[group])) == "InvalidParameter"
 
 
 def test_a_full_zone_launches_and_starts_nothing(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     instance = lab.launch(net)
     lab.until(instance, "running")
     ec2.stop_instances(InstanceIds=[instance])
@@ -87,7 +90,8 @@ def test_a_full_zone_launches_and_starts_nothing(lab: Lab) -> None:
 
 
 def test_protection_set_at_launch_is_honoured(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     instance = lab.launch(net, DisableApiTermination=True, DisableApiStop=True)
     lab.until(instance, "running")
     assert refused(ec2.terminate_instances, InstanceIds=[instance]) == "OperationNotPermitted"
@@ -103,7 +107,8 @@ def test_the_template_fills_what_the_call_leaves_open(make_lab: Callable[..., La
         seen.append(instance)
 
     lab = make_lab(INSTANT, PowerHooks(on_running=on_running))
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     data = {
         **{k: v for k, v in net.launch().items() if k in ("ImageId", "InstanceType", "SecurityGroupIds")},
         "DisableApiTermination": True,
@@ -189,6 +194,7 @@ def test_an_instance_is_described_as_it_was_launched(lab: Lab) -> None:
 
 
 def test_a_tag_is_for_an_instance_that_is_there_and_has_no_key_of_aws(lab: Lab) -> None:
-    tag, nobody = lab.ec2.create_tags, ["i-0123456789abcdef0"]
+    tag = lab.ec2.create_tags
+    nobody = ["i-0123456789abcdef0"]
     assert refused(tag, Resources=nobody, Tags=[{"Key": "a", "Value": ""}]) == "InvalidInstanceID.NotFound"
     assert refused(tag, Resources=nobody, Tags=[{"Key": "aws:a", "Value": ""}]) == "InvalidParameterValue"

@@ -31,7 +31,8 @@ def test_every_state_is_seen_and_every_callback_called(make_lab: Callable[..., L
     hooks = PowerHooks(note("running"), note("stopped"), note("terminated"), note("rebooted"))
     clock = HandClock()
     lab = make_lab(_SLOW, hooks, clock)
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     tags = [{"ResourceType": "instance", "Tags": [{"Key": "Name", "Value": "master-1"}]}]
     instance = lab.launch(net, TagSpecifications=tags)
     assert _state(lab, instance) == "pending"
@@ -93,7 +94,8 @@ def test_states_can_be_filtered(make_lab: Callable[..., Lab]) -> None:
 
 
 def test_a_failed_zone_shows_impaired_instances_and_takes_no_new_ones(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     instance = lab.launch(net)
     lab.until(instance, "running")
 

@@ -25,7 +25,8 @@ def test_an_ordinary_vpc_range_is_taken(lab: Lab) -> None:
 
 
 def test_subnet_and_group_stay_until_the_instance_is_gone(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     instance = lab.launch(net)
     assert refused(ec2.delete_subnet, SubnetId=net.subnet) == "DependencyViolation"
     assert refused(ec2.delete_security_group, GroupId=net.group) == "DependencyViolation"
@@ -37,7 +38,8 @@ def test_subnet_and_group_stay_until_the_instance_is_gone(lab: Lab) -> None:
 
 
 def test_a_group_named_by_another_groups_rule_stays(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     other = ec2.create_security_group(GroupName="other", Description="d", VpcId=net.vpc)["GroupId"]
     pairs = [{"GroupId": net.group}]
     rule = {"IpProtocol": "tcp", "FromPort": 6443, "ToPort": 6443, "UserIdGroupPairs": pairs}
@@ -48,14 +50,16 @@ def test_a_group_named_by_another_groups_rule_stays(lab: Lab) -> None:
 
 
 def test_a_group_named_by_its_own_rule_goes(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     rule = {"IpProtocol": "tcp", "FromPort": 1, "ToPort": 2, "UserIdGroupPairs": [{"GroupId": net.group}]}
     ec2.authorize_security_group_ingress(GroupId=net.group, IpPermissions=[rule])
     ec2.delete_security_group(GroupId=net.group)
 
 
 def test_an_attached_gateway_stays(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     gateway = _gateway(lab, net.vpc)
     assert refused(ec2.delete_internet_gateway, InternetGatewayId=gateway) == "DependencyViolation"
     ec2.detach_internet_gateway(InternetGatewayId=gateway, VpcId=net.vpc)
@@ -63,7 +67,8 @@ def test_an_attached_gateway_stays(lab: Lab) -> None:
 
 
 def test_a_gateway_with_mapped_addresses_stays_attached(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     gateway = _gateway(lab, net.vpc)
     instance = lab.launch(net)
     lab.until(instance, "running")
@@ -78,7 +83,8 @@ def test_a_gateway_with_mapped_addresses_stays_attached(lab: Lab) -> None:
 
 
 def test_a_gateway_with_automatic_public_addresses_stays_attached(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     gateway = _gateway(lab, net.vpc)
     ec2.modify_subnet_attribute(SubnetId=net.subnet, MapPublicIpOnLaunch={"Value": True})
     instance = lab.launch(net)
@@ -90,7 +96,8 @@ def test_a_gateway_with_automatic_public_addresses_stays_attached(lab: Lab) -> N
 
 
 def test_an_address_needs_a_gateway_and_an_instance_that_is_not_gone(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     address = ec2.allocate_address(Domain="vpc")["AllocationId"]
     instance = lab.launch(net)
     lab.until(instance, "running")
@@ -104,7 +111,8 @@ def test_an_address_needs_a_gateway_and_an_instance_that_is_not_gone(lab: Lab) -
 
 
 def test_a_route_needs_a_gateway_of_its_own_network(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     gateway = ec2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]
     table = ec2.create_route_table(VpcId=net.vpc)["RouteTable"]["RouteTableId"]
     route = {"RouteTableId": table, "DestinationCidrBlock": "0.0.0.0/0", "GatewayId": gateway}
@@ -115,7 +123,8 @@ def test_a_route_needs_a_gateway_of_its_own_network(lab: Lab) -> None:
 
 
 def test_an_associated_route_table_stays(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     table = ec2.create_route_table(VpcId=net.vpc)["RouteTable"]["RouteTableId"]
     association = ec2.associate_route_table(RouteTableId=table, SubnetId=net.subnet)["AssociationId"]
     assert refused(ec2.delete_route_table, RouteTableId=table) == "DependencyViolation"
@@ -124,7 +133,8 @@ def test_an_associated_route_table_stays(lab: Lab) -> None:
 
 
 def test_a_vpc_with_anything_in_it_stays(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     assert refused(ec2.delete_vpc, VpcId=net.vpc) == "DependencyViolation"
     ec2.delete_subnet(SubnetId=net.subnet)
     assert refused(ec2.delete_vpc, VpcId=net.vpc) == "DependencyViolation"
@@ -136,7 +146,8 @@ def test_a_vpc_with_anything_in_it_stays(lab: Lab) -> None:
 
 
 def test_an_interface_in_use_stays(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     instance = lab.launch(net)
     held = lab.until(instance, "running")["NetworkInterfaces"][0]["NetworkInterfaceId"]
     assert refused(ec2.delete_network_interface, NetworkInterfaceId=held) == "InvalidNetworkInterface.InUse"
@@ -153,7 +164,8 @@ def test_a_volume_never_shrinks_and_is_not_changed_twice_in_a_row(lab: Lab) -> N
 
 
 def test_a_volume_goes_to_its_own_zone_and_stays_while_attached(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     instance = lab.launch(net)
     far, near = (ec2.create_volume(AvailabilityZone=f"us-east-1{z}", Size=1)["VolumeId"] for z in "ba")
     attach = {"InstanceId": instance, "Device": "/dev/sdf"}
@@ -164,7 +176,8 @@ def test_a_volume_goes_to_its_own_zone_and_stays_while_attached(lab: Lab) -> Non
 
 
 def test_a_rule_keeps_its_description_and_is_refused_for_a_bad_one_or_a_bad_port(lab: Lab) -> None:
-    group, allow = lab.net().group, lab.ec2.authorize_security_group_ingress
+    group = lab.net().group
+    allow = lab.ec2.authorize_security_group_ingress
 
     def rule(port: int, why: str) -> dict[str, object]:
         peer = {"UserIdGroupPairs": [{"GroupId": group, "Description": why}]}

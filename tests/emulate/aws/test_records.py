@@ -52,7 +52,8 @@ def test_boto3_sees_the_request_id_that_the_log_holds(lab: Lab) -> None:
 
 
 def test_every_kind_of_tagged_object_is_in_the_tagging_api_also_after_it_is_deleted(lab: Lab) -> None:
-    ec2, tagging = lab.ec2, lab.client("resourcegroupstaggingapi")
+    ec2 = lab.ec2
+    tagging = lab.client("resourcegroupstaggingapi")
     net = lab.net()
     ec2.create_tags(Resources=[net.vpc, net.subnet, net.group], Tags=[{"Key": "cluster", "Value": "ref"}])
 
@@ -89,7 +90,8 @@ def test_zones_have_ids_and_the_vcpu_quota_is_known(lab: Lab) -> None:
 
 
 def test_the_same_load_balancer_is_made_once_and_another_is_refused(lab: Lab) -> None:
-    net, elb = lab.net(), lab.client("elbv2")
+    net = lab.net()
+    elb = lab.client("elbv2")
     wanted = {"Name": "api", "Type": "network", "Scheme": "internal", "Subnets": [net.subnet]}
     first, second = (
         elb.create_load_balancer(**wanted)["LoadBalancers"][0]["LoadBalancerArn"] for _ in range(2)
@@ -100,7 +102,8 @@ def test_the_same_load_balancer_is_made_once_and_another_is_refused(lab: Lab) ->
 
 
 def test_the_same_target_group_is_made_once_and_another_is_refused(lab: Lab) -> None:
-    net, elb = lab.net(), lab.client("elbv2")
+    net = lab.net()
+    elb = lab.client("elbv2")
     wanted = {"Name": "api", "Protocol": "TCP", "Port": 6443, "VpcId": net.vpc, "TargetType": "ip"}
     first, second = (elb.create_target_group(**wanted)["TargetGroups"][0]["TargetGroupArn"] for _ in range(2))
     assert first == second

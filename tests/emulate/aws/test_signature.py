@@ -114,7 +114,8 @@ def test_each_service_refuses_in_its_own_words(
 
 
 def test_every_world_has_a_key_of_its_own() -> None:
-    one, other = signature.new_credentials(), signature.new_credentials()
+    one = signature.new_credentials()
+    other = signature.new_credentials()
     assert one.access_key != other.access_key
     assert one.secret_key.reveal() != other.secret_key.reveal()
     assert len(one.secret_key.reveal()) == 40

@@ -30,7 +30,8 @@ def test_a_token_stays_bound_after_termination(lab: Lab) -> None:
 
 
 def test_a_launch_token_counts_for_its_zone_only(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     other = ec2.create_subnet(VpcId=net.vpc, CidrBlock="10.20.2.0/24", AvailabilityZone="us-east-1b")
     first = lab.launch(net, ClientToken="run-1")
     second = lab.launch(
@@ -49,7 +50,8 @@ def test_a_failed_launch_does_not_bind_its_token(lab: Lab) -> None:
 
 
 def test_route_tables_and_templates_are_made_once_per_token(lab: Lab) -> None:
-    net, ec2 = lab.net(), lab.ec2
+    net = lab.net()
+    ec2 = lab.ec2
     tables = {
         ec2.create_route_table(VpcId=net.vpc, ClientToken="t")["RouteTable"]["RouteTableId"] for _ in range(2)
     }

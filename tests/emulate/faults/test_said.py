@@ -75,7 +75,8 @@ class World(SimpleNamespace):
     """What `say` touches of an embedded world; its logs lie where they are collected to."""
 
     def __init__(self, folder: Path) -> None:
-        self.bundle, self.api = folder / "bundle", Api()
+        self.bundle = folder / "bundle"
+        self.api = Api()
         machines = {
             name: SimpleNamespace(
                 name=name,
@@ -158,10 +159,13 @@ def test_what_is_said_is_read_as_that_fault_and_no_other(tmp_path: Path, word: s
 def test_what_is_said_again_and_again_is_read_as_that_fault_once_it_has_lasted(
     tmp_path: Path, word: str
 ) -> None:
-    world, saying, now = World(tmp_path), sayings()[word], datetime.now(UTC)
+    world = World(tmp_path)
+    saying = sayings()[word]
+    now = datetime.now(UTC)
     say(world, word, "worker-1")
     lasted = max([60, *(one.min_seconds for one in FAULTS[word].signatures)]) + 10
-    machine, then = world.site.machines["worker-1"], now - timedelta(seconds=lasted)
+    machine = world.site.machines["worker-1"]
+    then = now - timedelta(seconds=lasted)
     (earlier,) = render(saying, then, machine="worker-1")
     if saying.by == "kernel":
         machine.kernel.lines.insert(0, f"user:     err: [{then:%Y-%m-%dT%H:%M:%S.%f}Z]: {earlier}\n")

@@ -18,7 +18,9 @@ from meshlab.emulate.kubernetes.storage.watchcache import WatchCache, feed
 from meshlab.emulate.processes.tasks import end
 from support.clock import PATIENCE_S
 
-PODS, TEMPLATES, VALUE = "/registry/core/pods/", "/registry/core/podtemplates/", b'{"metadata": {}}'
+PODS = "/registry/core/pods/"
+TEMPLATES = "/registry/core/podtemplates/"
+VALUE = b'{"metadata": {}}'
 
 
 class Breaking(MemoryStorage):
@@ -26,7 +28,8 @@ class Breaking(MemoryStorage):
 
     def __init__(self, error: Exception) -> None:
         super().__init__()
-        self.error, self.watches = error, 0
+        self.error = error
+        self.watches = 0
 
     async def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[Change]]:
         self.watches += 1

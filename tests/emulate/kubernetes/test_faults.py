@@ -164,7 +164,8 @@ def test_a_watch_that_is_ended_just_as_it_gives_a_silent_server_up_ends() -> Non
     """Else its informer takes it for one more silent server and goes on, and whoever stops that waits for ever."""
 
     async def story() -> None:
-        given_up, ended = asyncio.Event(), asyncio.Event()
+        given_up = asyncio.Event()
+        ended = asyncio.Event()
 
         async def readline() -> None:
             try:

@@ -39,7 +39,8 @@ def test_a_kubelet_gets_what_its_own_pods_name_and_nothing_of_another_node(tmp_p
             lab.kubectl("create", "-f", "-", stdin=json.dumps(pod(whose, whose, f"of-{whose}")))
 
         async def codes() -> list[int]:
-            client, found = lab.client("system:node:mine", "system:nodes"), []
+            client = lab.client("system:node:mine", "system:nodes")
+            found = []
             for asked in (
                 client.get(SECRETS, "default", "of-mine"),
                 client.get(SECRETS, "default", "of-theirs"),

@@ -20,7 +20,8 @@ from meshlab.emulate.omni.kubernetes_proxy import Behind, KubernetesDoor
 from meshlab.live.key_pair import load_pair
 from meshlab.live.talos import pki
 
-HANGS, SERVES = "10.93.1.11", "10.93.2.11"
+HANGS = "10.93.1.11"
+SERVES = "10.93.2.11"
 
 
 async def answer_through_omni(masters: Sequence[str]) -> tuple[int, str]:
@@ -31,7 +32,8 @@ async def answer_through_omni(masters: Sequence[str]) -> tuple[int, str]:
     pair = pki.issue(bundle.kubernetes, usage="server", addresses=(loopback(SERVES),))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
-    door, server = KubernetesDoor(lambda _: Behind(masters, bundle)), web.ServerRunner(web.Server(served))
+    door = KubernetesDoor(lambda _: Behind(masters, bundle))
+    server = web.ServerRunner(web.Server(served))
     async with AsyncExitStack() as opened:
         opened.enter_context(listening(loopback(HANGS), API_PORT))
         await server.setup()

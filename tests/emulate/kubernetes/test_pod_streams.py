@@ -98,7 +98,8 @@ def test_kubectl_runs_a_command_and_tells_how_it_ended(api: KubernetesApi, lab: 
 
 
 def test_kubectl_forwards_a_port_for_one_connection_after_another(api: KubernetesApi, lab: Lab) -> None:
-    host, long = loopback(lab.get("pod", POD)["status"]["podIP"]), bytes(range(256)) * 400
+    host = loopback(lab.get("pod", POD)["status"]["podIP"])
+    long = bytes(range(256)) * 400
     with socket.create_server((host, 0)) as door:
         door.settimeout(PATIENCE_S)
         argv = lab.argv("port-forward", "--address=127.0.0.1", POD, f":{door.getsockname()[1]}")

@@ -44,7 +44,9 @@ class Office:
     """An administrator, who hands out kubeconfigs that may do just what is asked for."""
 
     def __init__(self, server: Any, folder: Path) -> None:
-        self._server, self._folder, self._numbers = server, folder, count()
+        self._server = server
+        self._folder = folder
+        self._numbers = count()
         own = Secret(json.dumps(Lab.kubeconfig(server)), name="kubeconfig")
         self.admin = connect(own, timeouts=PATIENT)
         self.target = replace(quick_target(folder), kubeconfig=str(folder / "narrow"))

@@ -86,7 +86,9 @@ async def one_master(folder: Path) -> AsyncIterator[Master]:
         processes = ProcessTable(folder / "processes", fabric)
         pods = Pods(fabric, processes, folder / "pods", addresses)
         hooks = ClusterHooks(fabric, processes, pods)
-        hooks.site, site.site.hooks, site.site.exposure = site.site, hooks, fabric
+        hooks.site = site.site
+        site.site.hooks = hooks
+        site.site.exposure = fabric
         try:
             (machine,) = await site.control_planes(1)
             await until(lambda: (s := machine.services.get("apid")) and s.state == "Running", "apid")
@@ -165,7 +167,8 @@ def test_the_real_managers_lead_as_on_talos_and_give_a_dead_worker_up_when_the_s
             unknown = _at(ready["lastTransitionTime"])
 
             parameters = Parameters.defaults()
-            grace_s, looks_s = parameters.value("node.grace"), parameters.distribution("node.monitor").b
+            grace_s = parameters.value("node.grace")
+            looks_s = parameters.distribution("node.monitor").b
             assert ready["status"] == "Unknown"
             # Stamps are whole seconds. A busy machine may cost a look or two, and a taint that conflicts its turn.
             assert grace_s - 1 < unknown - renewed < grace_s + 3 * looks_s

@@ -30,7 +30,8 @@ VAULT = (
     "2026-05-02T03:10:01.000Z [INFO]  core: second of two",
 )
 """Nothing of note, by a pod of which nobody says where it ran."""
-K9S, STERN = vendor("k9s"), vendor("stern")
+K9S = vendor("k9s")
+STERN = vendor("stern")
 Ask = Callable[..., subprocess.CompletedProcess[str]]
 
 

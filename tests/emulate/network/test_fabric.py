@@ -213,7 +213,8 @@ def test_a_pod_address_belongs_to_its_machine() -> None:
 
 def test_a_pods_address_moves_with_the_pod_but_is_never_on_two_machines() -> None:
     async def scenario(it: Rig) -> None:
-        port, address = free_port(f"{HOSTS}.244.8"), f"{HOSTS}.244.8"
+        port = free_port(f"{HOSTS}.244.8")
+        address = f"{HOSTS}.244.8"
         target = ("127.0.0.1", it.hidden)
         await it.fabric.expose("b", port, target, address=address)
         with pytest.raises(ValueError, match="belongs to b, not to c"):

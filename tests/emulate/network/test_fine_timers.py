@@ -17,7 +17,8 @@ from support.needs import lacking
 
 def test_what_falls_due_first_is_called_first_and_none_early() -> None:
     async def run() -> list[tuple[float, float]]:
-        loop, called = asyncio.get_running_loop(), []
+        loop = asyncio.get_running_loop()
+        called = []
         done = asyncio.Event()
         start = loop.time()
 
@@ -38,7 +39,9 @@ def test_what_falls_due_first_is_called_first_and_none_early() -> None:
 
 def test_one_that_was_taken_back_is_not_called_and_the_next_one_is() -> None:
     async def run() -> list[str]:
-        loop, called, done = asyncio.get_running_loop(), [], asyncio.Event()
+        loop = asyncio.get_running_loop()
+        called = []
+        done = asyncio.Event()
         first = call_at(loop, loop.time() + 0.002, lambda: called.append("first"))
         call_at(loop, loop.time() + 0.005, done.set)
         first.cancel()
@@ -50,7 +53,9 @@ def test_one_that_was_taken_back_is_not_called_and_the_next_one_is() -> None:
 
 def test_one_due_at_the_same_time_can_still_be_taken_back() -> None:
     async def run() -> list[str]:
-        loop, called, done = asyncio.get_running_loop(), [], asyncio.Event()
+        loop = asyncio.get_running_loop()
+        called = []
+        done = asyncio.Event()
         due = loop.time() + 0.001
         call_at(loop, due, lambda: second.cancel())
         second = call_at(loop, due, lambda: called.append("second"))
@@ -75,7 +80,8 @@ def test_those_taken_back_long_before_they_fall_due_do_not_pile_up() -> None:
 
 def test_a_callback_that_fails_leaves_the_others() -> None:
     async def run() -> None:
-        loop, done = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        done = asyncio.Event()
         loop.set_exception_handler(lambda loop, context: None)
         due = loop.time() + 0.001
         call_at(loop, due, lambda: 1 / 0)
@@ -87,7 +93,9 @@ def test_a_callback_that_fails_leaves_the_others() -> None:
 
 def test_timers_are_set_from_within_timers() -> None:
     async def run() -> int:
-        loop, done, count = asyncio.get_running_loop(), asyncio.Event(), 0
+        loop = asyncio.get_running_loop()
+        done = asyncio.Event()
+        count = 0
 
         def again() -> None:
             nonlocal count
@@ -109,7 +117,8 @@ def test_timers_are_set_from_within_timers() -> None:
 )
 def test_a_loop_that_is_gone_leaves_no_descriptor() -> None:
     async def run() -> None:
-        loop, done = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        done = asyncio.Event()
         call_at(loop, loop.time() + 0.001, done.set)
         await asyncio.wait_for(done.wait(), PATIENCE_S)
 
@@ -134,7 +143,8 @@ def test_without_timerfd_the_loop_serves(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(fine_timers, "_libc", lambda: None)
 
     async def run() -> float:
-        loop, done = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        done = asyncio.Event()
         start = loop.time()
         call_at(loop, start + 0.003, done.set)
         await asyncio.wait_for(done.wait(), PATIENCE_S)

@@ -77,7 +77,8 @@ def test_a_stopped_machine_holds_no_connection_that_was_just_accepted(turns: int
 @pytest.mark.parametrize("turns", MOMENTS)
 def test_serving_a_port_leaves_no_listener_when_it_is_cancelled_half_way(turns: int) -> None:
     async def main() -> None:
-        fabric, port = Fabric({"m": ADDRESS}), free_port(HOST)
+        fabric = Fabric({"m": ADDRESS})
+        port = free_port(HOST)
         exposing = asyncio.create_task(fabric.expose("m", port, ("127.0.0.1", free_port())))
         for _ in range(turns):
             await asyncio.sleep(0)
@@ -92,7 +93,8 @@ def test_serving_a_port_leaves_no_listener_when_it_is_cancelled_half_way(turns: 
 
 def test_nothing_is_served_by_a_closed_fabric() -> None:
     async def main() -> None:
-        fabric, port = Fabric({"m": ADDRESS}), free_port(HOST)
+        fabric = Fabric({"m": ADDRESS})
+        port = free_port(HOST)
         await fabric.close()
         await fabric.expose("m", port, ("127.0.0.1", free_port()))
         with pytest.raises(ConnectionRefusedError):

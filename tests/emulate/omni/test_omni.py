@@ -90,7 +90,8 @@ def test_who_is_no_machine_of_the_cluster_any_more_is_taken_out_of_etcd_and_a_de
             await call(site.client(11).bootstrap)
             for machine in masters:
                 await machine.wait_for("running", PATIENCE_S)
-            now, period = [0.0], site.site.timings.omni_orphan_s
+            now = [0.0]
+            period = site.site.timings.omni_orphan_s
             audit = EtcdAudit(lambda: now[0])
             await masters[2].power_off()
             for _ in range(3):
@@ -207,7 +208,8 @@ def test_omni_remembers_who_changed_what_and_what_machines_wrote(tmp_path: Path)
     async def story() -> None:
         async with joined(tmp_path, 47) as here:
             await here.bring_up()
-            uuid, yesterday = here.worker.hardware.uuid, date.today() - timedelta(days=1)
+            uuid = here.worker.hardware.uuid
+            yesterday = date.today() - timedelta(days=1)
             by = (await call(authors, here.client))[types.MACHINE_SET_NODE.name, uuid]
             assert by.who == here.account.identity and abs(by.time.timestamp() - time.time()) < PATIENCE_S
             events = [json.loads(line) for line in await call(read, here.client.audit_log(yesterday))]

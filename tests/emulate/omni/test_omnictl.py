@@ -102,7 +102,8 @@ def test_omnictl_finds_no_difference_to_what_we_made(tmp_path: Path) -> None:
 def test_omnictl_and_we_make_the_same_of_classes_backups_extensions_and_strategies(
     by: str, tmp_path: Path
 ) -> None:
-    cluster, target = load(data_file("reference.yaml")), Target.for_loopback(tmp_path)
+    cluster = load(data_file("reference.yaml"))
+    target = Target.for_loopback(tmp_path)
     wishes = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
     wishing = in_a_class(cluster).with_component(replace(cluster["omni"], **wishes))
     settings = dict(plan_bringup(wishing, target, mode="omni", looked=False)["omni/cluster"].settings)
@@ -111,7 +112,8 @@ def test_omnictl_and_we_make_the_same_of_classes_backups_extensions_and_strategi
         async with joined(tmp_path, 46) as here:
             machines = {one.name: one.hardware.uuid for one in (here.master, here.worker)}
             settings["nodes"] = {name: settings["nodes"][name] for name in machines}
-            text, more = rendering.template(settings, machines), rendering.beside(settings, machines)
+            text = rendering.template(settings, machines)
+            more = rendering.beside(settings, machines)
             omnictl = Omnictl(here, tmp_path)
             omnictl.file.write_text(text)
             await omnictl.template("validate")

@@ -18,7 +18,8 @@ def geth(*args: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize("role", chains.CHAINS)
 def test_our_chain_nodes_keep_their_data_on_their_volume_and_serve_where_they_are_asked(role: str) -> None:
-    chain, sizes = chains.CHAINS[role], {"storage": 1, "cores": 1.0, "memory": 1024}
+    chain = chains.CHAINS[role]
+    sizes = {"storage": 1, "cores": 1.0, "memory": 1024}
     made = chains.stateful_set(role, name=role, machine="worker", image=chain.images[0], **sizes)  # type: ignore[arg-type]
     for program, container in zip(
         chain.programs, made["spec"]["template"]["spec"]["containers"], strict=True

@@ -173,7 +173,8 @@ def test_a_chain_pod_runs_a_node_on_its_volume_and_is_reached_at_its_address(tmp
 def test_a_node_that_dies_is_started_again_at_once_and_then_with_growing_waits(tmp_path: Path) -> None:
     async def scenario(it: World) -> None:
         await it.pods.start("worker-1", chain_pod("tron-0", "tronprotocol/java-tron:x"), {}, {})
-        key, process = "chains/tron-0", "pod-chains-tron-0-node"
+        key = "chains/tron-0"
+        process = "pod-chains-tron-0-node"
         await it.until_it_says(key, b"healthy")
         await it.processes.kill(process)
         await it.until(lambda: it.pods.state(key).restarts == 1 and it.pods.state(key).ready)
@@ -207,7 +208,8 @@ def test_readiness_follows_the_probe_and_liveness_ends_the_container(tmp_path: P
     }
 
     async def scenario(it: World) -> None:
-        key, process = "chains/tron-0", "pod-chains-tron-0-node"
+        key = "chains/tron-0"
+        process = "pod-chains-tron-0-node"
 
         def state() -> Any:
             """The pod's state, a minute later: liveness may end a container that still starts, but not for long."""
@@ -235,7 +237,8 @@ def test_a_container_is_not_ready_before_its_probe_passed_nor_when_it_is_started
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario(it: World) -> None:
-        key, process = "chains/solana-0", "pod-chains-solana-0-node"
+        key = "chains/solana-0"
+        process = "pod-chains-solana-0-node"
         at_its_start: list[bool] = []
         wait = Child.wait
 
@@ -463,7 +466,8 @@ def test_an_image_is_known_by_the_last_part_of_its_name(image: str, kind: Kind) 
 
 def test_a_pod_name_has_one_address_whatever_the_order() -> None:
     names = [f"vault/vault-{i}" for i in range(3)]
-    one, other = PodAddresses(), PodAddresses()
+    one = PodAddresses()
+    other = PodAddresses()
     first = [one.of(name) for name in names]
     assert [other.of(name) for name in reversed(names)] == first[::-1]
     assert len(set(first)) == 3

@@ -119,7 +119,8 @@ def test_whoever_answers_for_all_of_etcd_is_no_learner(
 def test_without_configuration_talos_1_12_says_its_version_as_a_resource_only(tmp_path: Path) -> None:
     async def story() -> None:
         async with cluster(tmp_path, shared_bundle(), 64) as site:
-            older, newer = site.machine("older", 21, talos="v1.12.11"), site.machine("newer", 22)
+            older = site.machine("older", 21, talos="v1.12.11")
+            newer = site.machine("newer", 22)
             for machine in (older, newer):
                 await machine.power_on()
                 await machine.wait_for("maintenance", PATIENCE_S)
@@ -223,7 +224,8 @@ def test_a_machine_shows_its_volumes_files_and_processes(tmp_path: Path) -> None
         async with cluster(tmp_path, shared_bundle(), 68) as site:
             volume = UserVolume("chain", disk_match="system_disk", min_size="10GB", max_size="10GB")
             machine = await worker(site, user_volumes=(volume,), extra_documents=(EPHEMERAL_CAP,))
-            calls, reader = MachineCalls(machine), Caller(frozenset({"os:reader"}))
+            calls = MachineCalls(machine)
+            reader = Caller(frozenset({"os:reader"}))
 
             async def files(root: str) -> list[str]:
                 return [file.relative_name async for file in calls.List(pb.ListRequest(root=root), reader)]
@@ -248,7 +250,8 @@ def test_a_rollback_boots_what_was_there_before_the_upgrade(tmp_path: Path) -> N
     async def story() -> None:
         async with cluster(tmp_path, shared_bundle(), 69) as site:
             machine = await worker(site)
-            node, client = machine.hardware.address, site.client(21)
+            node = machine.hardware.address
+            client = site.client(21)
 
             async def rollback() -> Any:
                 return (await call(site.client(11).fan_out, "Rollback", [node], pb.RollbackRequest()))[node]

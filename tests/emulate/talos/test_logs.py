@@ -81,7 +81,8 @@ def test_etcds_log_over_the_talos_api_is_its_own_with_tail_and_follow(tmp_path: 
     async def story() -> None:
         async with cluster(tmp_path, shared_bundle(), 11, network=NETWORK) as site:
             await founded(site)
-            client, master = site.client(11), site.site.machines["master-1"]
+            client = site.client(11)
+            master = site.site.machines["master-1"]
             written = (master.directory / "etcd.log").read_text()
             entries = [json.loads(line) for line in (await call(client.logs, "etcd")).splitlines()]
             assert entries[: written.count("\n")] == [json.loads(line) for line in written.splitlines()]
@@ -101,7 +102,8 @@ def test_etcds_log_over_the_talos_api_is_its_own_with_tail_and_follow(tmp_path: 
 
 async def follows(site: Cluster) -> None:
     """Follow sees what etcd writes later, and ends with the machine's power."""
-    client, master = site.client(11), site.site.machines["master-1"]
+    client = site.client(11)
+    master = site.site.machines["master-1"]
     request = machine_pb2.LogsRequest(
         namespace="system", id="etcd", driver=common_pb2.ContainerDriver.CONTAINERD, tail_lines=0, follow=True
     )

@@ -97,7 +97,8 @@ def test_a_node_follows_its_machines_configuration_but_for_a_workers_taints(tmp_
 
 
 def test_talos_cordons_a_node_that_it_switches_off_and_takes_back_no_other_cordon() -> None:
-    up, leaving = NodeSpec({}, {}, {}), NodeSpec({}, {}, {}, cordoned=True)
+    up = NodeSpec({}, {}, {})
+    leaving = NodeSpec({}, {}, {}, cordoned=True)
     closed = applied(node({}), leaving)
     assert closed["spec"] == {"unschedulable": True}
     assert applied(closed, up)["spec"] == {}

@@ -36,7 +36,9 @@ pytestmark = [pytest.mark.vendor, pytest.mark.skipif(TALOSCTL is None, reason=la
 
 SLOW = replace(QUICK, boot_s=6.0, shutdown_s=3.0)
 """talosctl looks about once a second: what a machine did within less, it waits for in vain."""
-MASTER, WORKER, FRESH = 11, 21, 22
+MASTER = 11
+WORKER = 21
+FRESH = 22
 
 OF_A_MASTER = (
     ("version", r"Tag: +{minor}\.\d+[\s\S]+NODE: +{node}\s+Tag: +{minor}\.9[\s\S]+RBAC"),
@@ -105,7 +107,8 @@ class Talosctl:
     """The program with an administrator's talosconfig of a small cluster."""
 
     def __init__(self, site: Cluster, home: Path) -> None:
-        self._site, self._home = site, home
+        self._site = site
+        self._home = home
         self.minor = site.settings.talos_version.rpartition(".")[0]
         self._upgraded = UPGRADED[minor_of_talosctl()]
         config = Talosconfig.issue(shared_bundle(), "test", endpoints=[loopback(site.address(MASTER))])

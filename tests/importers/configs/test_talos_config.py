@@ -53,7 +53,8 @@ def test_what_a_spec_cannot_say_is_listed_with_its_line() -> None:
 
 
 def test_disks_without_a_size_are_doubts() -> None:
-    old, new = read(OLD_FORM).one(c.Machine), read(NEW_FORM).one(c.Machine)
+    old = read(OLD_FORM).one(c.Machine)
+    new = read(NEW_FORM).one(c.Machine)
 
     assert old and old.doubts == ("disks: x.yaml:19 installs Talos on /dev/nvme0n1 but gives no size",)
     assert new and new.doubts == ("disks: x.yaml:31 requests 2TiB to 4TiB of disk space for chain",)
@@ -108,7 +109,8 @@ def test_times_of_etcd_and_settings_of_the_kernel_are_taken_from_either_form() -
         "machine:\n  type: controlplane\n  sysctls: {vm.max_map_count: 1000000}\n"
         "---\n{apiVersion: v1alpha1, kind: SysctlConfig, params: {net.core.rmem_max: '7'}}\n"
     )
-    etcd, machine = found.one(c.RaftGroup), found.one(c.Machine)
+    etcd = found.one(c.RaftGroup)
+    machine = found.one(c.Machine)
 
     assert etcd and machine
     assert etcd.said == {"heartbeat": 0.2, "election": 2.0, "quota": 2.0**32}

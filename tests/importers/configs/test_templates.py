@@ -54,7 +54,8 @@ def test_a_machine_class_is_a_group_of_so_many_machines() -> None:
 def test_versions_features_and_patches_of_a_template_are_taken_and_the_rest_is_listed() -> None:
     found = omni(TEMPLATE)
 
-    overlay, manager = found.one(c.Overlay), found.one(c.Orchestrator)
+    overlay = found.one(c.Overlay)
+    manager = found.one(c.Orchestrator)
     assert overlay and manager
     assert found.versions == {"kubernetes": "v1.36.1", "talos": "v1.13.2"}
     assert overlay.said == {"mtu": 1380, "endpoint_filters": ("0.0.0.0/0", "!10.0.0.0/8")}

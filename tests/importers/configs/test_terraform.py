@@ -43,7 +43,8 @@ def test_what_lets_connections_in_is_taken_with_its_machines() -> None:
     found = read(shown(state()))
     masters = ("master-1", "master-2", "master-3")
 
-    balancer, wall = found.one(c.LoadBalancer), found.one(c.Firewall)
+    balancer = found.one(c.LoadBalancer)
+    wall = found.one(c.Firewall)
     assert balancer and wall
     assert balancer.said == {
         "technology": "aws-nlb",
@@ -77,7 +78,8 @@ def test_a_state_file_says_what_the_shown_state_says() -> None:
         kept.setdefault(one["address"].partition("[")[0], base)["instances"].append(instance)
     text = json.dumps({"version": 4, "terraform_version": "1.13.0", "resources": list(kept.values())})
 
-    found, again = read(text), read(shown(state()))
+    found = read(text)
+    again = read(shown(state()))
     assert sorted(found.parts, key=str) == sorted(again.parts, key=str)
 
 

@@ -17,7 +17,8 @@ from meshlab.importers.configs.terraform_source import TerraformSource
 from support.needs import lacking, vendor
 from support.opentofu import Tofu, needs_tofu
 
-FAILS, NOT_KNOWN = "fails", "not known"
+FAILS = "fails"
+NOT_KNOWN = "not known"
 _TABLE = Path(__file__).parents[2] / "data/terraform-expressions.txt"
 ROWS = [
     (written.replace("\\n", "\n") if written.startswith("<<") else written, sign == "=>", value)
@@ -113,7 +114,8 @@ def drawn(draw: random.Random, kind: str, depth: int) -> str:
             lambda: f"{{for k, v in {inner(draw.choice('LCM'))} : v => k{draw.choice(('', '...'))}}}",
         )
         return draw.choice(forms)()
-    of, size = draw.choice("ttn*" if depth > -1 else "tn"), draw.randrange(4)
+    of = draw.choice("ttn*" if depth > -1 else "tn")
+    size = draw.randrange(4)
     if kind in "LC":
         return f"{'toset' * (kind == 'C' and draw.random() < 0.4)}([{', '.join(inner(of) for _ in range(size))}])"
     if kind == "M":

@@ -147,7 +147,8 @@ def test_what_labels_state_is_taken_and_no_gap_denies_it(tmp_path: Path) -> None
         "end",
         'aws <-->|"VPN, RTT 12 ms, 200 Mbps"| hall',
     )
-    master, worker = found.topology.machine("master-1"), found.topology.machine("worker-1")
+    master = found.topology.machine("master-1")
+    worker = found.topology.machine("worker-1")
     assert (master.zone, master.address, master.instance_type) == ("eu-west-1b", "10.71.3.20", "m7i.xlarge")
     assert (master.cores, master.memory) == (4, 16 * 2**30)  # as AWS's names say
     assert (worker.address, worker.cores, worker.memory) == ("192.168.9.30", 48, 512 * 2**30)

@@ -70,7 +70,8 @@ def _nodes(random: Random) -> str:
 
 
 def _arrow(random: Random, name: str) -> str:
-    line, at = random.choice(LINES), 2 * random.randrange(len(WORDED) // 2)
+    line = random.choice(LINES)
+    at = 2 * random.randrange(len(WORDED) // 2)
     opening, closing = WORDED[at : at + 2]
     words = random.choice(("etcd", "4 ms", "read/write (x)", _quoted(random)))
     forms = (f" {line} ", f" {line} ", f"\n{line}\n", f" {line}|{words.split(' (')[0]}| ", f" {name}{line} ")

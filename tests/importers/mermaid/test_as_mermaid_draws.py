@@ -47,7 +47,8 @@ def parts(text: str) -> dict[str, list[list[Any]]]:
 
 def ask_mermaid(texts: list[str]) -> dict[str, Any]:
     """Mermaid's version, and its answer to each text in the form of `parts`."""
-    folder, node = os.environ.get("MESHLAB_MERMAID"), shutil.which("node")
+    folder = os.environ.get("MESHLAB_MERMAID")
+    node = shutil.which("node")
     if not folder or not node:
         needs.skip("mermaid")
     asked = subprocess.run(

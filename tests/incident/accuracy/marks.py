@@ -37,7 +37,8 @@ def mark(
     """Judges a ranking; a truth without a kind is one that nobody can name."""
     entries = entries_of(told)
     place = next((n for n, one in enumerate(entries, 1) if holds(one, truths, topology)), None)
-    first, kinds = entries[0], [one.kind for one in truths]
+    first = entries[0]
+    kinds = [one.kind for one in truths]
     sort = "quiet" if kinds == [NOTHING] else "other" if kinds == [""] else "two" if len(kinds) > 1 else "one"
     return Mark(
         name,

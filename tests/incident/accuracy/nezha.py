@@ -22,7 +22,8 @@ from meshlab.importers.partial_spec import Part, Stated
 from meshlab.model import Topology
 from meshlab.model.components import Machine
 
-AROUND_S, STEP_S = 240.0, 30.0
+AROUND_S = 240.0
+STEP_S = 30.0
 INJECTOR = "10.0.0.1"
 Series = dict[tuple[tuple[str, str], ...], list[tuple[float, float]]]
 """Times and values, by their labels."""
@@ -57,7 +58,8 @@ def topology_of(day: Path) -> Topology:
 
 def write_incident(fault: Labelled, file: Path) -> None:
     """Writes what was measured around a fault."""
-    start, end = fault.at - AROUND_S, fault.at + AROUND_S
+    start = fault.at - AROUND_S
+    end = fault.at + AROUND_S
     series = {
         labels: [(time, value) for time, value in own if start <= time <= end and math.isfinite(value)]
         for labels, own in (_processors(fault.day) | _meshed(fault.day)).items()

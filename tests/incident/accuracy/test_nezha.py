@@ -28,7 +28,8 @@ def marked(fault: Labelled, folder: Path) -> Mark:
     known = gather([folder / "prometheus.json"], folder / "read", topology=topology_of(fault.day)).known
     entries = entries_of(known["ranking"])
     place = next((n for n, one in enumerate(entries, 1) if one["components"] == [fault.service]), None)
-    sort, first = SORTS.get(fault.kind, "code"), entries[0]
+    sort = SORTS.get(fault.kind, "code")
+    first = entries[0]
     return Mark(
         fault.day.name, sort, place, place == 1, first["probability"], first["name"], 1, 1, baseline=False
     )
@@ -42,7 +43,8 @@ def hours_behind(faults: Sequence[Labelled], folder: Path) -> tuple[float, float
 
 
 def test_a_day_in_their_layout_is_read_with_its_clock(tmp_path: Path) -> None:
-    day, at = tmp_path / "rca_data/2026-01-01", 1_767_225_600
+    day = tmp_path / "rca_data/2026-01-01"
+    at = 1_767_225_600
     (day / "metric").mkdir(parents=True)
     for pod, most in (("shop-6f-abcde", 100), ("cart-7a-fghij", 30)):
         rows = (f"{at + 60 * minute},{most if 5 <= minute < 8 else 20}" for minute in range(12))

@@ -33,11 +33,10 @@ def skew(logs: Path, dice: Random, most_s: float) -> None:
     tables = sorted(logs.glob("clocks/talos-master-*.txt"))
     if not tables or dice.random() > 1 / 3:
         return
-    clock, by = (
-        dice.choice(tables),
-        timedelta(seconds=dice.choice((-1, 1)) * 2.0 * (most_s / 2.0) ** dice.random()),
-    )
-    name, stamp = clock.stem.removeprefix("talos-"), re.compile(r"\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d")
+    clock = dice.choice(tables)
+    by = timedelta(seconds=dice.choice((-1, 1)) * 2.0 * (most_s / 2.0) ** dice.random())
+    name = clock.stem.removeprefix("talos-")
+    stamp = re.compile(r"\d{4}-\d\d-\d\d([T ])\d\d:\d\d:\d\d")
 
     def off(at: re.Match[str]) -> str:
         return (datetime.fromisoformat(at[0]) + timedelta(seconds=round(by.total_seconds()))).isoformat(at[1])

@@ -24,7 +24,8 @@ from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import dump, parse, reference
 from meshlab.planning.explore.dimensions import DIMENSIONS
 
-INCIDENTS, SEED = int(os.environ.get("MESHLAB_INCIDENTS", "15")), int(os.environ.get("MESHLAB_SEED", "0"))
+INCIDENTS = int(os.environ.get("MESHLAB_INCIDENTS", "15"))
+SEED = int(os.environ.get("MESHLAB_SEED", "0"))
 WITH_THE_SAME_LEADERS = 100
 
 

@@ -61,7 +61,8 @@ class Judged(NamedTuple):
 
 def judged(machines: Iterable[Machine]) -> Judged:
     """Has the clocks of machines settled from their logs, and holds what is said against true time."""
-    clocks, seen = Clocks(), []
+    clocks = Clocks()
+    seen = []
     for machine in machines:
         for number, (true, text) in enumerate(sorted(machine.lines), 1):
             said = _ETCD.line(f"2026-01-01 00:00:00.000000 I | raft: {text}")
@@ -82,7 +83,8 @@ def made(seed: int) -> list[Machine]:
     dice = random.Random(seed)
     count = dice.choice((3, 3, 5))
     new_year = datetime(2025, 12, 31, 20, tzinfo=UTC).timestamp()
-    begun, lasts = new_year + dice.choice((0, dice.uniform(0, 300 * 86400))), dice.uniform(1, 12) * HOUR
+    begun = new_year + dice.choice((0, dice.uniform(0, 300 * 86400)))
+    lasts = dice.uniform(1, 12) * HOUR
     machines = [
         Machine(f"master-{n}", f"{dice.getrandbits(64) | 1 << 60:x}", dice.gauss(0, 0.03))
         for n in range(1, count + 1)
@@ -98,8 +100,10 @@ def made(seed: int) -> list[Machine]:
         machine.lacks = dice.choice(("", "", "zone", "year"))
         machine.zone = HOUR * dice.choice((0, 0, 0, 2, 8, -5, 5.5)) if machine.lacks else 0.0
     sure = next(machine for machine in machines if machine.right)
-    sure.lacks, sure.zone = "", 0.0
-    term, votes = dice.randint(2, 400), dice.random() < 0.8
+    sure.lacks = ""
+    sure.zone = 0.0
+    term = dice.randint(2, 400)
+    votes = dice.random() < 0.8
     for at in sorted(begun + dice.uniform(0, lasts) for _ in range(dice.randint(2, 10))):
         term += dice.choice((1, 1, 2))
         elect(dice, machines, at, term, votes=votes)
@@ -150,7 +154,8 @@ def elect(dice: random.Random, machines: list[Machine], at: float, term: int, *,
 
 if __name__ == "__main__":
     found = [judged(made(seed)) for seed in range(int(sys.argv[1]))]
-    lines, whole = sum(one.lines for one in found), sum(one.lines == one.true for one in found)
+    lines = sum(one.lines for one in found)
+    whole = sum(one.lines == one.true for one in found)
     print(
         f"{sum(one.true for one in found) / lines:.3%} of {lines} lines, {whole / len(found):.2%} of incidents wholly"
     )

@@ -130,7 +130,9 @@ def anything(dice: random.Random) -> LogRecord:
 @settings(max_examples=300)
 @given(st.integers(0, 2**32))
 def test_whatever_a_file_says_has_an_interval_or_no_time(seed):
-    dice, clocks, seen = random.Random(seed), Clocks(now=1.8e9), []
+    dice = random.Random(seed)
+    clocks = Clocks(now=1.8e9)
+    seen = []
     for number in range(dice.randint(1, 40)):
         layers = tuple(anything(dice) for _ in range(dice.choice((1, 1, 2, 3))))
         stamp = next((layer.stamp for layer in reversed(layers) if layer.stamp), None)

@@ -25,7 +25,8 @@ def test_the_truth_lies_in_what_is_said_of_99_lines_in_100_and_in_half_a_second(
 
 @pytest.mark.parametrize("off", [1.9, -573.0, 2 * HOUR + 12 * 60, -12 * HOUR])
 def test_two_members_tell_how_far_the_third_is_off(off):
-    dice, machines = random.Random(1), [Machine(f"master-{n}", f"a{n}") for n in range(3)]
+    dice = random.Random(1)
+    machines = [Machine(f"master-{n}", f"a{n}") for n in range(3)]
     machines[1].off = off
     for term in range(2, 6):
         elect(dice, machines, NOON + term * 1000, term)
@@ -36,8 +37,10 @@ def test_two_members_tell_how_far_the_third_is_off(off):
 
 @pytest.mark.parametrize("by", [-8 * HOUR, -40.0, 573.0])
 def test_a_clock_that_was_set_is_off_on_one_side_only(by):
-    dice, machines = random.Random(2), [Machine(f"master-{n}", f"a{n}") for n in range(3)]
-    machines[2].set_at, machines[2].then = NOON + 5500, by
+    dice = random.Random(2)
+    machines = [Machine(f"master-{n}", f"a{n}") for n in range(3)]
+    machines[2].set_at = NOON + 5500
+    machines[2].then = by
     for term in range(2, 10):
         elect(dice, machines, NOON + term * 1000, term)
     found = judged(machines)
@@ -48,12 +51,15 @@ def test_a_clock_that_was_set_is_off_on_one_side_only(by):
 @pytest.mark.parametrize("by", [-8 * HOUR, -27.0, 27.0, 573.0])
 @pytest.mark.parametrize("when", ["before the first election", "after the last"])
 def test_a_step_that_no_other_clock_has_seen_is_found_by_the_leap_in_the_log(by, when):
-    dice, machines = random.Random(3), [Machine(f"master-{n}", f"a{n}") for n in range(3)]
+    dice = random.Random(3)
+    machines = [Machine(f"master-{n}", f"a{n}") for n in range(3)]
     own = machines[2]
     if when == "after the last":
-        own.off, own.set_at = by, NOON + 6000
+        own.off = by
+        own.set_at = NOON + 6000
     else:
-        own.set_at, own.then = NOON + 1000, by
+        own.set_at = NOON + 1000
+        own.then = by
     for term in range(2, 6):
         elect(dice, machines, NOON + term * 1000, term)
     own.lines += [

@@ -194,7 +194,8 @@ def test_the_manifest_tells_of_each_piece_and_is_no_evidence_itself(gather, tmp_
 
 
 def test_who_gave_nothing_is_missing_once_for_each_reason(gather, tmp_path) -> None:
-    silent, cut = raising(Silent("no answer")), beginning(raising(Silent("gone")))
+    silent = raising(Silent("no answer"))
+    cut = beginning(raising(Silent("gone")))
     gather(holder("one", a=silent, b=silent, c=raising(Refused("no rights")), d=cut, e=lambda: []))
     sources = opened([tmp_path], tmp_path.parent / "lacking")
     assert [source.name for source in sources] == ["one/d.log"]

@@ -57,7 +57,9 @@ def holds(url: str, query: str) -> bool:
 
 async def collected_after_a_kill(program: str, cluster: Topology, folder: Path) -> tuple[str, Collected]:
     """Gives whose etcd was killed, a follower's, and what was collected then."""
-    masters, group, since = cluster.control_plane, EtcdProcesses(Setting(), folder), time.time()
+    masters = cluster.control_plane
+    group = EtcdProcesses(Setting(), folder)
+    since = time.time()
     try:
         await group.start()
         targets = {f"{master.address}:2381": group.client_address(i) for i, master in enumerate(masters)}
@@ -88,7 +90,8 @@ def test_a_real_prometheus_takes_every_query_and_its_answers_name_the_member_tha
 
 async def collected_after_a_pause(program: str, cluster: Topology, folder: Path) -> Collected:
     """Gives what was collected of a Prometheus that stood still for `PAUSE_S`, beside an etcd that was well."""
-    group, since = EtcdProcesses(Setting(), folder), time.time()
+    group = EtcdProcesses(Setting(), folder)
+    since = time.time()
     try:
         await group.start()
         targets = {

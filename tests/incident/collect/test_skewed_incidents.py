@@ -113,7 +113,9 @@ def judged(folder: Path, topology: Topology, dice: Random, scores: dict[str, Sco
     """Puts each member's clock off in turn: all the time, and from a moment on."""
     for name in MASTERS:
         written = stamps((folder / "true" / f"etcd-{name}.log").read_text())
-        off, step, at = far(dice), far(dice), dice.uniform(written[0], written[-1])
+        off = far(dice)
+        step = far(dice)
+        at = dice.uniform(written[0], written[-1])
         clocks: dict[str, Clock] = {
             "off": lambda now, off=off: now + off,  # type: ignore[misc]
             "set": lambda now, step=step, at=at: now + step * (now >= at),  # type: ignore[misc]
@@ -130,7 +132,8 @@ def test_the_true_time_of_what_real_members_wrote_is_found_although_a_clock_is_o
 ) -> None:
     scores = {"off": Score(), "set": Score()}
     for seed in range(200, 200 + INCIDENTS):
-        dice, folder = Random(seed), tmp_path / str(seed)
+        dice = Random(seed)
+        folder = tmp_path / str(seed)
         judged(folder, asyncio.run(incident(folder, cluster, dice)), dice, scores)
     for how, score in scores.items():
         print(f"{how}: {score.true} of {len(score.widths)} lines; median width {median(score.widths):.3f} s")

@@ -19,7 +19,9 @@ from meshlab.incident.pipeline import gather
 from meshlab.incident.store.rows import Row
 from meshlab.model import State
 
-DAY, ONE, TWO = 86_400, "1ad0c5b7a2d4c311", "2bf21d07e5a84c22"
+DAY = 86_400
+ONE = "1ad0c5b7a2d4c311"
+TWO = "2bf21d07e5a84c22"
 Line = Callable[[int], str]
 
 
@@ -159,7 +161,8 @@ def test_only_the_failed_object_can_recover(
 def test_indexed_consequences_equal_a_comparison_of_all_pairs() -> None:
     import networkx as nx
 
-    draw, some = random.Random(0), []
+    draw = random.Random(0)
+    some = []
     for fault in draw.choices(list(FAULTS.values()), k=150):
         at = draw.uniform(0, 20_000)
         start = draw.choice([(at, at), (at, at + 800), (at, at + 5000), UNKNOWN])
@@ -175,6 +178,7 @@ def test_indexed_consequences_equal_a_comparison_of_all_pairs() -> None:
     direct = {
         n: [m for m, effect in enumerate(some) if follows(cause, effect)] for n, cause in enumerate(some)
     }
-    index, graph = Consequences(some, Evidence((), NOTHING_DRAWN)), nx.DiGraph(direct)
+    index = Consequences(some, Evidence((), NOTHING_DRAWN))
+    graph = nx.DiGraph(direct)
     assert {n: index.direct(n) for n in direct} == direct
     assert all(index.reached(n) == nx.descendants(graph, n) for n in direct)

@@ -13,7 +13,9 @@ from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers
 from meshlab.incident.pipeline import gather
 from meshlab.model.states import State
 
-ONE, TWO, THREE = "1ad0c5b7a2d4c311", "2bf21d07e5a84c22", "3c710e9b35f26c33"
+ONE = "1ad0c5b7a2d4c311"
+TWO = "2bf21d07e5a84c22"
+THREE = "3c710e9b35f26c33"
 NUMBERS = {id_: int(id_, 16) for id_ in (ONE, TWO, THREE)}
 
 
@@ -286,7 +288,8 @@ def test_a_peer_that_is_back_or_still_talks_is_not_lost() -> None:
 
 def test_a_loss_is_not_dated_by_an_earlier_one_of_whose_end_only_one_member_told() -> None:
     again = line(50, "lost TCP streaming connection with remote peer", remote_peer_id=ONE)
-    told, silent = GONE + line(4, "peer became active", peer_id=ONE) + again, GONE + again
+    told = GONE + line(4, "peer became active", peer_id=ONE) + again
+    silent = GONE + again
     (finding,) = found(peers.unreached, {"etcd-master-2.log": told, "etcd-master-3.log": silent})
     assert finding.proof[0] in ("etcd-master-2.log:3", "etcd-master-3.log:2")
 

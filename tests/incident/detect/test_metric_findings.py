@@ -110,7 +110,8 @@ def test_a_gauge_says_outright_that_nobody_leads() -> None:
 
 
 def test_what_was_never_read_beside_others_of_its_machine_is_asked_in_a_wrong_way() -> None:
-    proxy, kubelet = up("kube-proxy", "192.0.2.1:10249", 0, 0, 0), up("kubelet", "192.0.2.1:10250", 1, 1, 1)
+    proxy = up("kube-proxy", "192.0.2.1:10249", 0, 0, 0)
+    kubelet = up("kubelet", "192.0.2.1:10250", 1, 1, 1)
     (finding,) = found(measures.unread, answer(proxy, kubelet))
     assert (finding.kind, finding.component, finding.state) == ("observation-gap", "kube-proxy", None)
 
@@ -141,7 +142,8 @@ def way(caller: str, called: str, *seconds: float) -> dict[str, object]:
     return series("traces_service_graph_request_way_seconds", *seconds, target="", **labels)
 
 
-QUICK, LATE = (0.002, 0.003, 0.001, 0.002), (0.002, 0.003, 0.25, 0.26)
+QUICK = (0.002, 0.003, 0.001, 0.002)
+LATE = (0.002, 0.003, 0.25, 0.26)
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,8 @@ def packet(second: float, source: str, target: str, size: int) -> str:
     return f"03:{int(second) // 60:02}:{second % 60:09.6f} IP {source}.51820 > {target}.51820: UDP, length {size}\n"
 
 
-ONE, TWO = "192.0.2.1", "192.0.2.2"
+ONE = "192.0.2.1"
+TWO = "192.0.2.2"
 LISTED = "".join(
     f"{number}be1f0c2a7d94c31, started, m-{number}, https://192.0.2.{number}:2380, , false\n"
     for number in (1, 2)

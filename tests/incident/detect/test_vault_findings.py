@@ -108,7 +108,8 @@ TAKEN_OUT = (
 
 def remove_peer(second: int) -> str:
     request = {"id": "d68e", "operation": "update", "path": "sys/storage/raft/remove-peer"}
-    time, auth = f"2026-05-02T03:00:{second}.05Z", {"display_name": "ada"}
+    time = f"2026-05-02T03:00:{second}.05Z"
+    auth = {"display_name": "ada"}
     return json.dumps({"time": time, "type": "response", "auth": auth, "request": request}) + "\n"
 
 
@@ -240,7 +241,8 @@ def test_elections_that_nobody_wins_leave_vault_without_a_leader() -> None:
 
 def test_a_server_at_the_loopback_is_found_by_nobody_but_alone_it_is_right() -> None:
     asked = "2026-05-02T03:00:0{0}.000Z [DEBUG] storage.raft: asking for pre-vote: term=5 from=s{0} address={1}:8201\n"
-    lost, well = asked.format(1, "127.0.0.1"), asked.format(2, "192.0.2.2")
+    lost = asked.format(1, "127.0.0.1")
+    well = asked.format(2, "192.0.2.2")
     (finding,) = found(peers.misaddressed, {"vault.log": lost + well})
     assert (finding.component, finding.fault) == ("s1", "vault-loopback")
     assert not found(peers.misaddressed, {"vault.log": lost})

@@ -74,7 +74,9 @@ def glanced(reader: Reader, first: str, line: str = "") -> LogRecord | None:
     found = Shapes([reader.glance]).glance(Lines(f"{first}\n{line or first}".encode(), 1, 0, False))
     if found.codes[-1] < 0:
         return None
-    shape, seconds, took = found.shapes[found.codes[-1]], found.seconds.item(-1), found.took.item(-1)
+    shape = found.shapes[found.codes[-1]]
+    seconds = found.seconds.item(-1)
+    took = found.took.item(-1)
     stamp = Stamp(seconds, shape.resolution, shape.lacks)
     return LogRecord(
         "", stamp, shape.level, shape.program, found.names[found.about[-1]], shape.kind, took=took
@@ -194,7 +196,9 @@ def test_lines_in_columns_and_read_by_other_processes_are_kept_as_they_are_one_b
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The stamps leap, run back and cross minutes; now and then a line has to be read."""
-    dice, now, lines = random.Random(1), 36_000.0, []
+    dice = random.Random(1)
+    now = 36_000.0
+    lines = []
     for _ in range(12_000):
         now += dice.choices((0.01, 1.0, -0.4, -3.0, 70.0, -30.0), (900, 90, 5, 1, 1, 0.2))[0]
         clock = f"{now // 3600 % 24:02.0f}:{now // 60 % 60:02.0f}:{int(now % 60):02}"
@@ -233,7 +237,8 @@ def test_container_logs_give_the_same_results_with_and_without_shapes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The program logs local time, so its zone and year must come from the runtime's timestamps."""
-    dice, lines = random.Random(2), []
+    dice = random.Random(2)
+    lines = []
     for n in range(600):
         clock = f"{n // 60:02}:{n % 60:02}"
         line = dice.choices((KLOG[0], *RUNTIME, KLOG[1], "\tcontinued"), (40, 30, 30, 1, 1))[0]

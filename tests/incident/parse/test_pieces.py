@@ -27,7 +27,9 @@ class Wrapper(Family):
     name = "wrapper"
 
     def line(self, text: str) -> LogRecord | None:
-        name, sign, rest = text[:1], text[1:2], text[2:]
+        name = text[:1]
+        sign = text[1:2]
+        rest = text[2:]
         if sign not in ("|", ">"):
             return None
         return LogRecord(rest, None, "", "wrapper", name, inner=rest, cut=sign == ">")

@@ -63,10 +63,8 @@ def test_a_learner_does_not_hide_the_sealed_pod_of_its_machine(cluster: Topology
 
 
 def test_who_tells_how_many_voters_are_dead_is_believed() -> None:
-    told, read = (
-        Condition.of((), [("etcd", DEAD)]),
-        Condition.of((), [("etcd", "nospace"), *[("etcd", DEAD)] * 2]),
-    )
+    told = Condition.of((), [("etcd", DEAD)])
+    read = Condition.of((), [("etcd", "nospace"), *[("etcd", DEAD)] * 2])
     assert told.joined(read).every == (("etcd", DEAD), ("etcd", "nospace"))
 
 

@@ -41,7 +41,8 @@ def test_a_watch_is_kept_with_its_scenario_and_ranks_as_it_did(tmp_path: Path, c
 
 
 def test_a_cause_that_ranks_lower_than_it_did_is_told_until_that_is_accepted(tmp_path: Path) -> None:
-    saved, folder = tmp_path / "etcd.log", tmp_path / "night"
+    saved = tmp_path / "etcd.log"
+    folder = tmp_path / "night"
     saved.write_text('{"level":"warn","ts":"2026-05-02T03:04:05Z","msg":"alarm raised","alarm":"NOSPACE"}\n')
     gather([saved], folder)
     assert keep(folder, [Truth("nospace")])[0].rank == 1

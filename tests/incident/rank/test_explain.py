@@ -132,7 +132,8 @@ def test_two_questions_missed_in_a_row_are_a_fault_only_to_an_observer_that_miss
         states = cycle((State.UP, State.UNREACHABLE))
         return [Interval(name, next(states), start, end) for start, end in pairwise(times)]
 
-    twice, single = lane("master-1", (40.0, 44.0)), lane("tron", (10.0, 12.0), (25.0, 27.0), (70.0, 72.0))
+    twice = lane("master-1", (40.0, 44.0))
+    single = lane("tron", (10.0, 12.0), (25.0, 27.0), (70.0, 72.0))
     for others, kept in (([], True), (single, False)):
         seen = without_stalls(Timeline("observed", 90.0, (*twice, *others)), cluster)
         assert (seen.state_at("master-1", 42.0) is State.UNREACHABLE) is kept

@@ -212,7 +212,8 @@ def test_the_second_of_two_faults_came_when_its_own_trouble_began(cluster, memor
 def test_a_second_fault_on_the_same_machine_follows_from_the_first(cluster):
     alone = []
     for fault in (Fault.lose_disk("worker-1", 20.0), Fault.fail("worker-1", 30.0)):
-        scenario, why = Scenario("found", 90.0, (fault,)), Reasons((), (), ())
+        scenario = Scenario("found", 90.0, (fault,))
+        why = Reasons((), (), ())
         alone.append(Cause("found", fault, scenario, 0.5, 0.0, 1.0, "", why, components=("worker-1",)))
     both = Scenario("found", 90.0, tuple(one.fault for one in alone))
     cause = replace(alone[0], scenario=both, parts=tuple(alone))

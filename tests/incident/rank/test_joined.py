@@ -139,7 +139,9 @@ def test_what_is_said_of_a_pod_stands_behind_the_loss_of_its_workload(
 
 
 def test_an_empty_disk_stands_behind_the_restart_of_its_machine(tmp_path: Path, cluster: Topology) -> None:
-    old, urls, back = IDS["master-2"], ["https://10.20.2.11:2380"], BEGINS_S + 40
+    old = IDS["master-2"]
+    urls = ["https://10.20.2.11:2380"]
+    back = BEGINS_S + 40
     lines = (
         (BEGINS_S, "peer became inactive", {"peer-id": old}),
         (back, "removed member", {"removed-remote-peer-id": old, "removed-remote-peer-urls": urls}),
@@ -159,7 +161,8 @@ def test_an_empty_disk_stands_behind_the_restart_of_its_machine(tmp_path: Path, 
 
 def test_what_omni_kept_of_a_lost_machine_by_its_uuid_says_why(tmp_path: Path, cluster: Topology) -> None:
     """A machine that is gone gives no log; its last lines went to Omni."""
-    uuid, folder = "5d1c2ae3-11f5-43e0-b85d-e269ef75497e", kept(situation(LOST), tmp_path)
+    uuid = "5d1c2ae3-11f5-43e0-b85d-e269ef75497e"
+    folder = kept(situation(LOST), tmp_path)
     last = {"clock": 9, "facility": "kern", "priority": "emerg", "seq": 9, "talos-level": "error"}
     last |= {"msg": "Kernel panic - not syncing: Fatal exception", "talos-time": stamp(BEGINS_S)}
     about = {"type": "MachineStatuses.omni.sidero.dev", "id": uuid, "updated": stamp(0.0)}
@@ -197,7 +200,8 @@ def test_a_line_names_what_no_watch_sees_unless_it_is_of_another_time(
 
 
 def test_a_watch_is_read_with_other_files_into_one_incident(tmp_path: Path, cluster: Topology) -> None:
-    watch, saved = kept(situation(LOST), tmp_path / "watch"), tmp_path / "saved"
+    watch = kept(situation(LOST), tmp_path / "watch")
+    saved = tmp_path / "saved"
     of_watch(watch, cluster, about={"profile": "live"})
     saved.mkdir()
     for name, text in ended_by_its_group(BEGINS_S - 5).items():
@@ -212,7 +216,8 @@ def test_a_watch_is_read_with_other_files_into_one_incident(tmp_path: Path, clus
 
 def test_a_copy_that_was_changed_is_quoted_no_more(tmp_path: Path, cluster: Topology) -> None:
     of_watch(kept(situation({}), tmp_path, ended_by_its_group(5.0)), cluster)
-    copy, place = tmp_path / "sources/logs/cloudtrail.jsonl", "logs/cloudtrail.jsonl:1"
+    copy = tmp_path / "sources/logs/cloudtrail.jsonl"
+    place = "logs/cloudtrail.jsonl:1"
     assert "autoscaling" in quoted(tmp_path, tmp_path / "sources", [place])[place]
     copy.write_text(copy.read_text().replace("autoscaling", "somebody-ok"))
     assert quoted(tmp_path, tmp_path / "sources", [place]) == {place: CHANGED}
@@ -326,7 +331,8 @@ def test_a_fault_that_is_named_and_stands_behind_a_simulated_one_is_one_entry(
     cluster: Topology, tmp_path: Path
 ) -> None:
     found = explained(of_watch(kept(situation(LOST), tmp_path, ended_by_its_group(BEGINS_S - 40)), cluster))
-    lost, reason = replace(found.best, probability=0.25), found.best.behind
+    lost = replace(found.best, probability=0.25)
+    reason = found.best.behind
     assert reason is not None
     less, more = (replace(reason, probability=share) for share in (0.125, 0.5))
     other = replace(more, proof=("another.log:1",))

@@ -13,7 +13,9 @@ from meshlab.incident.rank.simulation.observation_model import SIGNS, fitted, si
 from meshlab.incident.rank.simulation.window import Window
 from meshlab.model import Interval, State
 
-UP, DOWN, SILENT = State.UP, State.DOWN, State.UNREACHABLE
+UP = State.UP
+DOWN = State.DOWN
+SILENT = State.UNREACHABLE
 
 
 def lane(*changes: tuple[State, float, float], sort: str = "management") -> Points:
@@ -27,7 +29,8 @@ def away_with(points: Points, share: np.ndarray) -> float:
 
 @pytest.mark.parametrize("quiet", [False, True])
 def test_all_that_a_lane_can_show_adds_up_to_one(quiet: bool) -> None:
-    dice, count = np.random.default_rng(1), 6
+    dice = np.random.default_rng(1)
+    count = 6
     shares = dice.dirichlet(np.ones(3), size=(4, count))
     noise = dice.uniform(0.0, 0.3, size=(3, count))
     some = Points(

@@ -39,7 +39,8 @@ def test_what_follows_from_another_is_not_the_cause() -> None:
 
 def test_what_was_before_did_not_follow_and_neither_did_another_machine() -> None:
     killed = finding("oom-kill", "m-1", 100.0, 1.0)
-    earlier, elsewhere = finding("sealed", "m-1", 10.0), finding("sealed", "m-2", 101.0)
+    earlier = finding("sealed", "m-1", 10.0)
+    elsewhere = finding("sealed", "m-2", 101.0)
     (best,) = (one for one in ranked(killed, earlier, elsewhere).causes if one.finding is killed)
     assert best.explains == () and len(best.leaves) == 2
 

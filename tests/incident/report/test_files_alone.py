@@ -56,7 +56,8 @@ def read(tmp_path: Path) -> Read:
 
 def made(*findings: Finding, rows: tuple[Row, ...] = (), topology: Topology | None = None) -> Incident:
     """An hour of files with these facts, read with a design."""
-    hour, about = Timeline("observed", 3600.0, epoch=0.0), {"asked": {"designed": True}}
+    hour = Timeline("observed", 3600.0, epoch=0.0)
+    about = {"asked": {"designed": True}}
     return Incident("night", topology or reference(), hour, rows, about=about, findings=findings)
 
 
@@ -124,7 +125,8 @@ def test_a_lower_bound_is_not_rounded_up() -> None:
 
 
 def test_one_master_that_is_off_proves_no_outage_and_two_do_while_both_are() -> None:
-    one, other = fact("instance", "master-1", 100, 400), fact("instance", "master-2", 300, None)
+    one = fact("instance", "master-1", 100, 400)
+    other = fact("instance", "master-2", 300, None)
     assert not hit(made(one))["etcd"].spells
     assert hit(made(one, other))["etcd"].least == 98
     assert not hit(made(one, fact("instance", "master-2", 500, None)))["etcd"].spells
@@ -182,10 +184,8 @@ def test_a_stalled_leader_has_a_counterfactual_that_is_not_an_action(read: Read,
 
 
 def test_an_instance_is_away_from_when_it_is_off_and_not_from_the_decision() -> None:
-    ended, off = (
-        fact("terminated-by-person", "master-1", 100, 160, None),
-        fact("instance", "master-1", 160, 460),
-    )
+    ended = fact("terminated-by-person", "master-1", 100, 160, None)
+    off = fact("instance", "master-1", 160, 460)
     played = staged(made(ended, off), ended)
     assert (played.zero + played.scenario.faults[0].at, played.scenario.faults[0].lasts) == (160, 300)
 

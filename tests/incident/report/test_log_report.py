@@ -148,7 +148,8 @@ def test_the_page_fits_a_phone_a_mark_shows_its_fact_and_keys_show_the_lines_of_
         assert shown.evaluate("document.documentElement.scrollWidth") <= 390
         shown.locator("svg.lanes a[href='#f1']").press("Enter")
         assert "the disk of cp-2 is slow" in shown.locator("article:target").inner_text()
-        said, all_lines = shown.locator("#said tr"), shown.locator("#said tr").count()
+        said = shown.locator("#said tr")
+        all_lines = shown.locator("#said tr").count()
         shown.locator("#words").fill("fdatasync")
         assert 0 < said.count() < all_lines and "slow fdatasync" in said.first.inner_text()
         shown.locator("#words").fill("")

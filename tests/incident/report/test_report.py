@@ -115,7 +115,8 @@ def test_every_link_to_evidence_leads_to_the_line_itself(page, judged):
 
 
 def test_what_people_typed_is_shown_and_not_obeyed(files):
-    html, markdown = files.html.read_text(), files.markdown.read_text()
+    html = files.html.read_text()
+    markdown = files.markdown.read_text()
     assert html.count("<script>") == 1 and "script-src 'sha256-" in html and "&lt;script&gt;" in html
     assert "<b>paged" not in html and "&lt;b&gt;paged" in html
     assert "<script>" not in markdown and "](http://evil)" not in markdown.replace("\\]", "x")
@@ -169,7 +170,8 @@ def test_log_lines_that_say_the_same_are_one_row_with_first_and_last_line():
 
 def test_changes_of_state_and_log_lines_are_apart(judged):
     by_id = {section.anchor: section for section in judged.report.sections}
-    states, logs = by_id["timeline"].blocks[0], by_id["events"]
+    states = by_id["timeline"].blocks[0]
+    logs = by_id["events"]
     assert not any("became leader" in row[4] for row in states.rows)
     assert logs.folded and "became leader at term 3" in logs.blocks[0].rows[0][4]
 
@@ -263,7 +265,8 @@ def test_the_margin_counts_the_time_one_failure_from_losing_the_quorum(cluster):
     end = 100.0
 
     def lane(name: str, *away: tuple[float, float]) -> list[Interval]:
-        found, at = [], 0.0
+        found = []
+        at = 0.0
         for start, stop in away:
             found += [Interval(name, State.UP, at, start), Interval(name, State.UNREACHABLE, start, stop)]
             at = stop

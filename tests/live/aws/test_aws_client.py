@@ -233,7 +233,8 @@ def test_what_does_not_run_on_demand_has_a_quota_of_its_own(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """moto leaves `InstanceLifecycle` out, which AWS says of each instance that is not on demand."""
-    aws, net = session(lab), lab.net()
+    aws = session(lab)
+    net = lab.net()
     lab.launch(net)
     spot = lab.launch(net, PrivateIpAddress="10.20.1.12")
     answered = aws.rows
@@ -249,14 +250,16 @@ def test_what_does_not_run_on_demand_has_a_quota_of_its_own(
 
 
 def test_health_shows_an_impaired_machine(lab: Lab) -> None:
-    aws, instance = session(lab), lab.launch(lab.net())
+    aws = session(lab)
+    instance = lab.launch(lab.net())
     compute.wait_for_state(aws, instance, "running", timeout_s=120, poll_s=0.02)
     lab.cloud.impair(instance)
     assert [(h.id, h.instance) for h in compute.health(aws, [instance])] == [(instance, "impaired")]
 
 
 def test_addresses_are_kept_apart_from_machines(lab: Lab) -> None:
-    aws, net = session(lab), lab.net()
+    aws = session(lab)
+    net = lab.net()
     gateway = network.create_internet_gateway(aws, TAGS)
     network.attach_internet_gateway(aws, gateway.id, net.vpc)
     instance = lab.launch(net)

@@ -42,7 +42,9 @@ CHANGES = ["another method", "too old", "a changed header", "another key", "a ch
 def test_what_was_not_signed_so_is_refused(account: ServiceAccount, change: str) -> None:
     keys = {account.identity: account.public_key}
     signed = account.sign(METHOD, [("cluster", "reference")], now=NOW)
-    metadata, method, now = [("cluster", "reference"), *signed], METHOD, NOW
+    metadata = [("cluster", "reference"), *signed]
+    method = METHOD
+    now = NOW
     if change == "another method":
         method = "/cosi.resource.State/Destroy"
     elif change == "too old":
@@ -77,7 +79,8 @@ class Remembering:
     """An Omni of which only the audit log is asked."""
 
     def __init__(self, *lines: str, refuses: str = "") -> None:
-        self.lines, self.refuses = lines, refuses
+        self.lines = lines
+        self.refuses = refuses
 
     def audit_log(self, first: date) -> Iterator[bytes]:
         if self.refuses:

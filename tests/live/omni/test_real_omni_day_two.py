@@ -201,7 +201,8 @@ def test_a_worker_leaves_and_its_machine_takes_the_place_of_a_master(
 
     # Of etcd's members a simulated machine tells the names only: that all are in it is said here.
     monkeypatch.setattr(retire, "_members", lambda now: [m.address for m in now.topology.control_plane])
-    topology, left = site.spec(talos=1, kubernetes=1), site.uses["master-3"]
+    topology = site.spec(talos=1, kubernetes=1)
+    left = site.uses["master-3"]
     if POWER_OFF:
         subprocess.run([*POWER_OFF, left], check=True)
     lost = ["master-3"] if POWER_OFF else []

@@ -111,7 +111,8 @@ def test_the_verdicts_that_we_keep_are_those_of_talosctl(tmp_path: Path) -> None
     required("talosctl")
     minor = "{}.{}".format(*minor_of_talosctl())
     cases = {called(case): case for case in (*VERDICTS["configurations"], *VERDICTS.get(minor, ()))}
-    other, file = [], tmp_path / "config.yaml"
+    other = []
+    file = tmp_path / "config.yaml"
     for name, case in cases.items():
         file.write_text(configuration(case, f"v{minor}.9"))
         done = talosctl("validate", "--config", str(file), "--mode", "metal")

@@ -204,7 +204,8 @@ def test_who_shows_another_certificate_is_told_nothing(stranger: tuple[int, str,
 def test_the_last_fingerprint_on_the_console_counts() -> None:
     said = "[    9.86] [talos] server certificate issued {}\n".format
     fields = '{{"component": "controller-runtime", "fingerprint": "{}"}}'.format
-    first, second = "B" * 43 + "=", "C" * 43 + "="
+    first = "B" * 43 + "="
+    second = "C" * 43 + "="
     assert on_console("[    4.60] [talos] this machine is reachable at:\n") == ""
     assert (
         on_console(said(fields(first)) + "[   12.01] Linux version 6.12\n" + said(fields(second))) == second
@@ -228,7 +229,8 @@ def test_a_connection_of_tls_that_was_closed_twice_can_be_aborted() -> None:
     """aiohttp closes twice as it shuts down; Python 3.11.2 then raises AttributeError in `abort`."""
 
     async def story() -> None:
-        loop, context = asyncio.get_running_loop(), ssl.create_default_context()
+        loop = asyncio.get_running_loop()
+        context = ssl.create_default_context()
         protocol = sslproto.SSLProtocol(loop, asyncio.Protocol(), context, None, server_hostname="localhost")
         transport = protocol._get_app_transport()
         transport.close()

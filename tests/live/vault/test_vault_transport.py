@@ -37,7 +37,8 @@ class Answers(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         if self.server.cuts:
-            self.server.cuts, self.close_connection = self.server.cuts - 1, True
+            self.server.cuts = self.server.cuts - 1
+            self.close_connection = True
             return
         self.server.tokens.append(self.headers.get("X-Vault-Token"))
         body = json.dumps({"initialized": True, "sealed": False, "standby": False}).encode()

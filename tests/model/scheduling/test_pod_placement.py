@@ -209,7 +209,9 @@ def test_init_containers_run_beside_earlier_sidecars() -> None:
     def container(cpu: int, **more: str) -> dict:
         return {"resources": {"requests": {"cpu": cpu}}, **more}
 
-    sidecar, init, main = container(1, restartPolicy="Always"), container(4), [container(2)]
+    sidecar = container(1, restartPolicy="Always")
+    init = container(4)
+    main = [container(2)]
     for order, cpu in (([sidecar, init], 5), ([init, sidecar], 4), ([sidecar], 3)):
         assert pod_requests({"containers": main, "initContainers": order}) == {"cpu": cpu}
     assert pod_requests({"containers": main, **container(6), "overhead": {"cpu": 1}}) == {"cpu": 7}

@@ -42,9 +42,11 @@ def test_edits_survive(name: str, changes: dict[str, object], compact: bool) -> 
 
 
 def test_computed_numbers_are_not_rounded(compact: bool) -> None:
-    draw, cluster = random.Random(0).uniform, reference()
+    draw = random.Random(0).uniform
+    cluster = reference()
     for machine in cluster.machines:
-        rate, repair = 10 ** draw(-12, -4), Distribution.lognormal(10 ** draw(-6, 6), draw(0, 2))
+        rate = 10 ** draw(-12, -4)
+        repair = Distribution.lognormal(10 ** draw(-6, 6), draw(0, 2))
         reliability = Reliability(rate, repair, rate / 3, rate * 3, machine.source)
         sizes = {"memory": draw(1e12, 2e12), "network_rate": draw(1e6, 1e10)}
         cluster = cluster.with_component(replace(machine, reliability=reliability, **sizes))

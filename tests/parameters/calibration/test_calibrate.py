@@ -62,7 +62,8 @@ def evidence(folder: Path) -> Path:
 def test_the_command_writes_a_spec_and_parameters_that_say_where_each_number_came_from(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    given, out = evidence(tmp_path / "measured"), tmp_path / "out.yaml"
+    given = evidence(tmp_path / "measured")
+    out = tmp_path / "out.yaml"
     run("calibrate", SPEC, "--from", str(given), "-o", str(out), "--json")
     document = json.loads(capsys.readouterr().out)
     assert document["read"] == [str(given)]
@@ -259,7 +260,8 @@ def test_an_incidents_folder_is_evidence(tmp_path: Path) -> None:
 def test_two_scrapes_of_one_machine_are_taken_for_before_and_after(tmp_path: Path) -> None:
     from meshlab.commands.validation.evidence import gather
 
-    early, late = tmp_path / "master-1.prom", tmp_path / "master-1-later.prom"
+    early = tmp_path / "master-1.prom"
+    late = tmp_path / "master-1-later.prom"
     early.write_text("# scraped at: 1000\nprocess_start_time_seconds 500\nx_total 5\n", encoding="utf-8")
     late.write_text("# scraped at: 1060\nprocess_start_time_seconds 500\nx_total 9\n", encoding="utf-8")
     (both,) = gather([str(early), str(late)], reference()).scrapes

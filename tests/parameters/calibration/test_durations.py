@@ -88,7 +88,8 @@ def test_the_rate_prior_has_the_specs_mean_and_the_ratio_of_its_bounds() -> None
     shape = prior.failures
     assert shape / prior.exposure * YEAR == pytest.approx(0.5)
     assert gammaincinv(shape, 0.95) / gammaincinv(shape, 0.05) == pytest.approx(15.0, rel=1e-6)
-    after, exposure = prior.after(3, 2 * YEAR), prior.exposure + 2 * YEAR
+    after = prior.after(3, 2 * YEAR)
+    exposure = prior.exposure + 2 * YEAR
     known = [float(gammaincinv(shape + 3, q)) / exposure for q in (0.05, 0.95)]
     assert (after.low, after.mid, after.high) == pytest.approx((known[0], (shape + 3) / exposure, known[1]))
 

@@ -34,7 +34,8 @@ def fit(found: dict[str, Fit | NotLearnt], name: str) -> Fit:
 
 
 def reboots(durations: list[float], origin: Origin = "executed") -> Timeline:
-    lane, now = Lane("master-1"), 0.0
+    lane = Lane("master-1")
+    now = 0.0
     for took in durations:
         now += 1000.0
         lane.at(now, State.BOOTING, "reboot")
@@ -75,7 +76,8 @@ def test_a_boot_that_was_watched_lies_between_what_was_seen_booting_and_the_whol
 def test_gaps_without_a_leader_give_the_election_time(half: float) -> None:
     """Etcd's gap, 1.2 s with a spread of 0.2, seen by an observer that looks every 2 x half seconds."""
     rng = np.random.default_rng(7)
-    intervals, now = [], 0.0
+    intervals = []
+    now = 0.0
     for took in 1.2 * np.exp(0.2 * rng.standard_normal(60)):
         intervals.append(Interval("etcd", State.UP, now, now + 50.0, "", (), half))
         intervals.append(Interval("etcd", State.NO_LEADER, now + 50.0, now + 50.0 + took, "", (), half))
@@ -97,7 +99,8 @@ def test_a_gap_that_the_end_of_the_watch_cuts_off_is_said_to_be_none() -> None:
 
 def test_the_fall_of_a_chains_lag_gives_its_catch_up_rate() -> None:
     """H: the lag falls by rate - 1/12 blocks per second; 25 blocks/s true, the table says 20 (5 to 50)."""
-    rate, rng = 25.0, np.random.default_rng(0)
+    rate = 25.0
+    rng = np.random.default_rng(0)
     times = np.arange(100.0, 140.0, 0.5)
     lags = np.maximum(1000.0 - (rate - 1 / 12) * (times - 100.0), 0) + rng.normal(0, 2.0, len(times))
     intervals = (
@@ -115,7 +118,8 @@ def test_the_fall_of_a_chains_lag_gives_its_catch_up_rate() -> None:
 
 
 def watched_year(failures: list[tuple[float, float]], boots: bool = True) -> Timeline:
-    lane, events = Lane("master-1"), []
+    lane = Lane("master-1")
+    events = []
     for at, lasts in failures:
         lane.at(at, State.UNREACHABLE, "its Talos API is silent")
         if boots:

@@ -87,7 +87,8 @@ def test_a_real_etcds_fsync_fits_its_counts_its_sum_and_what_a_client_waits(etcd
     assert fit.count == histogram.count and fit.evidence[0].line > 0
     assert fit.interval.low < fit.value.quantile(0.5) < fit.interval.high
     slack = max(0.15, fit.goodness.distance + 0.01)  # a busy disk's times are not of one distribution
-    below, cumulated = histogram.edges, [0]
+    below = histogram.edges
+    cumulated = [0]
     for count in histogram.counts:
         cumulated.append(cumulated[-1] + count)
     for p in (0.5, 0.9):  # the fitted quantile lies in the bucket that holds that share, or beside its edge

@@ -64,7 +64,8 @@ def learnt(*scrapes: Scrape) -> dict[str, Fit | NotLearnt]:
 
 def test_fsync_and_latency_of_a_cluster_come_back_from_its_members_scrapes() -> None:
     """Half a round trip of two equal ways has the mean of one way; the tunnel's 50 us each way are taken off."""
-    truth, latency = Distribution.lognormal(0.0012, 0.4), Distribution.lognormal(0.0006, 0.2)
+    truth = Distribution.lognormal(0.0012, 0.4)
+    latency = Distribution.lognormal(0.0006, 0.2)
     found = learnt(*(member(machine, truth, latency) for machine in IDS))
     for machine in IDS:
         fit = found[f"machine.{machine}.fsync"]
@@ -88,10 +89,8 @@ def test_a_peer_that_no_scrape_knows_is_asked_for() -> None:
 
 
 def test_two_scrapes_give_what_was_counted_between_them() -> None:
-    few, more = (
-        Histogram((0.0, 0.001, math.inf), (5, 1), 0.01),
-        Histogram((0.0, 0.001, math.inf), (105, 31), 0.2),
-    )
+    few = Histogram((0.0, 0.001, math.inf), (5, 1), 0.01)
+    more = Histogram((0.0, 0.001, math.inf), (105, 31), 0.2)
     a = parse_scrape(text("a1", lines(FSYNC, few)), "a.prom", 0.0, "master-1")
     b = parse_scrape(text("a1", lines(FSYNC, more), at=1e9 + 9000, changes=4), "b.prom", 0.0, "master-1")
     both = b.minus(a)

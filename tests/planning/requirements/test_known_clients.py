@@ -111,7 +111,8 @@ def test_a_row_of_its_own_name_goes_before_that_of_the_role() -> None:
 
 
 def test_every_client_has_a_size_and_needs_memory_and_says_where_that_is_read() -> None:
-    sizes, taken = growth(), needs()
+    sizes = growth()
+    taken = needs()
     for client in clients():
         own = replace(
             reference().workload("ethereum"), role=client.part.split("/")[0], image=client.images[0]

@@ -55,7 +55,8 @@ def exported(days: Any = DAYS) -> list[tuple[dict[str, str], Any]]:
     claim = {"namespace": "default", "persistentvolumeclaim": "data-db-0"}
     node = {"instance": "10.0.0.21:9100", "pod": "node-exporter-x7k2p"}
     mount = {**node, "device": "/dev/sda6", "fstype": "xfs", "mountpoint": "/var"}
-    disk, seconds = np.where(days < -5, 300e9, 480e9), (days - days[0]) * 86_400
+    disk = np.where(days < -5, 300e9, 480e9)
+    seconds = (days - days[0]) * 86_400
     series = [
         ("kubelet_volume_stats_used_bytes", claim, 300e9 + 2e9 * days),
         ("kubelet_volume_stats_capacity_bytes", claim, np.where(days < -3, 350e9, 500e9)),

@@ -71,7 +71,8 @@ def run(arguments: list[str]) -> tuple[int, str, str]:
     """Exit code, stdout and stderr of one command; 1 and a traceback where it raised."""
     from meshlab import cli
 
-    out, err = io.StringIO(), io.StringIO()
+    out = io.StringIO()
+    err = io.StringIO()
     sys.argv = ["meshlab", *arguments]
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
         try:

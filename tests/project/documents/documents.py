@@ -69,7 +69,8 @@ def commands(text: str) -> list[Said]:
             if token in OPERATORS:
                 if words:
                     found.append(Said(tuple(words), output))
-                words, output = [], ""
+                words = []
+                output = ""
             elif words and words[-1] in REDIRECTS:
                 words.pop()
                 output = token

@@ -102,7 +102,8 @@ def only_parsed(words: Sequence[str]) -> set[str]:
 
 def to_run(block: Block) -> list[Said]:
     """Gives the commands of a block that are run: meshlab's, and Python's while nothing before it was left out."""
-    run, left_out = [], False
+    run = []
+    left_out = False
     for said in commands(block.text):
         ours = said.words[0] == "meshlab" and not only_parsed(said.words[1:])
         python = said.words[0] == "python" and said.words[1:3] != ("-m", "venv")

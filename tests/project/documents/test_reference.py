@@ -46,7 +46,8 @@ def test_the_reference_has_every_command_and_no_other(pages: dict[str, str]) -> 
 
 @pytest.mark.parametrize("name", HEADINGS)
 def test_the_reference_has_arguments_options_and_defaults(name: str, pages: dict[str, str]) -> None:
-    command, rows = HEADINGS[name], tables(pages["cli"], "###")[name]
+    command = HEADINGS[name]
+    rows = tables(pages["cli"], "###")[name]
     listed = {flag: row[1] for row in rows for flag in OPTION.findall(row[0])}
     assert set(listed) == visible_options(command) - EVERYWHERE
     for flag, cell in listed.items():
@@ -66,7 +67,8 @@ def test_every_option_in_a_sentence_exists_under_that_name() -> None:
 
 
 def test_the_reference_describes_every_spec_key(pages: dict[str, str]) -> None:
-    schema, found = json_schema(), tables(pages["spec"], "##")
+    schema = json_schema()
+    found = tables(pages["spec"], "##")
     assert [row[0] for rows in found.values() for row in rows if not (row[1] and row[3])] == []
     keys = {heading: {row[0].strip("`") for row in rows} for heading, rows in found.items()}
     listed = [*keys.values(), *(own | keys["Common keys"] for own in keys.values())]

@@ -74,7 +74,8 @@ class Day:
     @contextmanager
     def weather(self) -> Iterator[None]:
         """Bad while the tool works, where the whole matrix is asked for; whoever breaks things has it fair."""
-        control, story = Control.of(self.target.directory), os.environ["PYTEST_CURRENT_TEST"]
+        control = Control.of(self.target.directory)
+        story = os.environ["PYTEST_CURRENT_TEST"]
         control.call("/fault", {"fault": "weather", "seed": crc32(story.encode()) if WHOLE_MATRIX else None})
         try:
             yield
@@ -83,10 +84,8 @@ class Day:
 
     def end_instance(self, name: str) -> None:
         with self.by_hand() as context:
-            ec2, gone = (
-                context.connections.aws.client("ec2"),
-                living(context)[self.spec.machine(name).address],
-            )
+            ec2 = context.connections.aws.client("ec2")
+            gone = living(context)[self.spec.machine(name).address]
             ec2.modify_instance_attribute(InstanceId=gone, DisableApiTermination={"Value": False})
             ec2.terminate_instances(InstanceIds=[gone])
             ec2.get_waiter("instance_terminated").wait(InstanceIds=[gone], WaiterConfig={"Delay": 1})
@@ -165,11 +164,13 @@ def running(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     """With the Talos before the newest one, and a worker that holds nobody's data."""
     folder = tmp_path_factory.mktemp(request.param)
     path = Path(moved_reference(folder).origin)
-    text, last = path.read_text().replace("v1.13.9", "v1.13.8"), load(path).machine("worker-3").address
+    text = path.read_text().replace("v1.13.9", "v1.13.8")
+    last = load(path).machine("worker-3").address
     path.write_text(
         text.replace("\nlinks:", f"  - {{<<: *worker, name: worker-4, address: {last}1}}\n\nlinks:", 1)
     )
-    spec, possible = load(path), folder / "possible.yaml"
+    spec = load(path)
+    possible = folder / "possible.yaml"
     possible.write_text(
         dump(with_masters(spec, "master-4", "master-5"))
     )  # the embedded cloud boots no others
@@ -226,10 +227,8 @@ def test_a_chain_node_loses_its_disk(day: Day) -> None:
 
 def test_a_master_is_stopped_at_the_console(day: Day) -> None:
     with day.by_hand() as context:
-        ec2, own = (
-            context.connections.aws.client("ec2"),
-            [living(context)[day.spec.machine("master-1").address]],
-        )
+        ec2 = context.connections.aws.client("ec2")
+        own = [living(context)[day.spec.machine("master-1").address]]
         ec2.stop_instances(InstanceIds=own)
         ec2.get_waiter("instance_stopped").wait(InstanceIds=own, WaiterConfig={"Delay": 1})
     day.do()
@@ -256,7 +255,8 @@ def test_a_rule_of_the_firewall_is_taken_away(day: Day) -> None:
 def test_a_chains_statefulset_is_scaled_down_and_another_deleted(day: Day) -> None:
     with day.by_hand() as context:
         api = context.connections.kubernetes
-        path, kind = api.path("apps/v1", "StatefulSet", "chains", "solana"), "application/merge-patch+json"
+        path = api.path("apps/v1", "StatefulSet", "chains", "solana")
+        kind = "application/merge-patch+json"
         api.request(
             "PATCH",
             path,

@@ -146,7 +146,8 @@ def test_no_token_goes_to_a_pod_that_does_not_prove_who_it_is(
     """Whoever answers in a pod's place, an API server too, has no certificate of Vault's authority."""
     other = pki.new_authority("ecdsa", organization="vault").certificate
     with opened(embedded, moved.name) as context:
-        token, kept = good(context.strongbox).root_token, context.strongbox.get
+        token = good(context.strongbox).root_token
+        kept = context.strongbox.get
         monkeypatch.setattr(
             context.strongbox, "get", lambda name: Secret(other) if name == VAULT_AUTHORITY else kept(name)
         )
@@ -257,7 +258,8 @@ def test_with_a_master_dark_another_is_not_rebooted_and_silence_is_not_absence(
     moved: Topology, embedded: Target
 ) -> None:
     control = Control.of(embedded.directory)
-    spec, reboot = moved.origin, ("--reboot", "master-2")
+    spec = moved.origin
+    reboot = ("--reboot", "master-2")
     control.call("/fault", {"fault": "fail", "component": "master-1"})
 
     looked = meshlab(embedded, "drift", spec, "--json")

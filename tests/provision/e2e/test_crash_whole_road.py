@@ -54,7 +54,8 @@ def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_n
     (marks := tmp_path / "killed").mkdir()
     monkeypatch.setenv("MESHLAB_TEST_KILL_EACH", KILLS)
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
-    control, spared = Control.of(embedded.directory), 0
+    control = Control.of(embedded.directory)
+    spared = 0
 
     def carried(plan: Plan) -> Attached:
         nonlocal spared

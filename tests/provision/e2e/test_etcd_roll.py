@@ -78,7 +78,9 @@ def written(api: KubernetesApi) -> bool:
 def asked(context: Context, masters: Sequence[str], *, ready: bool = True) -> Iterator[dict[str, list[Span]]]:
     """Asks each API server again and again; gives begin and end of each answer: that it is ready, or has written."""
     times: dict[str, list[Span]] = {"ready": [], "written": []}
-    over, ways, dice = threading.Event(), context.connections.reach, Random(0)
+    over = threading.Event()
+    ways = context.connections.reach
+    dice = Random(0)
 
     def again(ask: Callable[[], bool], when: list[Span], pause_s: float) -> None:
         while not over.wait(dice.uniform(0.5, 1.5) * pause_s):
@@ -88,7 +90,8 @@ def asked(context: Context, masters: Sequence[str], *, ready: bool = True) -> It
 
     with ExitStack() as running:
         for url in ways.api_servers(masters):
-            kubeconfig, limits = context.strongbox.need(KUBECONFIG), Timeouts(connect_s=1.0, answer_s=1.0)
+            kubeconfig = context.strongbox.need(KUBECONFIG)
+            limits = Timeouts(connect_s=1.0, answer_s=1.0)
             api = running.enter_context(connect(kubeconfig, dial=ways.dial, timeouts=limits, endpoints=[url]))
             askers = [(partial(written, api), times["written"], WRITERS * PAUSE_S)] * WRITERS
             for one in askers + [(api.ready, times["ready"], PAUSE_S)] * ready:
@@ -104,7 +107,8 @@ def lived_in(context: Context, master: str) -> None:
 
     etcd 3.7.1 panics on entries that 3.5 wrote, as long as its log has them after the last snapshot.
     """
-    api, client = context.connections.kubernetes, context.connections.talos(master)
+    api = context.connections.kubernetes
+    client = context.connections.talos(master)
     with client as talos, ThreadPoolExecutor(16) as pool:
         enough = talos.etcd_status().raft_applied_index + SNAPSHOT_COUNT
         while talos.etcd_status().raft_applied_index <= enough:
@@ -135,7 +139,8 @@ def outages(target: Target, since: float, writes: Sequence[Span]) -> dict[str, l
 
 def handed_over(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
     """Hands etcd's leadership on again and again; gives the `outages`."""
-    since, handed = time.time(), 0
+    since = time.time()
+    handed = 0
     with asked(context, masters, ready=False) as times:
         for address in cycle(masters):
             until(lambda n=len(times["written"]): len(times["written"]) > n + 30, "writes")  # type: ignore[misc]
@@ -148,7 +153,9 @@ def handed_over(context: Context, masters: Sequence[str], target: Target) -> dic
 
 def handed_over_at_rest(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
     """Gives the same where nothing else is written, as in the simulator, and one client writes right after each."""
-    since, writes, api = time.time(), [], context.connections.kubernetes
+    since = time.time()
+    writes = []
+    api = context.connections.kubernetes
     for address in cycle(masters):
         if len(writes) == HAND_OVERS:
             break

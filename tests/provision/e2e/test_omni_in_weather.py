@@ -18,7 +18,8 @@ pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
 
 def test_a_cluster_comes_up_through_omni_in_bad_weather_once_its_zones_have_machines(tmp_path: Path) -> None:
-    moved, state = moved_reference(tmp_path), tmp_path / "state"
+    moved = moved_reference(tmp_path)
+    state = tmp_path / "state"
     managed = lifecycle.up(Path(moved.origin), state=state, mode="omni", weather=5)
     try:
         control = Control.of(managed.directory)

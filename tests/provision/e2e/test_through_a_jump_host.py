@@ -23,7 +23,9 @@ NOWHERE = "127.253"
 def test_a_cluster_comes_up_and_goes_through_an_ssh_host(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    moved, state, cloud = moved_reference(tmp_path), tmp_path / "state", f"{network(6)}.0.0/16"
+    moved = moved_reference(tmp_path)
+    state = tmp_path / "state"
+    cloud = f"{network(6)}.0.0/16"
     embedded = lifecycle.up(Path(moved.origin), state=state)
     try:
         with ssh_host(tmp_path, monkeypatch, knows=(NOWHERE, dialled(network(6)))) as host:

@@ -79,7 +79,8 @@ def test_the_cluster_comes_up_although_runner_and_omni_go_away_in_the_middle(
     kill_runner_at(start(plan, moved, managed), "omni/join-token")
     assert plan_bringup(moved, managed).hash == plan.hash
     kill_runner_at(start_or_attach(plan, moved, managed), "omni/cluster")
-    run, control = start_or_attach(plan, moved, managed), Control.of(managed.directory)
+    run = start_or_attach(plan, moved, managed)
+    control = Control.of(managed.directory)
     for progress in run.follow():
         if (progress.step, progress.kind) == ("omni/cluster", Kind.RESULT):
             control.call("/fault", {"fault": "fail", "component": "omni"})
@@ -143,7 +144,8 @@ def test_the_cluster_is_watched_and_used_through_omni(
 def test_a_machine_that_only_omni_does_not_reach_is_not_taken_for_lost(
     moved: Topology, managed: Target, tmp_path: Path
 ) -> None:
-    control, struck = Control.of(managed.directory), []
+    control = Control.of(managed.directory)
+    struck = []
 
     def strike(seconds: float, *_: object) -> None:
         if seconds > 5.0 and not struck:
@@ -232,7 +234,8 @@ def test_omni_upgrades_talos_and_never_finds_a_second_vault_pod_sealed(
     newer = replace(moved, versions=replace(moved.versions, talos="v1.13.10"))
     plan = plan_upgrade(newer, managed, "talos")
     assert plan.mode == "omni"
-    over, most = threading.Event(), [0]
+    over = threading.Event()
+    most = [0]
     watch = threading.Thread(target=sealed_at_once, args=(managed, moved.name, over, most))
     watch.start()
     try:
@@ -245,7 +248,8 @@ def test_omni_upgrades_talos_and_never_finds_a_second_vault_pod_sealed(
         watch.join()
     assert max(most) == 1, "each came back sealed, and was unsealed before the next one went"
     assert run.results()["vault/voters-after"]["voters"]
-    timeline, away = run.timeline(), run.results()["omni/talos-upgraded"]["away"]
+    timeline = run.timeline()
+    away = run.results()["omni/talos-upgraded"]["away"]
     assert isinstance(away, dict)
     assert all(State.BOOTING in [interval.state for interval in timeline.of(name)] for name in away)
     assert plan_upgrade(newer, managed, "talos").empty

@@ -84,8 +84,10 @@ def orders(plan: Plan) -> Iterator[tuple[Step, ...]]:
 @pytest.mark.parametrize("masters", [3, 5])
 def test_no_order_of_a_plan_that_passes_loses_a_quorum(etcd: Topology, world: World, masters: int) -> None:
     """Steps of a plan may be in flight together unless it puts one before the other."""
-    chance, names = random.Random(masters), [f"master-{n}" for n in range(1, masters + 1)]
-    cluster, passed = (five_masters(etcd) if masters == 5 else etcd), 0
+    chance = random.Random(masters)
+    names = [f"master-{n}" for n in range(1, masters + 1)]
+    cluster = five_masters(etcd) if masters == 5 else etcd
+    passed = 0
     for _ in range(150):
         steps: list[Step] = []
         for number in range(chance.randint(2, 5)):

@@ -46,7 +46,9 @@ from support.provision.guard_oracle import STRANGER, allowed
 
 SEQUENCES = 5_000 if os.environ.get("MESHLAB_CRASHES") == "all" else 200
 """For each number of masters; `make crash-matrix` has the ten thousand."""
-BOTH, ETCD, VAULT = ("etcd", "vault"), ("etcd",), ("vault",)
+BOTH = ("etcd", "vault")
+ETCD = ("etcd",)
+VAULT = ("vault",)
 TAKES = {
     "talos.reboot": BOTH,
     "talos.upgrade": BOTH,
@@ -65,7 +67,8 @@ States = dict[str, dict[str, str]]
 
 def grown(cluster: Topology, masters: int) -> Topology:
     """Vault stays on the first three."""
-    first, etcd = cluster.machine("master-1"), cluster["etcd"]
+    first = cluster.machine("master-1")
+    etcd = cluster["etcd"]
     for number in range(4, masters + 1):
         cluster = cluster.with_component(
             replace(first, name=f"master-{number}", address=f"10.20.1.{number}0")
@@ -118,7 +121,8 @@ def machine_of(pod: str) -> str:
 def taken_by(step: Step, cluster: Topology) -> tuple[str, tuple[str, ...], bool]:
     """Gives the machine that a step works on, the groups that lose it, and whether its data goes."""
     wipes = step.intent == "remove" and step.operation in WIPES
-    groups, said = BOTH if wipes else TAKES.get(step.operation, ()), step.settings
+    groups = BOTH if wipes else TAKES.get(step.operation, ())
+    said = step.settings
     if not groups:
         return "", (), False
     if step.system == "vault":
@@ -131,10 +135,8 @@ def by_chance(states: States, chance: Random) -> None:
     """Now and then a machine goes dark, a member loses its part or its vote, or all of one machine is well again."""
     if chance.random() > 0.08:
         return
-    name, what = (
-        chance.choice(sorted(states["etcd"])),
-        chance.choice(("dark", "idle", "no-voter", *["serves"] * 5)),
-    )
+    name = chance.choice(sorted(states["etcd"]))
+    what = chance.choice(("dark", "idle", "no-voter", *["serves"] * 5))
     for group in BOTH if what in ("dark", "serves") else [chance.choice(BOTH)]:
         now = states[group].get(name)
         if now and (what == "serves" or (now != "dark" and (what, now) != ("dark", "no-voter"))):
@@ -166,7 +168,8 @@ def test_the_guard_keeps_every_quorum_that_brute_force_keeps_and_refuses_nothing
 ) -> None:
     cluster = grown(cluster, masters)
     plans = list(every_plan(cluster, target, monkeypatch))
-    chance, seen = Random(masters), Counter[tuple[str, bool]]()
+    chance = Random(masters)
+    seen = Counter[tuple[str, bool]]()
     for _ in range(SEQUENCES):
         states = {group.name: dict.fromkeys(group.voters, "serves") for group in cluster.raft_groups}
         stranger = chance.random() < 0.1

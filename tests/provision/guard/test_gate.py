@@ -75,7 +75,8 @@ def test_a_step_waits_for_one_in_flight_and_then_for_its_group_to_be_whole_but_n
 
 
 def test_who_waits_says_so_once(cluster: Topology) -> None:
-    answers, said = [[], ["master-1"], ["master-1"], ["master-1"], []], list[str]()
+    answers = [[], ["master-1"], ["master-1"], ["master-1"], []]
+    said = list[str]()
     gate = gate_of(maintenance(ONE, TWO), cluster, lambda: answers.pop(0))
     assert meets(gate, ONE) == "passes"
     with gate.act(TWO, threading.Event(), said.append):

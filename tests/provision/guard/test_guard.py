@@ -44,7 +44,8 @@ def test_two_of_five_at_once_are_refused_because_one_after_the_other_is_gentler(
 
 
 def test_steps_that_may_run_side_by_side_are_judged_together(world: World, cluster: Topology) -> None:
-    first, second = reboot(world.path, "master-1"), reboot(world.path, "master-2")
+    first = reboot(world.path, "master-1")
+    second = reboot(world.path, "master-2")
     assert len(Guard(cluster).refusals(maintenance(first, second))) == 2
     after = reboot(world.path, "master-2", needs=(first.id,))
     assert Guard(cluster).refusals(maintenance(first, after)) == ()
@@ -92,7 +93,8 @@ def test_a_master_that_a_step_brings_back_counts_only_for_those_that_wait_for_it
 def test_only_a_group_that_is_founded_and_not_given_up_refuses_a_step(
     world: World, cluster: Topology
 ) -> None:
-    guard, asking = Guard(cluster, lambda: ["master-1"]), reboot(world.path, "master-2")
+    guard = Guard(cluster, lambda: ["master-1"])
+    asking = reboot(world.path, "master-2")
     refusal = guard.judge(asking, exist={"vault"})
     assert refusal is not None and refusal.group == "vault"
     assert guard.judge(asking, exist={"vault"}, declared={"vault"}) is None

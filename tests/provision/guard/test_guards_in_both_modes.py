@@ -132,7 +132,8 @@ def mbr_disk_of_a_member(cluster: Topology, target: Target, folder: Path) -> Non
 def wrong_machine(cluster: Topology, target: Target, folder: Path) -> None:
     with racks(folder, target.mode) as site:
         _, worker = (site.boot(name) for name in HOSTS)
-        omni, address = target.mode == "omni", site.topology.machine("worker-1").address
+        omni = target.mode == "omni"
+        address = site.topology.machine("worker-1").address
         other = str(uuid.UUID(int=7)) if omni else "A" * 43 + "="
         patience = site.target.patience if omni else replace(site.target.patience, retries=2.0)
         site.target = replace(site.target, fingerprints={address: other}, patience=patience)
@@ -192,7 +193,8 @@ def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) 
     """Another version in the spec starts no upgrade, and a machine deleted from the spec is not wiped."""
     with racks(folder, target.mode) as site:
         master, worker = (site.boot(name) for name in HOSTS)
-        omni, before = target.mode == "omni", site.topology
+        omni = target.mode == "omni"
+        before = site.topology
         assert site.run(site.plan("omni/running") if omni else site.installation()) is Outcome.DONE, site.text
         goal = "omni/cluster" if omni else "talos/master-1-config"
         site.topology = replace(before, versions=replace(before.versions, kubernetes="v1.36.4"))

@@ -81,7 +81,8 @@ def test_a_margin_that_can_be_kept_is_told_with_the_way_to_keep_it(cluster: Topo
 
 
 def test_a_destroy_says_from_which_step_on_the_quorum_is_gone(cluster: Topology) -> None:
-    names, ends = sorted(THREE), []
+    names = sorted(THREE)
+    ends = []
     for number, name in enumerate(names):
         ends.append(step(Path(), name, "named", *names[:number], effects=(Effect(name, after=State.DOWN),)))
     verdicts = Guard(cluster).verdicts(plan_of(*ends, purpose="destroy"))

@@ -21,14 +21,16 @@ from support.provision.guard_oracle import decides, only_etcd, taking
 from support.provision.guard_plans import five_masters
 
 STATES = ("serves", "dark", "no-etcd", "idle-etcd", "learner", "removed")
-BEGINS, END = 2.0, 10.0
+BEGINS = 2.0
+END = 10.0
 
 
 class Case:
     """How each master stands, and how many voters have no machine."""
 
     def __init__(self, states: dict[str, str], dead: int) -> None:
-        self.states, self.dead = states, frozenset(f"gone-{number}" for number in range(dead))
+        self.states = states
+        self.dead = frozenset(f"gone-{number}" for number in range(dead))
         self.up = self.that("serves")
         self.voters = self.that("serves", "dark", "no-etcd", "idle-etcd") | self.dead
 
@@ -95,7 +97,9 @@ def cases(cluster: Topology) -> Iterator[Case]:
 def test_guard_advisor_and_margin_count_alike(cluster: Topology, world: World, masters: int) -> None:
     design = five_masters(only_etcd(cluster)) if masters == 5 else only_etcd(cluster)
     for case in cases(design):
-        spare, seen, which = case.spare(), case.seen(design), vars(case)
+        spare = case.spare()
+        seen = case.seen(design)
+        which = vars(case)
         last = max(margins(design, seen), key=lambda one: one.stretches[-1])
         assert last.spare == spare, which
         for told in (case.told(), watched(seen, design)):

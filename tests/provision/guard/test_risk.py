@@ -50,7 +50,8 @@ def test_the_chance_is_that_of_the_exact_availability_model(
 
 def test_the_chance_is_what_sampling_finds(cluster: Topology) -> None:
     """Two voters of three are left for 30 days: 200,000 draws of who fails."""
-    seconds, left = 30 * 24 * HOUR, ("master-1", "master-3")
+    seconds = 30 * 24 * HOUR
+    left = ("master-1", "master-3")
     rng = np.random.default_rng(1)
 
     def up(name: str) -> np.ndarray:

@@ -111,7 +111,8 @@ def typed(
     """Begins a plan's run, and types the command that `status` then names; gives the plan that this goes on with."""
     folder = tmp_path / "my clusters"  # what is typed is split at spaces
     folder.mkdir()
-    spec, where = folder / "spec.yaml", folder / "target.json"
+    spec = folder / "spec.yaml"
+    where = folder / "target.json"
     spec.write_text(data_file("reference.yaml").read_text())
     target.save(where)
     monkeypatch.setattr(status, "_chains", lambda *_: {})
@@ -179,7 +180,8 @@ def test_a_plan_that_is_on_its_way_begins_with_that_and_leaves_out_what_is_done(
 
 def test_a_plan_shows_what_cannot_be_undone_and_explains_the_guard(world: World) -> None:
     made = small_plan(world.path)
-    first, second = made.steps[0], made.steps[1]
+    first = made.steps[0]
+    second = made.steps[1]
     made = replace(made, steps=(replace(first, irreversible=True), *made.steps[1:]))
     judged = {
         first.id: Verdict(first.id, "untouched", ""),
@@ -330,6 +332,7 @@ def test_a_run_that_finishes_while_it_is_read_is_not_done_with_steps_left(begun,
         return records
 
     monkeypatch.setattr(Journal, "records", finish_after_reading)
-    during, after = standing(target, "hybrid"), standing(target, "hybrid")
+    during = standing(target, "hybrid")
+    after = standing(target, "hybrid")
     assert (during.outcome, len(during.settled)) == (Outcome.RUNNING, 2)
     assert (after.outcome, len(after.settled)) == (Outcome.DONE, len(begun))

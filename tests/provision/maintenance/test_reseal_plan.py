@@ -24,7 +24,8 @@ from meshlab.provision.systems.vault.steps import vault_steps
 from support.provision.operation_context import context
 
 IMAGE = "hashicorp/vault:2.0.4"
-OPEN, KMS = Seal("shamir", False, False), Seal("awskms", False, False)
+OPEN = Seal("shamir", False, False)
+KMS = Seal("awskms", False, False)
 ON_ITS_WAY = Seal("awskms", True, True)
 
 
@@ -130,7 +131,8 @@ def test_no_keys_are_changed_between_two_seals(cluster: Topology, target: Target
 def test_a_copy_is_known_by_its_seal_although_the_shares_stay_the_same(target: Target) -> None:
     box = context(target).strongbox
     box.put(keys.INIT_REPLY, Secret(json.dumps({"keys_base64": ["YQ=="], "root_token": "t"})))
-    marks, offered = [], []
+    marks = []
+    offered = []
     for _ in range(3):  # to the key, back, and to another key
         marks.append(keys.mark(keys.good(box)))
         offered.append(bool(keys.shares(box)))

@@ -20,7 +20,8 @@ from meshlab.provision.state.connections import Connections
 @pytest.fixture
 def grown(cluster: Topology) -> Topology:
     """The reference cluster with a fourth master and a fourth worker that hold nobody's data."""
-    master, worker = cluster.machine("master-1"), cluster.machine("worker-1")
+    master = cluster.machine("master-1")
+    worker = cluster.machine("worker-1")
     more = cluster.with_component(replace(master, name="master-4", address="10.20.1.12"))
     return more.with_component(replace(worker, name="worker-4", address="10.40.0.14"))
 

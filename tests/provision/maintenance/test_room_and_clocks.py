@@ -19,7 +19,8 @@ from meshlab.provision.systems.talos.maintenance.node_health import Troubles
 
 MASTERS = ("10.20.1.11", "10.20.2.11", "10.20.3.11")
 FULL = Troubles({"/var": 0.95, "/var/mnt/vault": 0.1}, 0.0)
-ROOM, CLOCKS = Asked(make_room="master-1"), Asked(mend_clocks=True)
+ROOM = Asked(make_room="master-1")
+CLOCKS = Asked(mend_clocks=True)
 
 
 def volume(path: str, node: str = "") -> dict[str, Any]:

@@ -142,7 +142,8 @@ def test_no_secret_of_a_machine_configuration_is_shown_whatever_the_machine_has_
             bundle, settings, NodeSettings("controlplane", hostname=name, install_disk="/dev/sda")
         )
 
-    ours, theirs = shared_bundle(), SecretsBundle.generate()
+    ours = shared_bundle()
+    theirs = SecretsBundle.generate()
     wanted = config(ours, "master-1")
     documents = yaml_text.load_all(wanted.reveal())
     documents[0]["machine"]["env"] = {"PASSWORD": CANARY}

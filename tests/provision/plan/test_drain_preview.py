@@ -26,7 +26,8 @@ STEPS = {
 
 
 def plan(topology, kind: str, *machines: str) -> Plan:
-    draft, before = Draft(topology, Target("embedded", Path("unused"))), []
+    draft = Draft(topology, Target("embedded", Path("unused")))
+    before = []
     for name in machines:
         before = STEPS[kind](draft, topology.machine(name), before)
     return Plan(kind, "maintenance", topology.name, "embedded", "direct", tuple(draft.steps))

@@ -40,7 +40,8 @@ def test_workers_of_a_class_are_read_back_as_those_that_are_named(cluster: Topol
             (folder / name).write_text(text)
         return import_design(folder / OMNI, folder / AWS).topology
 
-    named, classed = back(cluster, tmp_path / "named"), back(in_a_class(cluster), tmp_path / "classed")
+    named = back(cluster, tmp_path / "named")
+    classed = back(in_a_class(cluster), tmp_path / "classed")
     assert exported(classed, Target.live(), "omni") == exported(
         named.with_component(classed["workers"]), Target.live(), "omni"
     )

@@ -57,7 +57,8 @@ def test_only_new_machines_hold_back_the_replacement_of_an_instance(
 def test_a_run_of_an_earlier_release_resumes_unless_it_failed_or_the_request_changed(
     mode: Mode, cluster: Topology, target: Target
 ) -> None:
-    new, workspace = plan_bringup(cluster, target, mode, looked=False), Workspace.of(target, cluster.name)
+    new = plan_bringup(cluster, target, mode, looked=False)
+    workspace = Workspace.of(target, cluster.name)
     old = begin(replace(new, steps=new.steps[:-1]), target)
     workspace.run(old.run).topology.write_text(dump(cluster))
     target.save(workspace.run(old.run).target)

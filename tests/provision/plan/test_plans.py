@@ -210,7 +210,8 @@ def test_a_policy_is_written_without_a_look_at_anything_live(
 
     monkeypatch.setattr("meshlab.provision.planner.compare", live)
     monkeypatch.setattr("meshlab.provision.guard.observed.verdicts", live)
-    where, written = tmp_path / "target.json", tmp_path / "policies"
+    where = tmp_path / "target.json"
+    written = tmp_path / "policies"
     target.save(where)
     plan_command(data_file("reference.yaml"), str(where), policy=True, output=written, as_json=True)
     files = {file.name: file.read_text() for file in written.iterdir()}

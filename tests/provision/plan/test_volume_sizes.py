@@ -57,7 +57,8 @@ def test_doctor_fails_a_volume_without_a_size(cluster, target):
 )
 def test_an_assumed_size_can_be_rehearsed_but_fails_a_real_preflight(cluster, target, tmp_path, name, change):
     topology = cluster.with_component(replace(cluster[name], **change))
-    real, check = Target("real", tmp_path / "real", clients=Clients()), f"volume.assumed/{name}"
+    real = Target("real", tmp_path / "real", clients=Clients())
+    check = f"volume.assumed/{name}"
     assert check not in statuses(cluster, real)
     assert statuses(topology, real)[check] == "fail"
     assert statuses(topology, target)[check] == "unknown"

@@ -20,7 +20,8 @@ class Disk:
     """A file system in an image, mounted at `folder`."""
 
     def __init__(self, within: Path) -> None:
-        self.folder, self._image = within / "disk", within / "disk.img"
+        self.folder = within / "disk"
+        self._image = within / "disk.img"
 
     def power_on(self) -> None:
         """Mounts it anew, with what had reached the disk."""

@@ -189,7 +189,8 @@ def test_a_call_that_keeps_failing_is_given_up_at_the_deadline_or_when_the_run_i
 
 
 def test_a_failure_ends_what_needs_it_and_nothing_else_and_all_failures_are_named(bench: Bench) -> None:
-    below, beside = Script(), Script()
+    below = Script()
+    beside = Script()
     steps = [bench.step(name, Script(calls=[StepFailed("no")])) for name in "ab"]
     plan = plan_of(*steps, bench.step("c", below, "a"), bench.step("d", beside))
     assert bench.run(plan) is Outcome.FAILED
@@ -306,7 +307,8 @@ def test_after_a_stop_nothing_more_is_begun_although_it_waits_for_nobody(bench: 
 def test_a_held_run_begins_nothing_and_says_how_it_was_left(
     bench: Bench, waits: bool, outcome: Outcome, said: str
 ) -> None:
-    stop, seen = threading.Event(), list[Outcome]()
+    stop = threading.Event()
+    seen = list[Outcome]()
 
     def permit() -> None:
         seen.append(bench.journal.runs()[-1].outcome)
@@ -340,7 +342,8 @@ def test_a_destroy_that_failed_ends_no_life(bench: Bench) -> None:
 def test_a_step_is_taken_up_early_only_when_what_its_look_reads_is_known(
     bench: Bench, reads: str, taken: bool
 ) -> None:
-    failing, other = bench.step("a", Script(calls=[StepFailed("no")])), bench.step("c", Script())
+    failing = bench.step("a", Script(calls=[StepFailed("no")]))
+    other = bench.step("c", Script())
     plan = plan_of(failing, other, bench.step("b", Script([Found()]), "a", "c", reads=(reads,)))
     bench.run(replace(plan, actions={"a": Action.CREATE, "c": Action.CREATE, "b": Action.UNCHANGED}))
     assert bench.told("b") == [Kind.ADOPTED] * taken

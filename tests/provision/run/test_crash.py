@@ -62,7 +62,9 @@ def test_a_killed_run_goes_on_and_does_everything_exactly_once(
 def test_a_lease_that_runs_out_between_any_two_looks_is_taken_over(
     looks: int, world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan, seen, carried = small_plan(world.path), itertools.count(), []
+    plan = small_plan(world.path)
+    seen = itertools.count()
+    carried = []
     Workspace.of(target, plan.cluster)
     monkeypatch.setattr(attach, "POLL_S", 0.0)
     monkeypatch.setattr(attach, "runner_alive", lambda workspace: next(seen) < looks)

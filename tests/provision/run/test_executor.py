@@ -155,7 +155,8 @@ def test_a_held_run_starts_nothing_more_until_it_is_let_go(
 def test_an_approval_is_for_one_plan_once_and_not_for_ever(
     world: World, target: Target, cluster: Topology
 ) -> None:
-    plan, other = plan_of(step(world.path, "a", "named")), plan_of(step(world.path, "b", "named"))
+    plan = plan_of(step(world.path, "a", "named"))
+    other = plan_of(step(world.path, "b", "named"))
     with journal_of(target) as journal:
         with pytest.raises(NotApproved, match=plan.short):
             approve(plan, "yes", journal)

@@ -56,11 +56,13 @@ def test_what_aws_shows_is_final_only_if_looks_that_began_far_enough_apart_all_s
     world: World, target: Target
 ) -> None:
     """On a busy machine the proof of a destroy asked for a person: two late answers had shown what was gone."""
-    clock, lag = HandClock(), target.patience.read_lag
+    clock = HandClock()
+    lag = target.patience.read_lag
 
     class Look(AwsLook):
         name = "aws.look"
-        there, takes_s = True, 0.0
+        there = True
+        takes_s = 0.0
 
         def look(self, context: Context) -> Probe:
             clock.sleep(self.takes_s)

@@ -85,7 +85,8 @@ def test_a_cluster_that_is_reached_from_the_internet_has_a_kubeconfig_for_there(
 def test_a_strongbox_that_is_gone_is_asked_for_and_comes_back_from_its_backup(
     real: str, words: Path, tmp_path: Path
 ) -> None:
-    sealed, target = tmp_path / "sealed", Target.load(real)
+    sealed = tmp_path / "sealed"
+    target = Target.load(real)
     backup(SPEC, real, sealed, words)
     assert b"context: hybrid" not in sealed.read_bytes()
     workspace = Workspace.of(target, "hybrid")
@@ -107,7 +108,8 @@ def test_a_strongbox_that_is_gone_is_asked_for_and_comes_back_from_its_backup(
 def test_a_backup_opens_the_cluster_on_a_machine_whose_journal_is_another(
     real: str, words: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    sealed, target = tmp_path / "sealed", Target.load(real)
+    sealed = tmp_path / "sealed"
+    target = Target.load(real)
     workspace = Workspace.of(target, "hybrid")
     with Journal(workspace.journal) as journal:
         seal(journal, Strongbox.of(workspace))

@@ -28,7 +28,8 @@ def test_what_is_put_in_comes_out_and_is_nowhere_in_the_files(box: Strongbox, tm
 def test_two_writers_lose_nothing(box: Strongbox, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each write is read, add, write all: the second one comes just when the first has read and not yet written."""
     other = Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key")
-    lock, write = fcntl.flock, box._write
+    lock = fcntl.flock
+    write = box._write
     waits_or_is_done = threading.Event()
 
     def put() -> None:

@@ -179,7 +179,8 @@ def test_an_untrusted_key_is_used_only_after_the_user_copies_it(
 
 
 def test_a_lost_key_is_reported_and_a_backup_recovers(affected: AffectedCluster, tmp_path: Path) -> None:
-    backup, passphrase = tmp_path / "backup", tmp_path / "passphrase"
+    backup = tmp_path / "backup"
+    passphrase = tmp_path / "passphrase"
     passphrase.write_text("five plain words in line")
     Strongbox(backup, passphrase=Secret(passphrase.read_text())).put("share", SECRET)
     shutil.rmtree(affected.source.parent)

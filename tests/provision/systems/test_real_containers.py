@@ -64,9 +64,11 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fre
         "ethereum", name="e", machine="m", image="geth", storage=1, cores=1, memory=64
     )
     container = planned["spec"]["template"]["spec"]["containers"][0]
-    rpc, engine = free_port(), free_port()
+    rpc = free_port()
+    engine = free_port()
     with tempfile.TemporaryDirectory() as folder:  # A short path: it holds the IPC socket.
-        root, url = Path(folder), f"http://127.0.0.1:{rpc}"
+        root = Path(folder)
+        url = f"http://127.0.0.1:{rpc}"
 
         def local(words: Sequence[str]) -> list[str]:
             moved = (word.replace("/data/", f"{root}/").replace("/jwt/", f"{root}/") for word in words)
@@ -110,7 +112,8 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fre
 
 
 def test_busybox_serves_and_downloads_as_a_probe_pod(http: requests.Session, tmp_path: Path) -> None:
-    busybox, port = needs.vendor("busybox") or needs.skip("BusyBox"), free_port()
+    busybox = needs.vendor("busybox") or needs.skip("BusyBox")
+    port = free_port()
     serve = [
         word.replace("8080", f"127.0.0.1:{port}")
         for word in probe.pod("p", [])["spec"]["containers"][0]["command"]
@@ -126,7 +129,8 @@ def test_busybox_serves_and_downloads_as_a_probe_pod(http: requests.Session, tmp
 def test_the_client_reads_a_real_registry(http: requests.Session, tmp_path: Path) -> None:
     program = needs.vendor("docker-registry") or needs.skip("docker-registry")
     host = f"127.0.0.1:{free_port()}"
-    base, oci = f"http://{host}/v2/team/agave", "application/vnd.oci.image.{}.v1+json".format
+    base = f"http://{host}/v2/team/agave"
+    oci = "application/vnd.oci.image.{}.v1+json".format
     (tmp_path / "htpasswd").write_text(HTPASSWD)
     config = {
         "version": 0.1,
@@ -181,9 +185,7 @@ def test_openbao_2_7_has_no_built_in_kms_seal(tmp_path: Path) -> None:
         needs.skip("OpenBao", "this one is older than 2.7")
     seal = f'region = "r"\nkms_key_id = "k"\naccess_key = "a"\nsecret_key = "s"\nendpoint = "http://127.0.0.1:{free_port()}"'
     (tmp_path / "bao.hcl").write_text(f'storage "inmem" {{}}\nseal "awskms" {{\n{seal}\n}}\n')
-    argv, env = (
-        [str(bao), "server", f"-config={tmp_path}/bao.hcl"],
-        {"AWS_EC2_METADATA_DISABLED": "true", "HOME": str(tmp_path)},
-    )
+    argv = [str(bao), "server", f"-config={tmp_path}/bao.hcl"]
+    env = {"AWS_EC2_METADATA_DISABLED": "true", "HOME": str(tmp_path)}
     done = subprocess.run(argv, env=env, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     assert done.returncode == 1 and "unknown wrapper: awskms" in done.stdout, done.stdout

@@ -281,7 +281,8 @@ def test_pods_leave_within_their_budgets_and_what_belongs_to_the_machine_stays(
         pod("kube-apiserver-master-2", annotations={"kubernetes.io/config.mirror": "1"}),
         held="vault-1",
     )
-    drain, said = operation_for(upgrade["kubernetes/drain-master-2"]), list[str]()
+    drain = operation_for(upgrade["kubernetes/drain-master-2"])
+    said = list[str]()
     with opened(target, "hybrid", say=said.append) as context:
         live = context.within(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
         assert drain.probe(live) == Absent("the node is not cordoned")

@@ -21,7 +21,8 @@ class Check:
     __doc__ = "The design holds."
 
     def __init__(self, holds_at: int = 3) -> None:
-        self.looks, self.holds_at = 0, holds_at
+        self.looks = 0
+        self.holds_at = holds_at
 
     def __call__(self, context: Context, subject: Subject) -> Iterator[Claim]:
         self.looks += 1

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 import numpy as np
 
 MASK = (1 << 64) - 1
-GOLDEN, APART = 0x9E3779B97F4A7C15, 0xD1B54A32D192ED03
+GOLDEN = 0x9E3779B97F4A7C15
+APART = 0xD1B54A32D192ED03
 
 
 def mixed(z: int) -> int:
@@ -36,10 +37,13 @@ class Stream:
 def quantile(table: np.ndarray, u: float) -> float:
     """Linear between even steps; the last step is divided once more."""
     cells = table.shape[1] - 1
-    row, place = 0, u * cells
+    row = 0
+    place = u * cells
     if int(place) == cells - 1:
-        row, place = 1, (place - int(place)) * cells
-    low, high = float(table[row, int(place)]), float(table[row, int(place) + 1])
+        row = 1
+        place = (place - int(place)) * cells
+    low = float(table[row, int(place)])
+    high = float(table[row, int(place) + 1])
     return low + (high - low) * (place - int(place))
 
 
@@ -116,7 +120,9 @@ class Twin:
     ) -> None:  # fmt: skip
         s = self.s = settings
         n = self.n = members
-        self.tables, self.delay_of, self.fsync_of = tables, delay_of, fsync_of
+        self.tables = tables
+        self.delay_of = delay_of
+        self.fsync_of = fsync_of
         self.links = {(i, j): Stream(key, i * n + j) for i in range(n) for j in range(n)}
         clocks = [Stream(key, n * n + i) for i in range(n)]
         disks = [Stream(key, n * n + n + i) for i in range(n)]
@@ -145,7 +151,8 @@ class Twin:
             m.base = self.tick(m)
             m.timeout = self.draw_timeout(m)
             if i == first:
-                m.role, m.since_check = "leader", int(common() * s.ticks)
+                m.role = "leader"
+                m.since_check = int(common() * s.ticks)
                 m.progress = {j: Progress(0, 1, True, active=True) for j in range(n)}
                 self.next_beat(i, m.base + 1)
             else:
@@ -258,9 +265,16 @@ class Twin:
         elif what == "kill" and m.alive:
             if m.role == "leader":
                 self.abandon()
-            m.alive, m.role, m.lead, m.paused, m.held = False, "follower", None, None, False
+            m.alive = False
+            m.role = "follower"
+            m.lead = None
+            m.paused = None
+            m.held = False
             m.life += 1
-            m.outbox, m.must_write, m.behind_write, m.writing = [], False, 0, None
+            m.outbox = []
+            m.must_write = False
+            m.behind_write = 0
+            m.writing = None
             m.term, m.vote, log = m.written
             m.log = list(log)
             m.commit = min(m.commit, len(log))
@@ -327,8 +341,11 @@ class Twin:
             self.tell(i, "stepped down")
             self.abandon()
         if term != m.term:
-            m.term, m.vote, m.must_write = term, None, True
-        m.role, m.lead = "follower", lead
+            m.term = term
+            m.vote = None
+            m.must_write = True
+        m.role = "follower"
+        m.lead = lead
         m.base, m.timeout = self.tick(m), self.draw_timeout(m)
         self.watch(i)
 
@@ -382,7 +399,10 @@ class Twin:
         m = self.members[i]
         m.progress = {j: Progress(0, len(m.log) + 1, False) for j in range(self.n)}
         m.log.append(m.term)
-        m.role, m.lead, m.since_check, m.must_write = "leader", i, 0, True
+        m.role = "leader"
+        m.lead = i
+        m.since_check = 0
+        m.must_write = True
         m.progress[i].match = len(m.log)
         self.tell(i, "leader")
         if self.now >= self.s.mark and self.new is None:
@@ -452,7 +472,8 @@ class Twin:
                 self.take(i, msg)
         elif msg.kind == "heartbeat reply" and m.role == "leader":
             progress = m.progress[msg.source]
-            progress.active, progress.probed = True, False
+            progress.active = True
+            progress.probed = False
             if progress.match < len(m.log):
                 self.append(i, msg.source, True)
         elif msg.kind == "append reply" and m.role == "leader":
@@ -461,7 +482,8 @@ class Twin:
             self.count(i, msg)
 
     def answer(self, i: int, msg: Message) -> None:
-        m, pre = self.members[i], msg.kind == "prevote"
+        m = self.members[i]
+        pre = msg.kind == "prevote"
         free = m.vote == msg.source or (m.vote is None and m.lead is None) or (pre and msg.term > m.term)
         if free and (msg.hint_term, msg.index) >= (m.term_at(len(m.log)), len(m.log)):
             if not pre:
@@ -534,23 +556,28 @@ class Twin:
         return index
 
     def taken(self, i: int, msg: Message) -> None:
-        m, j = self.members[i], msg.source
+        m = self.members[i]
+        j = msg.source
         p = m.progress[j]
         p.active = True
         if msg.reject:
             best = self.not_after(m, min(msg.hint, len(m.log)), msg.hint_term)
             if p.replicating and msg.index > p.match:
-                p.next, p.replicating, p.probed = p.match + 1, False, False
+                p.next = p.match + 1
+                p.replicating = False
+                p.probed = False
                 self.append(i, j, True)
             elif not p.replicating and p.next - 1 == msg.index:
-                p.next, p.probed = max(min(msg.index, best + 1), 1), False
+                p.next = max(min(msg.index, best + 1), 1)
+                p.probed = False
                 self.append(i, j, True)
             return
         was_waiting = not p.replicating and p.probed
         p.next = max(p.next, msg.index + 1)
         if msg.index <= p.match:
             return
-        p.match, p.probed = msg.index, False
+        p.match = msg.index
+        p.probed = False
         if not p.replicating:
             p.replicating, p.next = True, msg.index + 1
         if self.advance_commit(i):

@@ -25,17 +25,21 @@ from meshlab.simulate.kernels.agenda import (
     timers,
 )
 
-PUSH, POP, CLEAR = 0, 1, 2
+PUSH = 0
+POP = 1
+CLEAR = 2
 
 
 def timers_twin(gaps: np.ndarray, until: float) -> tuple[int, float]:
     heap = [(float(row[0]), timer) for timer, row in enumerate(gaps)]
     heapq.heapify(heap)
     turn = [1 % gaps.shape[1]] * len(gaps)
-    ended, total = 0, 0.0
+    ended = 0
+    total = 0.0
     while heap and heap[0][0] < until:
         now, timer = heap[0]
-        ended, total = ended + 1, total + now
+        ended = ended + 1
+        total = total + now
         heapq.heapreplace(heap, (now + float(gaps[timer, turn[timer]]), timer))
         turn[timer] = (turn[timer] + 1) % gaps.shape[1]
     return ended, total
@@ -86,8 +90,10 @@ def test_customers_wait_as_lindley_says_and_as_long_as_the_theory_of_m_m_1() -> 
     400,000 autocorrelated waits has a standard error near 0.03, so 0.15 is a false alarm of 1 in 10^6."""
     rng = np.random.default_rng(5)
     customers = 400_000
-    between, service = rng.exponential(1.0, customers), rng.exponential(0.7, customers)
-    came, waits = np.empty(customers), np.empty(customers)
+    between = rng.exponential(1.0, customers)
+    service = rng.exponential(0.7, customers)
+    came = np.empty(customers)
+    waits = np.empty(customers)
     queue_of_one_server(agenda(4), between, service, came, waits)
     assert waits.mean() == pytest.approx(0.49 / 0.3, abs=0.15)
     wait = 0.0
@@ -136,8 +142,10 @@ def test_events_leave_as_from_a_plain_heap_whatever_is_pushed_popped_and_cleared
             heap = []
         elif heap:
             expected.append(heapq.heappop(heap))
-    when, keys = np.zeros(len(steps)), np.zeros(len(steps), np.int64)
-    ways, times = np.array([one[0] for one in steps], np.int64), np.array([one[1] for one in steps])
+    when = np.zeros(len(steps))
+    keys = np.zeros(len(steps), np.int64)
+    ways = np.array([one[0] for one in steps], np.int64)
+    times = np.array([one[1] for one in steps])
     left = played(agenda(len(steps)), ways, times, when, keys)
     assert list(zip(when[:left], keys[:left], strict=True)) == expected
 

@@ -26,7 +26,8 @@ from meshlab.simulate.raft_groups.failovers import (
 from meshlab.simulate.tracks import Track
 from support.clock import PATIENCE_S
 
-DELAY, FSYNC = 0.0005, 0.002
+DELAY = 0.0005
+FSYNC = 0.002
 STILL = {"delay": Distribution.constant(DELAY), "fsync": Distribution.constant(FSYNC)}
 
 

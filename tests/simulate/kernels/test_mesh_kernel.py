@@ -69,7 +69,8 @@ def test_delays_and_tunnels_are_those_of_the_graph_with_all_its_edges(mesh: Mesh
         row = mesh.delays_from(a)
         for b in range(machines):
             running = mesh.running[a] and mesh.running[b]
-            there, back = lengths[a].get(b, math.inf), lengths[b].get(a, math.inf)
+            there = lengths[a].get(b, math.inf)
+            back = lengths[b].get(a, math.inf)
             same = mesh.site[a] == mesh.site[b]
             local = mesh.direct[mesh.site[a], mesh.site[a]] if same and a != b else 0.0
             expected = there + local if running else math.inf

@@ -13,7 +13,8 @@ from meshlab.simulate.kernels import raft_state as x
 
 TOLD = ("leader", "stepped down", "stood", "asked", "split", "committed")
 KINDS = ("kill", "restart", "pause", "resume", "cut", "heal")
-TICK, TICKS = 0.1, 5
+TICK = 0.1
+TICKS = 5
 
 Fault = tuple[float, str, int, int]
 
@@ -69,7 +70,8 @@ def kernel(
         told=5000,
         room=4,
     )
-    times, counts = np.zeros((1, 2)), np.zeros((1, 8), np.int64)
+    times = np.zeros((1, 2))
+    counts = np.zeros((1, 8), np.int64)
     assert raft.replicates(g, s, np.array([key], np.uint64), times, counts) == 0
     return g, times[0], counts[0]
 
@@ -145,7 +147,8 @@ def test_an_array_too_small_is_said_and_not_written_past() -> None:
         np.zeros((3, 3), np.int64), np.full(3, 2), tables(1.0), np.zeros(0), np.zeros((0, 3), np.int64)
     )
     small = g._replace(out=np.zeros((3, 2, x.SLOT_COLUMNS), np.int64))
-    times, counts = np.zeros((2, 2)), np.zeros((2, 8), np.int64)
+    times = np.zeros((2, 2))
+    counts = np.zeros((2, 8), np.int64)
     keys = np.arange(2, dtype=np.uint64)
     kill = small._replace(fault_at=np.array([1.0]), fault=np.array([[x.KILL, -1, 0]]))
     assert raft.replicates(kill, settings_of(), keys, times, counts) in (0, 1, 2)

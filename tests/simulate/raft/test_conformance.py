@@ -79,7 +79,8 @@ def page() -> str:
     rows = [row_of(file) for file in FILES]
     lines = ["| File | Directives | Matched | Not applicable | Most frequent |", "|---|---:|---:|---:|---|"]
     lines += [f"| {row.name} | {row.directives} | {row.matched} | 0 | {row.commands} |" for row in rows]
-    total, matched = sum(row.directives for row in rows), sum(row.matched for row in rows)
+    total = sum(row.directives for row in rows)
+    matched = sum(row.matched for row in rows)
     lines.append(f"| **{len(rows)} files** | **{total}** | **{matched}** | **0** | |")
     return INTRODUCTION + "\n".join(lines) + "\n"
 

@@ -141,7 +141,8 @@ def test_a_log_in_two_parts_reads_like_one_list() -> None:
     rng = random.Random(5)
     for _ in range(200):
         storage = Storage()
-        log, plain = Log(storage), [Entry(0, 0)]
+        log = Log(storage)
+        plain = [Entry(0, 0)]
         for _ in range(20):
             deed = rng.random()
             if deed < 0.5:

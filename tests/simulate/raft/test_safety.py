@@ -34,7 +34,8 @@ def storm(network: WildNetwork, seed: int, deeds: int, *, changing: bool) -> Non
     network.settle(1)
     idents = list(network.hosts)
     for _ in range(deeds):
-        who, deed = rng.choice(idents), rng.random()
+        who = rng.choice(idents)
+        deed = rng.random()
         if deed < 0.55:
             network.deliver(rng.randrange(10**6), keep=rng.random() < 0.1)
         elif deed < 0.85:

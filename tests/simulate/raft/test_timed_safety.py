@@ -16,7 +16,8 @@ from meshlab.simulate.raft.timed.environment import World
 from meshlab.simulate.raft.timed.timed import TimedGroup
 from meshlab.simulate.tracks import Track
 
-TROUBLE, HORIZON = 120.0, 400.0
+TROUBLE = 120.0
+HORIZON = 400.0
 
 
 def troubled(members: int, seed: int) -> World:
@@ -50,7 +51,8 @@ def troubled(members: int, seed: int) -> World:
 def test_one_leader_a_term_one_log_and_a_leader_once_all_is_well(
     clockwork: str, members: int, seed: int, prevote: bool
 ) -> None:
-    world, rng = troubled(members, seed), np.random.default_rng(seed)
+    world = troubled(members, seed)
+    rng = np.random.default_rng(seed)
     group: TimedGroup
     if clockwork == "ticks":
         rules = Settings(prevote=prevote, check_quorum=True, max_inflight=512, step_down_on_removal=True)

@@ -101,7 +101,8 @@ class Stage:
     def _indented(self) -> Iterator[None]:
         outer, self._lines = self._lines, []
         yield
-        inner, self._lines = "".join(self._lines), outer
+        inner = "".join(self._lines)
+        self._lines = outer
         self._lines += [f"  {line}\n" for line in inner.splitlines()]
 
     # --- set-up
@@ -197,7 +198,8 @@ class Stage:
 
     def do_raft_log(self, given: Directive) -> None:
         storage = self._player(given).storage
-        first, last = storage.first_index, storage.last_index
+        first = storage.first_index
+        last = storage.last_index
         if last < first:
             self._write(f"log is empty: first index={first}, last index={last}")
         else:

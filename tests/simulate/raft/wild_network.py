@@ -189,7 +189,8 @@ class WildNetwork:
         logs = [host.storage for host in self.hosts.values()]
         for a in logs:
             for b in logs:
-                low, high = max(a.first_index, b.first_index), min(a.last_index, b.last_index)
+                low = max(a.first_index, b.first_index)
+                high = min(a.last_index, b.last_index)
                 same = False
                 for index in range(high, low - 1, -1):
                     if same:

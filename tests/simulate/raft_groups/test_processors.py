@@ -44,7 +44,8 @@ def processors(agenda: Agenda, count: int = 2, turn: float = 1.0, pace: float = 
 def test_no_processor_idles_while_work_waits(work: list[float], count: int, turn: float) -> None:
     """So all is done between the sum over the processors and that and one whole piece more (Graham's bound)."""
     agenda = Agenda()
-    shared, ended = processors(agenda, count, turn), []
+    shared = processors(agenda, count, turn)
+    ended = []
     for seconds in work:
         shared.take(0.0, seconds, nothing, ended.append)
     end = agenda.run()
@@ -53,7 +54,8 @@ def test_no_processor_idles_while_work_waits(work: list[float], count: int, turn
 
 
 def test_one_that_was_just_woken_goes_before_those_that_had_a_turn() -> None:
-    agenda, began = Agenda(), []
+    agenda = Agenda()
+    began = []
     shared = processors(agenda, count=1)
     shared.take(0.0, 10.0, nothing)
     agenda.at(2.5, lambda now: shared.take(now, 1.0, began.append))
@@ -68,7 +70,8 @@ def test_at_half_the_pace_everything_takes_twice_as_long() -> None:
 
 
 def test_a_loop_gives_out_together_what_waited_together() -> None:
-    agenda, given_out = Agenda(), []
+    agenda = Agenda()
+    given_out = []
     loop = Loop(processors(agenda), 1.0)
     for _ in range(4):
         loop.take(0.0, given_out.append)
@@ -77,7 +80,8 @@ def test_a_loop_gives_out_together_what_waited_together() -> None:
 
 
 def test_a_loop_takes_pieces_of_one_key_as_one() -> None:
-    agenda, given_out = Agenda(), []
+    agenda = Agenda()
+    given_out = []
     loop = Loop(processors(agenda), 1.0)
     loop.take(0.0, given_out.append, "a")
     for key in "bbc":

@@ -25,7 +25,8 @@ def run(
 
 
 def failovers(kills: int) -> tuple[np.ndarray, np.ndarray]:
-    noticed, elected = [], []
+    noticed = []
+    elected = []
     for seed in range(kills):
         world = calm()
         kill(world, "m0", 100.0)
@@ -110,7 +111,8 @@ def test_a_follower_that_was_cut_off_does_not_depose_the_leader() -> None:
 
 def test_a_leader_lost_soon_after_a_restart_is_noticed_later() -> None:
     """The timer of a member's start, U(15, 30), is not stopped when it finds a leader."""
-    settled, fresh = [], []
+    settled = []
+    fresh = []
     for seed in range(60):
         for gap, found in ((90.0, settled), (8.0, fresh)):
             world = calm()

@@ -58,7 +58,8 @@ def test_targets_and_leaders_on_the_reference_cluster() -> None:
 
 @pytest.mark.parametrize("nodes", [1, 5])
 def test_each_bundled_scenario_applies_or_has_a_reason(nodes: int) -> None:
-    scenarios, reasons = bundled_scenarios(rack(nodes)), inapplicable_scenarios(rack(nodes))
+    scenarios = bundled_scenarios(rack(nodes))
+    reasons = inapplicable_scenarios(rack(nodes))
     assert sorted([*scenarios, *reasons]) == list(bundled_names())
     assert ("lose-two-masters" in scenarios) == (nodes == 5)
     assert "zone" in reasons["lose-zone"] and "worker" in reasons["lose-worker-disk"]

@@ -10,7 +10,9 @@ from meshlab.model import InputError, State, Timeline, Topology
 from meshlab.model.spec import reference
 from meshlab.simulate import parse_scenario, simulate
 
-UP, DEGRADED, DOWN = State.UP, State.DEGRADED, State.DOWN
+UP = State.UP
+DEGRADED = State.DEGRADED
+DOWN = State.DOWN
 
 
 def histories(*faults: str, cluster: Topology | None = None, horizon: str = "4h") -> tuple[Timeline, ...]:

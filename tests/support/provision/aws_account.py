@@ -140,7 +140,8 @@ def opened_account(
     lag = 0.01 if cloud.settings.timings == INSTANT else 1.0
     # A reply is lost where a test says so, and only there.
     patience = replace(Patience.short(), call=PATIENCE_S, read_lag=lag, poll=0.1)
-    clients, create = Once(), AwsSession._new_client
+    clients = Once()
+    create = AwsSession._new_client
 
     def shared(session: AwsSession, *which: Any) -> Any:
         """Creating boto3 clients for every run would take a quarter of the time."""

@@ -64,7 +64,10 @@ class Lab:
     """One bare-metal machine, a registry and optionally AWS and Omni. `calls` lists what Talos and Omni served."""
 
     def __init__(self, folder: Path, loop: Loop, moto: Callable[[], MotoBackend], stack: ExitStack) -> None:
-        self.folder, self.loop, self._moto, self._stack = folder, loop, moto, stack
+        self.folder = folder
+        self.loop = loop
+        self._moto = moto
+        self._stack = stack
         self.calls: list[str] = []
         self.site = talos_site.Cluster(folder / "site", talos_site.shared_bundle(), 93)
         stack.callback(lambda: loop.run(self.site.close()))

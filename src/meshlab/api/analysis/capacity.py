@@ -47,11 +47,15 @@ class Capacity(Result):
     def __init__(
         self, topology: Topology, horizon: float, growth: float, day: date, *, samples: int, seed: int
     ) -> None:
-        self._topology, self._horizon, self._growth = topology, horizon, growth
+        self._topology = topology
+        self._horizon = horizon
+        self._growth = growth
         self.coverage = scope_of(topology)
-        self._samples, self._seed = samples, seed
+        self._samples = samples
+        self._seed = seed
         self._fits = fits(topology, day)
-        self._day, self._usage = day, usage_rows(topology)
+        self._day = day
+        self._usage = usage_rows(topology)
         found = [
             Runout(
                 grown_from(one, horizon=horizon, growth=growth),
@@ -280,7 +284,8 @@ class Cost(Result):
         live, notes = _live_prices(topology, aws, required) if aws else ({}, ())
         *self._items, self._total = monthly_cost(topology, samples=samples, seed=seed, live_prices=live)
         self._notes = (*notes, *bill_notes(topology, live))
-        self._samples, self._seed = samples, seed
+        self._samples = samples
+        self._seed = seed
 
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON document of ``meshlab cost``."""
@@ -304,7 +309,8 @@ class Cost(Result):
     def title(self) -> str:
         if all(item.missing for item in self._items):
             return "The cost is unknown: nothing in the spec has a price"
-        total, bound = self._total.monthly, "At least " if self._total.missing else ""
+        total = self._total.monthly
+        bound = "At least " if self._total.missing else ""
         return f"{bound}{total.mid:,.0f} USD per month (90 % interval: {total.low:,.0f} to {total.high:,.0f})"
 
     @property

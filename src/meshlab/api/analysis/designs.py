@@ -94,7 +94,8 @@ class Comparison(Result):
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per design. ``downtime_min_per_year`` sums the services that the choices affect."""
-        found, rows = self.exploration, []
+        found = self.exploration
+        rows = []
         requests = list(found.today.measures.latency)
         for one in found.designs:
             m = one.measures
@@ -148,7 +149,8 @@ class WorkerSizing(Table):
     def __init__(self, cluster: Topology, horizon: float, day: date) -> None:
         with Bar("Sizing the workers") as bar:
             self._sizing = found = size_workers(cluster, horizon=horizon, day=day, progress=bar.at)
-        self.status, self.date = found.headroom.status, found.headroom.date
+        self.status = found.headroom.status
+        self.date = found.headroom.date
         self.fixed = found.fix.apply(cluster) if found.fix else None
         rows = [(one.description, one.monthly, one.cores, one.memory / 2**30) for one in found.options]
         columns = {

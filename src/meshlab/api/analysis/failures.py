@@ -75,7 +75,8 @@ class SteadyState(Result):
     """
 
     def __init__(self, topology: Topology, down: Sequence[str], observed: Observed | None = None) -> None:
-        self._topology, self._observed = topology, observed
+        self._topology = topology
+        self._observed = observed
         self.down = tuple(dict.fromkeys((*down, *topology.not_ready, *(observed.down if observed else ()))))
         self.stopped = _stopped(topology, observed.members_down if observed else ())
         states = standing_with_stopped(topology, self.down, self.stopped)
@@ -239,7 +240,9 @@ class Simulation(Result):
             raise InputError.single(
                 "parameters", "expected Parameters or the path of a CSV or calibration file"
             )
-        self._topology, self._observed, self._parameters = topology, observed, parameters
+        self._topology = topology
+        self._observed = observed
+        self._parameters = parameters
         self.coverage = scope_of(topology)
         self.scenario = self._from_now(scenario)
         with Bar("Simulating") as bar:

@@ -77,7 +77,8 @@ def drill(
     """
     if target is None or target.real:
         raise MeshlabError("a drill runs only on the embedded cluster: use cluster.emulate().drill()")
-    total, before = seconds("duration", duration), seconds("baseline", baseline)
+    total = seconds("duration", duration)
+    before = seconds("baseline", baseline)
     if before >= total:
         message = f"must be shorter than duration ({total:g} s), got {before:g} s"
         raise InputError.single("baseline", message)

@@ -16,8 +16,11 @@ if TYPE_CHECKING:
     from meshlab.incident.report.counterfactuals import Counterfactual
     from meshlab.incident.report.from_logs.impact import Impact
 
-TIME, TEXT, NUMBER = "datetime64[us, UTC]", "string", "float64"
-UNKNOWN, NO_FAULT = "unknown", "no-fault"
+TIME = "datetime64[us, UTC]"
+TEXT = "string"
+NUMBER = "float64"
+UNKNOWN = "unknown"
+NO_FAULT = "no-fault"
 _SPAN = {"start": TIME, "end": TIME, "duration_s": NUMBER}
 _PREDICTED = dict.fromkeys(("predicted_p05_s", "predicted_p50_s", "predicted_p95_s"), NUMBER)
 

@@ -163,7 +163,10 @@ class Incident(Result):
 
     def __init__(self, stored: record.Incident, summary: Mapping[str, Any], scratch: Path, seed: int) -> None:
         assert stored.folder is not None
-        self._stored, self._summary, self._folder, self._seed = stored, summary, stored.folder, seed
+        self._stored = stored
+        self._summary = summary
+        self._folder = stored.folder
+        self._seed = seed
         self._scratch = scratch
         self._parent: Incident | None = None
         self._simulations: dict[int | None, Simulated | NotSimulated] = {}
@@ -201,7 +204,8 @@ class Incident(Result):
     @property
     def notes(self) -> Sequence[str]:
         """What was read, what is missing, and the limits of the conclusion."""
-        recording, summary = self._post_mortem if self.recorded else None, self._summary
+        recording = self._post_mortem if self.recorded else None
+        summary = self._summary
         return (coverage(summary), *caveats(self._stored, summary, recording, parsed=self._anything_parsed))
 
     def state(self) -> pd.DataFrame:
@@ -375,10 +379,8 @@ class Incident(Result):
             return Table(
                 "Observed and predicted downtime", frames.recorded_outages(result.replay.outages), notes
             )
-        logged, resolved = (
-            impacts(episode_of(self._stored, self._summary)),
-            selected(self._summary).get("resolved"),
-        )
+        logged = impacts(episode_of(self._stored, self._summary))
+        resolved = selected(self._summary).get("resolved")
         note = "Logs give a lower bound on downtime. A missing service or value means unknown, not zero."
         frame = frames.logged_outages(logged, self._simulation.to_dict(), bool(resolved))
         return Table("Downtime shown by the logs", frame, [note, *self._simulation.notes])
@@ -421,7 +423,8 @@ class Incident(Result):
 
         if self.recorded:
             return plotted(self._replay_panel().lanes(ax), ax)
-        findings, number = numbered(self._summary), numbers(self._summary)
+        findings = numbered(self._summary)
+        number = numbers(self._summary)
         best = [number[index] for cause in self._ranking["causes"][:1] for index in cause.get("findings", ())]
         starts, ends = zip(asked_within(self._stored), period(self._summary, 300.0), strict=True)
         within = max(starts), min(ends)
@@ -486,7 +489,8 @@ class Incident(Result):
 
         file = output_file(path, ".html")
         with Bar("Writing the replay"):
-            panel, notes = self._replay_panel(), () if self.recorded else self._simulation.notes
+            panel = self._replay_panel()
+            notes = () if self.recorded else self._simulation.notes
             return write(file, incident_page(panel, "What happened?", " ".join([self.title, *notes])))
 
     @cached_property

@@ -102,7 +102,10 @@ class LogTable:
         self, rows: pd.DataFrame, contains: str, progress: Callable[[int, int], None]
     ) -> pd.DataFrame:
         records = said_at(self._folder, rows.index[~rows.index.isin(list(self._unparsed))].to_numpy())
-        needle, kept, messages, texts = contains.lower(), [], [], []
+        needle = contains.lower()
+        kept = []
+        messages = []
+        texts = []
         with closing(records):
             for number, position in enumerate(rows.index):
                 progress(number, len(rows))
@@ -110,7 +113,8 @@ class LogTable:
                     message = text = self._unparsed[position]
                 else:
                     record = next(records)
-                    message, text = record["text"], record["raw"].rstrip("\r\n")
+                    message = record["text"]
+                    text = record["raw"].rstrip("\r\n")
                 if not needle or needle in text.lower() or needle in message.lower():
                     kept.append(number)
                     messages.append(message or text)
@@ -145,7 +149,8 @@ def _origin(file: str, parsed: pd.DataFrame) -> dict[str, str]:
 def _unparsed(folder: Path, summary: Mapping[str, Any]) -> Iterator[tuple[str, int, str]]:
     """Yield the file, number and text of every line that no parser recognised."""
     for file in summary["files"]:
-        name, count = file["path"], file["not_understood"]
+        name = file["path"]
+        count = file["not_understood"]
         if not count:
             continue
         numbers = set(summary["not_understood"].get(name, ()))

@@ -78,7 +78,8 @@ def talosconfig(value: object) -> Any:
         raise wrong_type("talos", value, "the path of a talosconfig, or (path, context)")
     if "\n" in str(file) or len(str(file)) > 1024:
         raise BindError("bind(talos=...) takes the path of a talosconfig, not its content")
-    path, hint = Path(file).expanduser(), "talos= takes the file that talosctl uses, usually ~/.talos/config"
+    path = Path(file).expanduser()
+    hint = "talos= takes the file that talosctl uses, usually ~/.talos/config"
     text = Secret(read_text(path, hint=hint), name="talosconfig")
     try:
         return Talosconfig.from_yaml(text, context)

@@ -89,7 +89,8 @@ def drift(
 
 
 def _machine(inventory: Inventory, machine: Machine) -> Iterator[Comparison]:
-    name, versions = machine.name, inventory.topology.versions
+    name = machine.name
+    versions = inventory.topology.versions
     if name in inventory.regions:
         instances = inventory.instances(machine)
         if instances is None or len(instances) != 1:

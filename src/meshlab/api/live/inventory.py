@@ -111,7 +111,8 @@ class Inventory:
 
         Private addresses repeat across VPCs, so several candidates are narrowed by provider ID and tags.
         """
-        region, own = self.regions[machine.name], addresses(machine)
+        region = self.regions[machine.name]
+        own = addresses(machine)
         if not self.snapshot.covers("EC2Instance", region) or not own:
             return None
         cluster = self.topology.name

@@ -48,7 +48,9 @@ def machine_state(inventory: Inventory, machine: Machine) -> Reading:
     """
     readings = machine_readings(inventory, machine)
     known = {system: one.state for system, one in readings.items() if one.state != UNKNOWN}
-    ec2, talos, node = known.get("aws"), known.get("talos"), known.get("kubernetes")
+    ec2 = known.get("aws")
+    talos = known.get("talos")
+    node = known.get("kubernetes")
     if talos and talos != "unreachable":
         state = "down" if talos in SERVING and node == "down" else talos
     elif ec2 and ec2 != "up":

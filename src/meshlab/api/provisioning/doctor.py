@@ -56,7 +56,8 @@ class DoctorReport(Result):
         from meshlab.views.tables import Sheet
 
         frame = self.to_frame()
-        passed, rest = frame[frame["status"] == "pass"], frame[frame["status"] != "pass"]
+        passed = frame[frame["status"] == "pass"]
+        rest = frame[frame["status"] != "pass"]
         html = f"<p><strong>{escape(self.title)}</strong></p>"
         if len(rest):
             html += Sheet(rest.assign(status=rest["status"].map(_LABELS)))._repr_html_()

@@ -372,7 +372,8 @@ class ClusterPlan(Result):
         The columns are phase, title, action, guard (the quorum guard's verdict at planning time), irreversible,
         duration_p50_s and duration_p95_s (estimates), and cost_usd_per_month (the change; NaN if the price is unknown).
         """
-        phase, changes = phases(self.plan, self.topology), {step.id for step in self.plan.changes}
+        phase = phases(self.plan, self.topology)
+        changes = {step.id for step in self.plan.changes}
         rows = []
         for step in self.plan:
             cost = math.nan if step.cost.missing else step.cost.monthly
@@ -445,7 +446,8 @@ class ClusterPlan(Result):
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
         frame = frame.assign(steps=1, changes=frame.index.isin([step.id for step in self.plan.changes]))
-        cost, groups = "cost_usd_per_month", frame.groupby("phase", sort=False)
+        cost = "cost_usd_per_month"
+        groups = frame.groupby("phase", sort=False)
         totals = groups[["steps", "changes", cost]].sum()
         totals[cost] = totals[cost].where(groups[cost].count() == totals["steps"])  # unknown is not zero
         return totals

@@ -193,8 +193,10 @@ class Run(Result):
         ``started_s`` counts from the run's first event. The state is ``waiting``, ``working``, ``done``, ``passed``
         (a check), ``adopted`` (already in place), ``failed``, ``refused`` or ``needs-you``.
         """
-        plan, records = self._attached.plan, self._attached.records()
-        phase, states = phases(plan, self._attached.topology), stands(plan, records)
+        plan = self._attached.plan
+        records = self._attached.records()
+        phase = phases(plan, self._attached.topology)
+        states = stands(plan, records)
         rows = []
         for step in plan:
             own = [record for record in records if record.step == step.id]
@@ -202,7 +204,8 @@ class Run(Result):
             duration = next((r.time - own[0].time for r in own if r.kind in SETTLED), math.nan)
             attempts = sum(record.kind is Kind.INTENT for record in own)
             detail = own[-1].text if own and own[-1].kind not in (Kind.INTENT, Kind.ADOPTED) else ""
-            detail, state = detail.removeprefix(f"{step.title}: "), status_label(step, states[step.id])
+            detail = detail.removeprefix(f"{step.title}: ")
+            state = status_label(step, states[step.id])
             rows.append((step.id, phase[step.id], step.title, state, attempts, started, duration, detail))
         text = dict.fromkeys(("step", "phase", "title", "state"), str)
         return frame_of(

@@ -104,7 +104,8 @@ def counted(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) ->
             alike[(*law, crews.rank(name), crews.place(name), *sorted(where[i + 2]))].append(name)
     found = []
     for members in alike.values():
-        part, name = parts[members[0]], members[0]
+        part = parts[members[0]]
+        name = members[0]
         repair = phases(part.repair)
         if crews.inspection and crews.order is not Order.SEARCH:
             repair = repair.after(crews.inspection)

@@ -92,7 +92,8 @@ def _sweeping(chain: Chain) -> Solver:
     """Solves state by state, the ones near "all well" first; quick where crews are not overloaded."""
     from meshlab.availability.crews.kernels.sweeps import sweep
 
-    rates, exits = chain.rates, chain.exits
+    rates = chain.rates
+    exits = chain.exits
 
     def solve(values: Columns, settled: float) -> Columns | None:
         found = np.zeros_like(values)
@@ -130,12 +131,16 @@ def _eliminating(chain: Chain) -> tuple[int, Solver]:
 
 def _frequented(chain: Chain) -> int:
     """Gives the state in which a walk from "all well" spends most time; any that is not rare would do."""
-    starts, targets = chain.rates.indptr.tolist(), chain.rates.indices.tolist()
-    ends, exits = np.cumsum(chain.rates.data), chain.exits.tolist()
-    spent, state = np.zeros(chain.states), 0
+    starts = chain.rates.indptr.tolist()
+    targets = chain.rates.indices.tolist()
+    ends = np.cumsum(chain.rates.data)
+    exits = chain.exits.tolist()
+    spent = np.zeros(chain.states)
+    state = 0
     for draw in np.random.default_rng(0).random(_JUMPS).tolist():
         spent[state] += 1 / exits[state]
-        begin, end = starts[state], starts[state + 1]
+        begin = starts[state]
+        end = starts[state + 1]
         before = ends[begin - 1] if begin else 0.0
         state = targets[
             min(begin + int(np.searchsorted(ends[begin:end], before + draw * exits[state])), end - 1)

@@ -66,11 +66,14 @@ def phases(repair: Distribution) -> Phases:
     if repair.kind == "exponential":
         return Phases((1.0,), (1 / mean,), ((),))
     for k in range(1, MOST_STAGES // 2 + 1):
-        one, two, three = 1 / k, second / (k * (k + 1)), third / (k * (k + 1) * (k + 2))
+        one = 1 / k
+        two = second / (k * (k + 1))
+        three = third / (k * (k + 1) * (k + 2))
         if two > one * one and three * one > two * two:
             total = (three - one * two) / (two - one * one)
             apart = math.sqrt(total * total - 4 * (total * one - two))
-            slow, fast = (total + apart) / 2, (total - apart) / 2
+            slow = (total + apart) / 2
+            fast = (total - apart) / 2
             p = (one - fast) / apart
             rates = (1 / (slow * mean),) * k + (1 / (fast * mean),) * k
             return Phases(
@@ -88,7 +91,9 @@ def _in_a_row(k: int, first: int = 0) -> tuple[tuple[tuple[int, float], ...], ..
 
 def moments(repair: Distribution) -> tuple[float, float]:
     """Gives the means of the square and of the cube, over the square and the cube of the mean."""
-    a, b, c = repair.a, repair.b, repair.c
+    a = repair.a
+    b = repair.b
+    c = repair.c
     match repair.kind:
         case "exponential":
             return 2.0, 6.0
@@ -97,7 +102,8 @@ def moments(repair: Distribution) -> tuple[float, float]:
         case "gamma":
             return 1 + 1 / b, (1 + 1 / b) * (1 + 2 / b)
         case "uniform":
-            second, third = (a * a + a * b + b * b) / 3, (a + b) * (a * a + b * b) / 4
+            second = (a * a + a * b + b * b) / 3
+            third = (a + b) * (a * a + b * b) / 4
         case "triangular":
             second = (a * a + b * b + c * c + a * b + a * c + b * c) / 6
             third = ((a + b + c) * (a * a + b * b + c * c) + a * b * c) / 10

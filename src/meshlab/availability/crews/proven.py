@@ -127,7 +127,8 @@ def way_back(kinds: tuple[Kind, ...], crews: Crews, down: int) -> float:
 def _unchanging(kinds: Counted, end: float | None) -> Solved:
     """Gives the answer where nothing can fail."""
     down = float(kinds.holds(np.zeros((1, 0), np.int64))[0])
-    always, never = Proven(down, down, down), Proven(0.0, 0.0, 0.0)
+    always = Proven(down, down, down)
+    never = Proven(0.0, 0.0, 0.0)
     return Solved(1, 0, True, always, never, None if end is None else (always, never, always))
 
 
@@ -161,7 +162,8 @@ class _Served:
         ones = np.ones(self.chain.states)
         values = np.stack([self.down.astype(float), self.breaks, ones, self.chain.leaving], axis=1)
         total, error = between_visits(self.chain, values)
-        least, most = np.maximum(total - error, 0.0), total + error
+        least = np.maximum(total - error, 0.0)
+        most = total + error
         beyond = most[3] * self.back if most[3] else 0.0
 
         def share(of: int, more: float) -> Proven:
@@ -178,7 +180,8 @@ class _Served:
             if progress:
                 progress(f"computing outage risk over the period: {done:.0%}")
 
-        chain, up = self.chain, ~self.down
+        chain = self.chain
+        up = ~self.down
         values = np.stack([self.down.astype(float), self.breaks, chain.leaving], axis=1)
         seconds, outages, left = within(chain.rates, chain.exits, values, end, told)
         chance = 1.0

@@ -73,7 +73,9 @@ class Shop:
     """Parts and crews as states. A state is a row: how many repairs are in each stage, then who waits."""
 
     def __init__(self, kinds: tuple[Kind, ...], crews: Crews, depth: int) -> None:
-        self.kinds, self.crews, self.depth = kinds, crews, depth
+        self.kinds = kinds
+        self.crews = crews
+        self.depth = depth
         self.first = np.concatenate([[0], np.cumsum([len(k.repair.rates) for k in kinds])]).astype(int)
         self.stages = int(self.first[-1])
         self.waiting: Waiting
@@ -117,7 +119,8 @@ class Shop:
 
     def _stages(self, rows: NDArray[np.uint16], k: int) -> list[Moves]:
         """Stages of a kind's repairs that end, by what follows."""
-        found, repair = [], self.kinds[k].repair
+        found = []
+        repair = self.kinds[k].repair
         for i, rate in enumerate(repair.rates):
             stage = self.first[k] + i
             for following, chance in repair.onward[i] or ((None, 1.0),):

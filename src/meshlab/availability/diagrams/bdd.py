@@ -164,7 +164,8 @@ class Store:
             return f
         last = f >> 1
         levels, lows, highs = (array[: last + 1] for array in self.nodes_arrays)
-        held, missed = np.empty((last + 1, 1)), np.empty((last + 1, 1))
+        held = np.empty((last + 1, 1))
+        missed = np.empty((last + 1, 1))
         probabilities(levels, lows, highs, q, held, missed)
         loss = np.zeros((last + 1, 2))
         losses(f, levels, lows, highs, q, held, missed, monotone, up, np.zeros((last + 1, 2)), loss)
@@ -195,7 +196,8 @@ class Store:
         """Gives one function as a diagram of its own."""
         from meshlab.availability.diagrams.bdd_kernels import compact
 
-        nodes, edge = self._nodes[: self.nodes].copy(), np.array([root], np.int64)
+        nodes = self._nodes[: self.nodes].copy()
+        edge = np.array([root], np.int64)
         kept = int(compact(edge, *_columns(nodes), np.zeros(self.nodes, np.int32)))
         levels, lows, highs = (column.copy() for column in _columns(nodes[:kept]))
         return Diagram(levels, lows, highs, int(edge[0]), self.variables)

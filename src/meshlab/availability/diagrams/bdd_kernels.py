@@ -17,8 +17,12 @@ from meshlab.simulate.kernels.compiling import compiled, inlined
 
 Array = NDArray[Any]
 Int = Any  # an integer: Python's where called from Python, 64 bits inside
-COUNT, LIMIT, STOP = 0, 1, 2
-GROW, STOPPED, FULL = -2, -3, -4
+COUNT = 0
+LIMIT = 1
+STOP = 2
+GROW = -2
+STOPPED = -3
+FULL = -4
 
 
 @inlined

@@ -148,7 +148,8 @@ class Split:
         top = self._small.top
         self.constant = top == TRUE if abs(top) == TRUE else None
         if self.constant is not None:
-            self.roots, self.negated = [], False
+            self.roots = []
+            self.negated = False
             return
         self._idle = _when_nothing_failed(self._small)
         self.roots = sorted(modules(self._small) | {abs(top)})
@@ -342,7 +343,8 @@ class watched:
         import threading
 
         self._done = threading.Event()
-        self._store, self._limits = store, limits
+        self._store = store
+        self._limits = limits
         ends = limits.deadline != float("inf") or limits.stop is not None
         self._needed = ends and store.variables > _SMALL
         self._thread = threading.Thread(target=self._watch, daemon=True)

@@ -99,10 +99,8 @@ class CutSets:
                 if node == 1:
                     continue
                 family = self.families[i]
-                other, variable = (
-                    int(family.without[node]),
-                    self.compiled.parts[i].variables[family.levels[node]],
-                )
+                other = int(family.without[node])
+                variable = self.compiled.parts[i].variables[family.levels[node]]
                 take = chance[variable] * best[i][family.having[node]]
                 rest = found
                 for j, n in open_:

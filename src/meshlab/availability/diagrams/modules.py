@@ -44,7 +44,8 @@ def modules(circuit: Circuit) -> frozenset[int]:
             low[node], high[node] = first[node], last[node]
             continue
         below = [abs(arg) for arg in circuit.gate(node).args]
-        lowest, highest = min(low[n] for n in below), max(high[n] for n in below)
+        lowest = min(low[n] for n in below)
+        highest = max(high[n] for n in below)
         if lowest > first[node] and highest < left[node]:
             found.add(node)
         low[node], high[node] = min(lowest, first[node]), max(highest, last[node])

@@ -85,14 +85,19 @@ def forced(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ...]:
         edges.append([node, *below])
     if not edges:
         return start
-    position, pins = np.array(begin, float), np.array([pin for edge in edges for pin in edge])
+    position = np.array(begin, float)
+    pins = np.array([pin for edge in edges for pin in edge])
     lengths = np.array([len(edge) for edge in edges])
     starts = np.cumsum(lengths) - lengths
     edge_of = np.repeat(np.arange(len(edges)), lengths)
     degree = np.bincount(pins, minlength=count)
     nodes = np.nonzero(degree)[0]
-    best, shortest = np.array(start), np.inf
-    at, pulls, places, before = position[pins], degree[nodes], np.arange(len(nodes)), b""
+    best = np.array(start)
+    shortest = np.inf
+    at = position[pins]
+    pulls = degree[nodes]
+    places = np.arange(len(nodes))
+    before = b""
     for _ in range(_ROUNDS):
         centre = np.add.reduceat(at, starts) / lengths
         wish = np.bincount(pins, weights=centre[edge_of], minlength=count)[nodes] / pulls
@@ -103,7 +108,8 @@ def forced(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ...]:
         at = position[pins]
         span = float((np.maximum.reduceat(at, starts) - np.minimum.reduceat(at, starts)).sum())
         if span < shortest:
-            best, shortest = order, span
+            best = order
+            shortest = span
     return tuple(node for node in best.tolist() if node < circuit.first_gate)
 
 
@@ -118,7 +124,8 @@ def _open_gates(circuit: Circuit, order: tuple[int, ...]) -> float:
     lows = [0] * circuit.first_gate
     for i, node in enumerate(order):
         lows[node] = i
-    highs, change = list(lows), [0] * (len(order) + 1)
+    highs = list(lows)
+    change = [0] * (len(order) + 1)
     for gate in circuit.gates:
         lows.append(min([lows[abs(arg)] for arg in gate.args]))
         highs.append(max([highs[abs(arg)] for arg in gate.args]))

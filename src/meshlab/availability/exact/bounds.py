@@ -55,7 +55,8 @@ def bounds(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> Bound
     for size, turn in _tries(limits.most_nodes):
         if turn >= modules.ways:
             continue
-        modules.size, modules.turn = size, turn
+        modules.size = size
+        modules.turn = turn
         try:
             lower, upper = assembled(circuit, limits, modules.pair)
         except Stopped:

@@ -109,7 +109,8 @@ class Formula:
         reached: list[int | None] = [None] * (k + 1)
         for i, literal in enumerate(literals):
             for j in range(min(k, i + 1), 0, -1):
-                before, now = reached[j - 1], reached[j]
+                before = reached[j - 1]
+                now = reached[j]
                 step = literal if j == 1 else self.both([literal, before]) if before is not None else None
                 if step is not None:
                     reached[j] = step if now is None else self.either([now, step])

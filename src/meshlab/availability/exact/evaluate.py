@@ -29,7 +29,8 @@ def probability(diagram: Diagram, q: NDArray[np.float64]) -> float:
     """Gives one diagram's probability; ``q[i, 0]`` is that of its variable i."""
     from meshlab.availability.diagrams.bdd_kernels import probabilities as sweep
 
-    held, missed = np.empty((diagram.nodes, 1)), np.empty((diagram.nodes, 1))
+    held = np.empty((diagram.nodes, 1))
+    missed = np.empty((diagram.nodes, 1))
     sweep(diagram.levels, diagram.lows, diagram.highs, q, held, missed)
     return float((missed if diagram.root & 1 else held)[diagram.root >> 1, 0])
 
@@ -41,7 +42,8 @@ def gradient(compiled: Compiled, q: NDArray[np.float64]) -> tuple[NDArray[np.flo
     """
     from meshlab.availability.diagrams.bdd_kernels import derivatives
 
-    tops, slopes = [], []
+    tops = []
+    slopes = []
     for block in _blocks(compiled, q):
         top, values, sweeps = _forward(compiled, block)
         slope = np.zeros_like(values)
@@ -77,7 +79,8 @@ def _forward(
     top = np.zeros(q.shape[1])
     for i, part in enumerate(compiled.parts):
         d = part.diagram
-        held, missed = np.empty((d.nodes, q.shape[1])), np.empty((d.nodes, q.shape[1]))
+        held = np.empty((d.nodes, q.shape[1]))
+        missed = np.empty((d.nodes, q.shape[1]))
         here = values[list(part.variables)] if part.variables else np.zeros((0, q.shape[1]))
         sweep(d.levels, d.lows, d.highs, here, held, missed)
         yes, no = (missed, held) if d.root & 1 else (held, missed)

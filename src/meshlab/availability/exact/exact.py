@@ -189,8 +189,11 @@ class _Solver:
     """Solves the services of one topology. Workloads with the same shape and rates are solved once."""
 
     def __init__(self, topology: Topology, top: int, seconds: float | None, samples: int, seed: int) -> None:
-        self._topology, self._top, self._seconds = topology, top, seconds
-        self._rates, self._draws = rates(topology), sampled(topology, samples, seed)
+        self._topology = topology
+        self._top = top
+        self._seconds = seconds
+        self._rates = rates(topology)
+        self._draws = sampled(topology, samples, seed)
         self._never = np.zeros(samples)
         self._down = steady(self._rates)
         self._applications = {workload.name for workload in topology.applications}

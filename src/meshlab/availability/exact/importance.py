@@ -79,7 +79,8 @@ def importances(compiled: Compiled, down: Mapping[str, float]) -> tuple[float, t
     """Gives the top's probability and the importance of every event, the most critical first."""
     q = np.array([down.get(name, 0.0) for name in compiled.events])
     tops, slopes = gradient(compiled, q[:, None])
-    total, birnbaum = float(tops[0]), slopes[:, 0]
+    total = float(tops[0])
+    birnbaum = slopes[:, 0]
     without = _without(compiled, q, total, birnbaum)
     blame = shapley(compiled, q)
     found = []

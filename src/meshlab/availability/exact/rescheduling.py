@@ -37,7 +37,9 @@ class Rescheduling:
     """Builds the conditions for one topology. `domains` lists what each machine fails with, itself included."""
 
     def __init__(self, given: Conditions[Formula], domains: dict[str, tuple[str, ...]]) -> None:
-        self._given, self._topology, self._domains = given, given.topology, domains
+        self._given = given
+        self._topology = given.topology
+        self._domains = domains
         self._failover = Failover(given.topology)
         self._state = self._failover.initial.scheduler()
         self._control_plane = control_plane_available(given)
@@ -99,7 +101,8 @@ class Rescheduling:
     def _competing(self, failure: Failure) -> float | None:
         """Return at most how many nodes a failure removes or fills; None if it stops the control plane anyway."""
         if failure not in self._competition:
-            lost, state = self._machines(failure), self._state
+            lost = self._machines(failure)
+            state = self._state
             nodes = sum(1 + len(state.pods[state.cluster.node_index[name]]) for name in lost)
             works = self._critical.isdisjoint(failure) or holds(
                 self._control_plane, dict.fromkeys(failure, False)
@@ -124,10 +127,12 @@ class Rescheduling:
 
         The second value counts all nodes with room. It is 0 if a pod on one node can rule out another node.
         """
-        state, cluster = self._state, self._state.cluster
+        state = self._state
+        cluster = self._state.cluster
         w = cluster.workload_index[workload.name]
         bound = {(w, replica): node for replica, node in enumerate(state.where[w]) if node >= 0}
-        pods, own = list(bound), sorted(set(bound.values()))
+        pods = list(bound)
+        own = sorted(set(bound.values()))
         for pod in pods:
             state.remove(pod)
         feasible = state.feasible(pods[0])

@@ -72,7 +72,8 @@ class Shapes:
             The order of appearance does not suit this shape.
         """
         if self._store is None or self._store.nodes > _REUSE_BELOW:
-            self._store, self._edges = Store(len(self._rank) * len(self._suffixes), _MAX_NODES), {}
+            self._store = Store(len(self._rank) * len(self._suffixes), _MAX_NODES)
+            self._edges = {}
         diagram = self._store.diagram(self._edge(self._store, shape) ^ 1)
         names = tuple(sorted(events(shape), key=self._level))
         levels = np.searchsorted([*map(self._level, names)], diagram.levels).astype(np.int32)
@@ -88,7 +89,8 @@ class Shapes:
             if isinstance(node, Works):
                 edge = store.variable(self._level(node.name)) ^ 1
             else:
-                k, parts = required(node), [self._edge(store, part) for part in reversed(node.parts)]
+                k = required(node)
+                parts = [self._edge(store, part) for part in reversed(node.parts)]
                 if not parts:
                     edge = FALSE_EDGE if k else TRUE_EDGE
                 elif k == 1:

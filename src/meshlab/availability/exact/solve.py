@@ -82,7 +82,8 @@ def solve(
     second.
     """
     start = time.monotonic()
-    down, circuit = tree.events, tree.circuit()
+    down = tree.events
+    circuit = tree.circuit()
     limits = Limits(most_nodes, start + _FOR_EXACT * timeout, None, progress)
     try:
         diagrams = compiled(circuit, limits)
@@ -116,7 +117,8 @@ def solve(
 
 def _too_large(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> ModelAnswer:
     """Gives bounds, or the probability where a model counter is done first."""
-    enough, over = threading.Event(), threading.Event()
+    enough = threading.Event()
+    over = threading.Event()
 
     def done(future: Future[float]) -> None:
         if not future.exception():

@@ -12,7 +12,8 @@ from meshlab.availability.trees.formula import AllOf, AnyOf, Formula, Works, at_
 from meshlab.model import Topology
 from meshlab.model.serving import dependencies
 
-_ALWAYS, _NEVER = AllOf(()), AnyOf(())
+_ALWAYS = AllOf(())
+_NEVER = AnyOf(())
 
 
 def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | None]:

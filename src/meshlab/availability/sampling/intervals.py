@@ -17,10 +17,12 @@ def wilson(count: int, worlds: int, z: float = Z95) -> tuple[float, float]:
     ----------
     Wilson, Probable inference, JASA 22, 1927.
     """
-    p, zz = count / worlds, z * z / worlds
+    p = count / worlds
+    zz = z * z / worlds
     middle = (p + zz / 2) / (1 + zz)
     half = z / (1 + zz) * math.sqrt(p * (1 - p) / worlds + zz / (4 * worlds))
-    low, high = max(0.0, middle - half), min(1.0, middle + half)
+    low = max(0.0, middle - half)
+    high = min(1.0, middle + half)
     return (0.0 if count == 0 else low), (1.0 if count == worlds else high)
 
 

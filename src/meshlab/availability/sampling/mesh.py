@@ -117,7 +117,8 @@ def mesh_of(topology: Topology, needs: tuple[Need, ...], *, tunnel_down: float) 
 
     known = steady(rates(topology))
     down: dict[str, float] = {}
-    machines, links = {}, {}
+    machines = {}
+    links = {}
     for m in topology.machines:
         machines[m.name] = events(machine(topology, m.name))
     for a, b in combinations(machines, 2):
@@ -193,7 +194,8 @@ def _joined(lists: Sequence[Sequence[int]]) -> tuple[NDArray[np.int64], NDArray[
 
 def _shortest_ways(neighbours: list[list[tuple[int, int]]], root: int) -> list[tuple[int, int, int]]:
     """Each other machine, the nearest first, with the one before it and their link; -1 for both where no way leads."""
-    found, waiting = {root: (-1, -1)}, deque([root])
+    found = {root: (-1, -1)}
+    waiting = deque([root])
     while waiting:
         before = waiting.popleft()
         for m, link in neighbours[before]:
@@ -218,7 +220,8 @@ class MeshTask:
 
         a = self.arrays
         worlds = CHUNK if self.worlds is None else max(0, min(CHUNK, self.worlds - number * CHUNK))
-        causes, machines = len(a.causes), a.machine_causes[1].size - 1
+        causes = len(a.causes)
+        machines = a.machine_causes[1].size - 1
         digits = int(np.diff(a.members[1]).max()).bit_length()
         lost, up, reached, planes, room = (
             np.zeros((rows, TILE), np.uint64) for rows in (causes, machines, machines, digits, 3)

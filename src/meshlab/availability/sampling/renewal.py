@@ -81,7 +81,10 @@ class Renewal:
         """Gives a chunk's sums of shares of time down, their squares, outages, histories with any; the largest."""
         from meshlab.availability.sampling.kernels.renewal import play
 
-        p, count, sums, crews = self.program, len(self.program.events), np.zeros(5), self.crews
+        p = self.program
+        count = len(self.program.events)
+        sums = np.zeros(5)
+        crews = self.crews
         value = np.zeros(2 + count + p.ops.size, np.uint8)
         value[1] = 1
         play(
@@ -158,8 +161,10 @@ def sample_mission(
     task = _task(circuit, parts, crews, begin, end, seed)
     slowest = max((parts[name].repair.mean for name in compress(task.program.events, task.fails)), default=0)
     largest = min(1.0, slowest / (end - begin))  # such an outage may be there before it is met
-    sums, histories = np.zeros(4), 0
-    share, interval = 0.0, (0.0, 1.0)
+    sums = np.zeros(4)
+    histories = 0
+    share = 0.0
+    interval = (0.0, 1.0)
     with closing(chunks(task, workers, scheduler)) as results:
         for one in results:
             sums += one[:4]
@@ -184,7 +189,9 @@ def _task(
 ) -> Renewal:
     program = Program.of(circuit, {})
     found = [parts.get(name) for name in program.events]
-    fails, kinds, repairs = np.zeros(len(found)), np.zeros(len(found), np.int64), np.zeros((len(found), 2))
+    fails = np.zeros(len(found))
+    kinds = np.zeros(len(found), np.int64)
+    repairs = np.zeros((len(found), 2))
     for i, (name, one) in enumerate(zip(program.events, found, strict=True)):
         if one is None or one.rate <= 0 or one.repair.mean <= 0:
             continue

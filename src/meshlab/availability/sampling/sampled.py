@@ -131,7 +131,8 @@ def counted(
     last = samples if samples is not None else _MOST
     with closing(chunks(task, how.workers, how.scheduler)) as results:
         for more, of in results:
-            failed, worlds = failed + more, worlds + of
+            failed = failed + more
+            worlds = worlds + of
             interval = wilson(failed, worlds)
             if how.progress:
                 how.progress(worlds, failed / worlds, interval)

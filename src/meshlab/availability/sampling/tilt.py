@@ -35,7 +35,8 @@ def suited(program: Program, seed: int) -> Weighted | None:
     ----------
     Rubinstein and Kroese, The cross-entropy method, 2004.
     """
-    q, count = program.q, len(program.events)
+    q = program.q
+    count = len(program.events)
     wide: list[NDArray[np.float64]] = []
     found: dict[bytes, float] = {}
     lost = 1.0
@@ -67,7 +68,8 @@ def _search(
     """
     from meshlab.availability.sampling.kernels.worlds import reduced
 
-    count, failures = len(program.events), 0
+    count = len(program.events)
+    failures = 0
     label = f"search-{which}"
     noise = np.random.Generator(np.random.Philox(key=streams(seed, label, 0, ["order"])[0]))
     with np.errstate(divide="ignore"):
@@ -97,7 +99,8 @@ def _kept(found: dict[bytes, float], count: int) -> tuple[CutSets, NDArray[np.fl
     keys = sorted(found, key=lambda key: (-found[key], key))
     logs = np.array([found[key] for key in keys])
     members = [_members(key, count) for key in keys]
-    weights, shares = np.exp(logs - logs[0]), np.zeros(count)
+    weights = np.exp(logs - logs[0])
+    shares = np.zeros(count)
     for weight, one in zip(weights / weights.sum(), members, strict=True):
         shares[one] += weight
     members = members[:_KEPT]

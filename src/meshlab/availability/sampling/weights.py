@@ -121,13 +121,16 @@ class Weighted:
     def _chunk(self, number: int, shares: NDArray[np.float64]) -> Weighed:
         from meshlab.availability.sampling.kernels.worlds import weighted
 
-        p, cuts, ways = self.program, self.cuts, len(self.tilts) + 1
+        p = self.program
+        cuts = self.cuts
+        ways = len(self.tilts) + 1
         names = [f"{self.label}/{j}" for j in range(ways)]
         own = np.stack([streams(self.seed, name, number, p.events) for name in names])
         drawn = np.concatenate([self.tilts, p.q[None, :]])
         wide = np.linspace(_STRUCK + _CLOSE, TILE, len(self.tilts)).round().astype(np.int64)
         bounds = np.concatenate([[_STRUCK], wide])
-        sums, totals = np.zeros(4 + len(self.tilts)), np.zeros(ways)
+        sums = np.zeros(4 + len(self.tilts))
+        totals = np.zeros(ways)
         weighted(
             *p.gates,
             own,
@@ -161,5 +164,6 @@ def _logarithms(
         kept = np.log1p(-tilts) - np.log1p(-q)
         lost = np.log(tilts) - np.log(q)
     fixed = (q <= 0) | (q >= 1)
-    kept, lost = np.where(fixed, 0.0, kept), np.where(fixed, 0.0, lost)
+    kept = np.where(fixed, 0.0, kept)
+    lost = np.where(fixed, 0.0, lost)
     return kept.sum(axis=1), np.ascontiguousarray((lost - kept).T)

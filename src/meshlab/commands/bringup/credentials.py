@@ -48,7 +48,9 @@ def credentials(
     if where.real:
         _insist(f"credentials {topology.name}", approve, "these files grant admin access to a real cluster")
     texts = {}
-    kubeconfig, talosconfig, reply = box.get(KUBECONFIG), box.get(TALOSCONFIG), box.get(INIT_REPLY)
+    kubeconfig = box.get(KUBECONFIG)
+    talosconfig = box.get(TALOSCONFIG)
+    reply = box.get(INIT_REPLY)
     if kubeconfig is not None:
         texts["kubeconfig"] = _addressed(kubeconfig, where, topology.name, topology.control_plane[0].address)
     if talosconfig is not None:
@@ -192,7 +194,8 @@ def _addressed(kubeconfig: Secret[bytes], target: Target, cluster: str, machine:
     document = yaml_text.load(kubeconfig.reveal_text())
     if any("token" in entry["user"] for entry in document.get("users", ())):  # only Omni's have one
         return kubeconfig.reveal_text()
-    address, public = target.dial(machine), target.way_to(machine).by == "public"
+    address = target.dial(machine)
+    public = target.way_to(machine).by == "public"
     if public:
         ways = Ways(target, cluster)
         try:

@@ -74,7 +74,8 @@ def _extended(found: Drift, comparisons: Iterable[Comparison]) -> Drift:
     """Add the comparisons that differ or could not be made."""
     from meshlab.provision.bringup import Difference
 
-    differences, unseen = list(found.differences), list(found.unseen)
+    differences = list(found.differences)
+    unseen = list(found.unseen)
     for one in comparisons:
         if one.actual is None:
             unseen.append(Difference(one.component, one.field, "unreachable", "not observed"))

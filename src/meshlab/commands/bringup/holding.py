@@ -46,7 +46,9 @@ def hold(
     if end:
         with working(f"stopping run {runs[-1]}"):
             attach(where, topology.name, runs[-1]).end()
-    alive, paused, billing = runner_alive(workspace), False, None
+    alive = runner_alive(workspace)
+    paused = False
+    billing = None
     with suppress(InputError):  # pausing must work even if the stored plan is unreadable
         now = attach(where, topology.name, runs[-1]).standing()
         paused, billing = now.paused, now.billing

@@ -41,7 +41,8 @@ def _pods(state: Path | None) -> list[str]:
 
 def _by_the_active(do: Callable[[VaultClient], None], state: Path | None) -> str:
     """Does something as root in the pod of Vault that is active; gives its name."""
-    spec, target = status(state)["spec"], Target.embedded(state or select())
+    spec = status(state)["spec"]
+    target = Target.embedded(state or select())
     box = Strongbox.of(Workspace.locate(target, spec))
     token = InitKeys.parse(box.need(INIT_REPLY)).root_token
     with closing(Connections(target, spec, box)) as live:

@@ -64,11 +64,14 @@ def status(
     now = standing(where, topology.name)
     with working(f"querying the machines of {topology.name}"):
         assessment = Assessment(topology, _target_state(topology, where))
-        up, alarms = _machine_states(assessment), _alarms(assessment)
-        chains, other = _chains(topology, where), others.at_work(topology, where)
+        up = _machine_states(assessment)
+        alarms = _alarms(assessment)
+        chains = _chains(topology, where)
+        other = others.at_work(topology, where)
         troubles = _troubles(topology, where) if up else {}
     rooted = authorities(topology, where)
-    certificate, ours = vault_certificate(topology, where), access(topology, where)
+    certificate = vault_certificate(topology, where)
+    ours = access(topology, where)
     lines = [
         now.sentence() if now else f"no run of {topology.name} on {where.name} is recorded on this computer"
     ]
@@ -99,7 +102,8 @@ def status(
     lines += told(troubles, lambda asked: asked.command(str(spec), target))
     lines += [f"{pod}: {node.told()}" for pod, node in chains.items()]
     if certificate:
-        ends, renewed = certificate["ends"], certificate["renewed_from"]
+        ends = certificate["ends"]
+        renewed = certificate["renewed_from"]
         lines.append(f"Vault's certificate expires on {ends}; `apply` renews it from {renewed}")
     if ours and ours["renewed_from"] <= f"{datetime.now(UTC):%Y-%m-%d}":
         words = Asked().command(str(spec), target)

@@ -41,7 +41,8 @@ def cost(
     from meshlab.planning.inputs import with_inputs
     from meshlab.planning.provenance import describe
 
-    topology, session = with_inputs(topology_of(spec), prices=prices, growth=growth), None
+    topology = with_inputs(topology_of(spec), prices=prices, growth=growth)
+    session = None
     if live:
         from meshlab.live.aws.prices import PRICING_REGION
         from meshlab.live.aws.session import AwsSession

@@ -87,7 +87,8 @@ def told_crews(exact: dict[str, ServiceAvailability], found: dict[str, Repaired]
     """Gives the table of services with so many crews, beside as many as are needed."""
     rows = []
     for name, one in found.items():
-        steady, mission = one.unavailability, one.mission
+        steady = one.unavailability
+        mission = one.mission
         rows.append(
             [
                 name,
@@ -102,7 +103,8 @@ def told_crews(exact: dict[str, ServiceAvailability], found: dict[str, Repaired]
             ]
         )
     first = next(iter(found.values()))
-    crews, mission = first.crews, first.mission
+    crews = first.crews
+    mission = first.mission
     title = f"repair crews: {crews.count}, order: {crews.order.value}; each service is modelled separately"
     over = [f"unavailability over {mission.seconds / 86400:g} days", "chance of an outage"] if mission else []
     return table(title, ["service", "unavailability", "with unlimited crews", *over, "method"], rows)

@@ -75,8 +75,11 @@ def capacity(
     if plot and plot.suffix.lower() not in (".png", ".svg", ".pdf"):
         raise InputError.single(plot, "unknown image format", "use .png, .svg or .pdf")
     ready(plot)
-    topology, day, seconds = topology_of(spec), day_of("--on", on), ahead(horizon)
-    past, start = span("--history", history, "for example 90d"), time.perf_counter()
+    topology = topology_of(spec)
+    day = day_of("--on", on)
+    seconds = ahead(horizon)
+    past = span("--history", history, "for example 90d")
+    start = time.perf_counter()
     topology = with_inputs(topology, growth=growth, requirements=requirements)
     client = server(prometheus, headers)
     if usage or client or selector:
@@ -110,7 +113,8 @@ def _lines(found: Document, horizon: str, verbose: bool) -> Iterator[str]:
         if len(rows) > MAX_ROWS and not verbose:
             yield f"{len(rows) - MAX_ROWS} more rows: --verbose shows them"
 
-    headline, cutoff = found["headroom"]["summary"], max(MOST_YEARS * DAYS, found["horizon_s"] / 86_400)
+    headline = found["headroom"]["summary"]
+    cutoff = max(MOST_YEARS * DAYS, found["horizon_s"] / 86_400)
     resources = sorted(found["resources"], key=lambda r: (_days(r)[1], r["subject"], r["resource"]))
     soon = [r for r in resources if verbose or _days(r)[0] <= cutoff]
     yield headline

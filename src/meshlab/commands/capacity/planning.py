@@ -52,7 +52,8 @@ def latency(
     from meshlab.planning.assumed import assumed
     from meshlab.planning.latency import choices, request_latencies, stretched, tunnel_cost
 
-    spec_says, load = topology_of(spec), finite("--load", load)
+    spec_says = topology_of(spec)
+    load = finite("--load", load)
     for note in assumed(spec_says, "the latency", "latency"):
         say(note)
     far = {
@@ -112,7 +113,8 @@ def _timers_of(topology: Topology, group: RaftGroup, tried: tuple[Choice, ...]) 
 
 
 def _timers_told(one: dict[str, Any]) -> str:
-    now, better = one["now"], one["advised"]
+    now = one["now"]
+    better = one["advised"]
     pair = f"{_time(now['heartbeat'])} / {_time(now['election'])}"
     text = (
         f"{one['group']} heartbeat / election timeout: {pair}; an election starts {_time(now['failover'])}"

@@ -67,8 +67,10 @@ def report(
 
     check_output(output)
     ready(output)
-    topology, seconds = topology_of(spec), search.ahead(horizon)
-    growth, load = finite("--growth", growth), finite("--load", load)
+    topology = topology_of(spec)
+    seconds = search.ahead(horizon)
+    growth = finite("--growth", growth)
+    load = finite("--load", load)
     _need_a_search(
         vary, {"--budget": budget, "--min-availability": least, "--max-latency": most, "--service": service}
     )

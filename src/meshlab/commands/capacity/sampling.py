@@ -62,7 +62,8 @@ def sampled(topology: Topology, services: list[str], asked: Asked) -> dict[str, 
     from meshlab.availability.trees.formula import failure
     from meshlab.availability.trees.rates import rates, steady
 
-    formulas, down = structure(topology, only=services), steady(rates(topology))
+    formulas = structure(topology, only=services)
+    down = steady(rates(topology))
     found = {}
     for name in services:
         with _progress(name, " samples") as told:

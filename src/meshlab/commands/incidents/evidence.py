@@ -80,7 +80,8 @@ def triage(
     from meshlab.incident.pipeline import gathered_in
 
     options = _options(spec, given, zone, year, since, until, rules)
-    time, first = selection_time(at, episode), Path(paths[0])
+    time = selection_time(at, episode)
+    first = Path(paths[0])
     summary = gathered_in(first) if len(paths) == 1 and first.is_dir() and not options else None
     if summary is None:
         with temporary_folder() as made, _progress() as progress:

@@ -20,8 +20,11 @@ if TYPE_CHECKING:
 Known = Mapping[str, Any]
 
 OWN_WAY = "the cluster is down or this host's connection is: check from another location before you act"
-HOME, REST_OF_LINE, REST = "\x1b[H", "\x1b[K", "\x1b[J"
-LEAST_HAPPENED, MOST_SILENT = 4, 6
+HOME = "\x1b[H"
+REST_OF_LINE = "\x1b[K"
+REST = "\x1b[J"
+LEAST_HAPPENED = 4
+MOST_SILENT = 6
 EVERY_S = 1.0
 
 
@@ -29,7 +32,8 @@ class Ongoing:
     """Shows how a watched incident stands; called by the watch, as `Progress` is."""
 
     def __init__(self, folder: Path, *, as_json: bool) -> None:
-        self._folder, self._as_json = folder, as_json
+        self._folder = folder
+        self._as_json = as_json
         self._opened = ExitStack()
         self._judge: LiveAnalysis | None = None
         self._last: Known | None = None
@@ -67,7 +71,8 @@ def changes(before: Known | None, now: Known) -> Iterator[dict[str, Any]]:
         text = f"no machine answers: {OWN_WAY}" if since else "machines answer again"
         yield {"at": since or now["at"], "change": "silence", "silent": bool(since), "text": text}
     for name in sorted({*old["not_well"], *now["not_well"]}):
-        was, is_ = old["not_well"].get(name), now["not_well"].get(name)
+        was = old["not_well"].get(name)
+        is_ = now["not_well"].get(name)
         if (was and was["state"]) != (is_ and is_["state"]):
             one = is_ or {"state": "up", "since": now["at"], "why": ""}
             text = f"{name} is {one['state']}" + (f": {one['why']}" if one["why"] else "")

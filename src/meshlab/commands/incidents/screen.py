@@ -87,7 +87,8 @@ def labelled(label: str, texts: Iterable[str]) -> list[str]:
 
 def _rendered(label: str, entries: Sequence[Entry]) -> list[str]:
     """Only prose is wrapped, so that quotes can be searched for and commands pasted."""
-    room, lines = max(width() - LABEL, LABEL), []
+    room = max(width() - LABEL, LABEL)
+    lines = []
     for entry in entries:
         text = plain(entry.text + "".join(f" [{place}]" for place in entry.evidence[:1]))
         lines += wrap(text, room, subsequent_indent="  ", break_on_hyphens=False, break_long_words=False)
@@ -105,7 +106,8 @@ def _episode_count(summary: Summary) -> Iterator[Entry]:
 
 def _findings(summary: Summary) -> Iterator[Entry]:
     """Yield the selected episode's findings that are not already listed as changes."""
-    times, listed = Times(summary), {one.evidence for one in content.changes(summary)}
+    times = Times(summary)
+    listed = {one.evidence for one in content.changes(summary)}
     quoted = {(quote.place,) for one in content.causes(summary) for quote in one.quotes}
     for one in numbered(summary).values():
         if (place := tuple(one["proof"][:1])) not in listed:

@@ -36,10 +36,8 @@ def moment(option: str, text: str, *, logged: bool = False) -> float:
 
 def window(since: str, until: str) -> tuple[float, float]:
     """Gives from when to when, in Unix time; an end that is not given is infinite."""
-    begin, end = (
-        moment("--since", since) if since else -math.inf,
-        moment("--until", until) if until else math.inf,
-    )
+    begin = moment("--since", since) if since else -math.inf
+    end = moment("--until", until) if until else math.inf
     if end <= begin:
         raise InputError.single("--until", f"{until} is not after {since}", "--since must be earlier")
     return begin, end

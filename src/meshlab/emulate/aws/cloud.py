@@ -282,10 +282,12 @@ class AwsCloud:
 
     async def _look(self, call: Call) -> Reply:
         """What a read shows: what is there, or in bad weather perhaps what was there before the latest change."""
-        weather, key = self.faults.weather, self._past.key(call)
+        weather = self.faults.weather
+        key = self._past.key(call)
         if weather.fair or not key:
             return await self._read(call)
-        then, changes = self._past.answer(key), self._past.changes
+        then = self._past.answer(key)
+        changes = self._past.changes
         reply = await self._read(call)
         now = None if wire.error_of(call, reply) else wire.parse_reply(call, reply)
         if then is not None and then != now and weather.befalls("aws", Trouble.OUTDATED):
@@ -305,7 +307,8 @@ class AwsCloud:
 
     async def _change(self, call: Call) -> tuple[Reply, bool]:
         """Carries a mutating call out, once per token; says whether anything was committed."""
-        fingerprint, scope = digest(call), call.region
+        fingerprint = digest(call)
+        scope = call.region
         if (call.service, call.operation) == ("ec2", "RunInstances"):
             await launch.merge_template(call, self._world)
             scope = await zone_of(call, self._world) or call.region

@@ -214,7 +214,9 @@ class Instances:
             if life.state == "terminated":
                 for gone in ("PrivateIpAddress", "PublicIpAddress", "SubnetId", "VpcId"):
                     row.pop(gone, None)
-                row["NetworkInterfaces"], row["SecurityGroups"], row["BlockDeviceMappings"] = [], [], []
+                row["NetworkInterfaces"] = []
+                row["SecurityGroups"] = []
+                row["BlockDeviceMappings"] = []
         return row
 
     def statuses(self, params: Mapping[str, Any]) -> dict[str, Any]:
@@ -291,7 +293,8 @@ class Instances:
         if life.task is not None:
             life.task.cancel()
             life.task = None
-        life.reason, life.reason_code = "", ""
+        life.reason = ""
+        life.reason_code = ""
         self._turn(life, state)
         return {
             "InstanceId": instance_id,
@@ -327,7 +330,8 @@ class Instances:
 
     async def _fail(self, life: _Life, code: str) -> None:
         """A launch that fails ends the instance, protected or not; a start that fails leaves it stopped."""
-        life.reason_code, life.reason = code, f"{code}: Client error on launch"
+        life.reason_code = code
+        life.reason = f"{code}: Client error on launch"
         if life.halted:
             self._turn(life, "stopped")
             return
@@ -365,7 +369,8 @@ class Instances:
         """Notes the public addresses as they are now, and tells of each instance that has another."""
         for reservation in (await self._backend.ask("ec2", "DescribeInstances"))["Reservations"]:
             for row in reservation["Instances"]:
-                life, address = self._lives.get(row["InstanceId"]), row.get("PublicIpAddress")
+                life = self._lives.get(row["InstanceId"])
+                address = row.get("PublicIpAddress")
                 if life is not None and life.state != "terminated" and life.instance.public_ip != address:
                     life.instance = replace(life.instance, public_ip=address)
                     await self._call(self._hooks.on_addressed, life.instance)

@@ -71,7 +71,9 @@ def _root_volume_goes_with_the_instance(call: Call) -> None:
 
 def _interface_goes_with_the_instance(call: Call) -> None:
     """The primary interface is deleted on termination; moto keeps it unless the launch names it and says so."""
-    subnet, address, groups = subnet_of(call.params), private_address_of(call.params), groups_of(call.params)
+    subnet = subnet_of(call.params)
+    address = private_address_of(call.params)
+    groups = groups_of(call.params)
     if subnet is None or first_interface(call.params).get("NetworkInterfaceId"):
         return
     primary = {**first_interface(call.params), "DeviceIndex": 0, "SubnetId": subnet}

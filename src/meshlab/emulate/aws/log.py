@@ -95,7 +95,8 @@ class RequestLog:
     def ended_by_group(self, instance_id: str, region: str) -> None:
         """Enters the call by which Auto Scaling ends an instance, and does not end it."""
         call = ("ec2", "TerminateInstances", str(uuid.uuid4()), None, True, False, "ok", True)
-        params, by = {"InstanceIds": [instance_id]}, "autoscaling.amazonaws.com"
+        params = {"InstanceIds": [instance_id]}
+        by = "autoscaling.amazonaws.com"
         self._keep(Entry(time.time(), *call, params, (instance_id,), region=region, invoked_by=by))
 
     def _keep(self, entry: Entry) -> None:
@@ -126,7 +127,8 @@ class RequestLog:
         wanted = params.get("LookupAttributes") or []
         if len(wanted) > 1:
             raise AwsFault("InvalidLookupAttributesException", "You can specify only one lookup attribute.")
-        start, end = _seconds(params.get("StartTime")), _seconds(params.get("EndTime"))
+        start = _seconds(params.get("StartTime"))
+        end = _seconds(params.get("EndTime"))
         if start is not None and end is not None and start > end:
             raise AwsFault("InvalidTimeRangeException", "The start time is after the end time.")
         horizon = time.time() - lag_s

@@ -66,7 +66,8 @@ class Pages:
         how = _how(call)
         if how is None:
             return None
-        size, token = int(call.params.get(how.size) or self._most), str(call.params.get(how.token) or "")
+        size = int(call.params.get(how.size) or self._most)
+        token = str(call.params.get(how.token) or "")
         if call.service == "ec2" and size < LEAST and how.size in call.params:
             raise AwsFault("InvalidParameterValue", f"Value ( {size} ) for parameter maxResults is invalid.")
         if token and token not in self._left:

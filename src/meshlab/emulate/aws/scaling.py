@@ -91,7 +91,8 @@ class ScalingGroups:
         """Replace stopped or terminated members and converge on the desired capacity, unless that is suspended."""
         instances = self._world.instances
         for name, group in self._groups.items():
-            desired, kept = group.settings["DesiredCapacity"], group.members
+            desired = group.settings["DesiredCapacity"]
+            kept = group.members
             if group.suspended.isdisjoint({"HealthCheck", "ReplaceUnhealthy", "Terminate"}):
                 kept = [one for one in kept if instances.state(one) in ("pending", "running")]
             if "Terminate" not in group.suspended and not group.settings.get(
@@ -115,13 +116,15 @@ class ScalingGroups:
         if name in self._groups:
             raise AwsFault("AlreadyExists", f"AutoScalingGroup by this name already exists - {name}")
         _require("LaunchTemplate" in params, "The AWS emulator supports only groups with a launch template.")
-        group, arn = _Group(), group_arn(self._world.settings.region, name)
+        group = _Group()
+        arn = group_arn(self._world.settings.region, name)
         defaults = {"DesiredCapacity": params["MinSize"], "HealthCheckType": "EC2", "DefaultCooldown": 300}
         group.configure(defaults | params | {"AutoScalingGroupARN": arn, "CreatedTime": datetime.now(UTC)})
         self._groups[name] = group
 
     async def _change(self, operation: str, name: str, params: dict[str, Any]) -> None:
-        group, ids = self._groups[name], params.get("InstanceIds", [])
+        group = self._groups[name]
+        ids = params.get("InstanceIds", [])
         processes = set(params.get("ScalingProcesses") or (*SUSPENDED, "AddToLoadBalancer"))
         refused = (
             "Processes may not be suspended" if operation == "SuspendProcesses" else "No change is allowed"

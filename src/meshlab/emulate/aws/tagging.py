@@ -78,5 +78,6 @@ def _chosen(tags: Mapping[str, str], filters: list[dict[str, Any]]) -> bool:
 
 def _of_type(arn: str, types: list[str]) -> bool:
     parts = arn.split(":", 5)
-    service, kind = parts[2], parts[5].partition("/")[0]
+    service = parts[2]
+    kind = parts[5].partition("/")[0]
     return not types or any(wanted in (service, f"{service}:{kind}") for wanted in types)

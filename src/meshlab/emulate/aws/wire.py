@@ -239,9 +239,11 @@ def error_of(call: Call, reply: Reply) -> AwsFault | None:
         error = parse_reply(call, reply).get("Error", {})
     except Exception:  # a backend that broke answers HTML, which no parser takes
         error = {}
-    code, message = str(error.get("Code") or "InternalError"), str(error.get("Message") or "")
+    code = str(error.get("Code") or "InternalError")
+    message = str(error.get("Message") or "")
     if message.lstrip().startswith("<"):
-        code, message = "InternalError", "An internal error has occurred"
+        code = "InternalError"
+        message = "An internal error has occurred"
     return AwsFault(code, message or "An internal error has occurred", reply.status)
 
 

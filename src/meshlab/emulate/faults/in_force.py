@@ -121,7 +121,8 @@ class Faults:
                 raise MeshlabError(f"unknown fault {other!r}; available: {known}")
 
     async def _strike(self, strike: Strike, body: Asked) -> str:
-        fault, on = body["fault"], tuple(str(body[key]) for key in ("component", "machine") if body.get(key))
+        fault = body["fault"]
+        on = tuple(str(body[key]) for key in ("component", "machine") if body.get(key))
         for entry in self.in_force if fault not in AGAIN else ():
             if entry.components == on and (entry.fault == fault or entry.machine):
                 raise MeshlabError(f"fault already active: {entry.text}; run `meshlab emulate heal`")
@@ -155,13 +156,15 @@ class Faults:
         return said
 
     def _link_fault(self, fault: str, body: Asked) -> str:
-        a, b = named(body, "a"), named(body, "b")
+        a = named(body, "a")
+        b = named(body, "b")
         direction = str(body.get("direction", "both"))
         if direction not in ("both", "forward"):
             raise MeshlabError(f"direction must be both or forward, got {direction!r}")
         if not self._pairs(a, b, direction):
             raise MeshlabError(f"{a} and {b} must cover at least two different machines")
-        latency, loss = _latency(body.get("latency", 0.0)), _probability(body.get("loss", 0.0))
+        latency = _latency(body.get("latency", 0.0))
+        loss = _probability(body.get("loss", 0.0))
         way = f"between {a} and {b}" if direction == "both" else f"from {a} to {b}"
         slower = f"slower by {latency * 1000:g} ms with {loss:.1%} loss"
         what = {"partition": "cut", "narrow": "losing large packets"}.get(fault, slower)

@@ -39,7 +39,8 @@ def wipe_volumes(machine: Any) -> None:
 
 async def skewed(world: World, asked: Asked) -> Struck:
     """Lets a machine say that its clock is off; its processes go by the true one."""
-    name, seconds = named(asked, "component"), asked.get("seconds")
+    name = named(asked, "component")
+    seconds = asked.get("seconds")
     if not isinstance(seconds, int | float) or not abs(seconds) < 1e9:
         raise MeshlabError(f"the clock offset must be a number of seconds, got {seconds!r}")
     machine = powered(world, name)

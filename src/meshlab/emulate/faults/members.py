@@ -77,7 +77,8 @@ async def spoilt(world: World, asked: Asked) -> Struck:
 async def forgets(world: World, asked: Asked) -> Struck:
     """Ends a member, and gives it the data that it had a moment before: as a disk does that lied about a sync."""
     machine = _runs(world, asked)
-    process, data = f"etcd-{machine.name}", machine.etcd.data_dir
+    process = f"etcd-{machine.name}"
+    data = machine.etcd.data_dir
     before = data.with_name("etcd.before")
     await world.processes.pause(process)
     await asyncio.to_thread(shutil.copytree, data, before)

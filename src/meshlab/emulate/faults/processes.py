@@ -30,17 +30,21 @@ PERIOD_S, QUOTA_S = 0.1, 0.002
 async def ends(world: World, asked: Asked) -> Struck:
     """Ends one process; one that fails is ended again whenever it is started."""
     key = component, machine = named(asked, "component"), named(asked, "machine")
-    text, for_good = f"{process_name(*key)} was killed", asked["fault"] == "fail"
+    text = f"{process_name(*key)} was killed"
+    for_good = asked["fault"] == "fail"
     if component == KUBELET:
         host = powered(world, machine)
         if host.services.get(KUBELET) is None:
             raise MeshlabError(f"no kubelet runs on {machine}: Talos has no configuration yet")
-        kill, start = partial(_end_kubelet, world, host), partial(_start_kubelet, host)
+        kill = partial(_end_kubelet, world, host)
+        start = partial(_start_kubelet, host)
     elif _within_the_supervisor(world, component, machine):
         host = powered(world, machine)
-        kill, start = partial(end_api_server, world, host), partial(start_api_server, world, host)
+        kill = partial(end_api_server, world, host)
+        start = partial(start_api_server, world, host)
     else:
-        kill, start = partial(world.processes.kill, child_of(world, *key).name), partial(asyncio.sleep, 0)
+        kill = partial(world.processes.kill, child_of(world, *key).name)
+        start = partial(asyncio.sleep, 0)
     await kill()
     if not for_good:
         await start()
@@ -58,7 +62,8 @@ async def ends(world: World, asked: Asked) -> Struck:
 async def all_end(world: World, asked: Asked) -> Struck:
     """Ends the processes of a component wherever they run, and again whenever they are started."""
     name = named(asked, "component")
-    struck, refusals = [], []
+    struck = []
+    refusals = []
     for machine in world.topology.machines:
         if no_process(name, machine.name, world.topology) is None:
             try:
@@ -147,12 +152,14 @@ async def has_no_room(world: World, asked: Asked) -> Struck:
 
 async def _trace(world: World, name: str, how: str) -> None:
     """Lets strace do something to every sync of a machine's etcd."""
-    child, strace = etcd_of(world, name), shutil.which("strace")
+    child = etcd_of(world, name)
+    strace = shutil.which("strace")
     if strace is None:
         raise MeshlabError("disk faults need strace, which is not on PATH: install it")
     if (tracer := world.processes.get(f"disk-{name}")) is not None and tracer.running:
         raise MeshlabError(f"{name} already has a disk fault; clear it with `meshlab emulate heal`")
-    calls, log = "fsync,fdatasync", world.state / f"disk-{name}.log"
+    calls = "fsync,fdatasync"
+    log = world.state / f"disk-{name}.log"
     argv = [strace, "-f", "-qq", "-o", "/dev/null", f"--trace={calls}", f"--inject={calls}:{how}"]
     started = await world.processes.spawn(f"disk-{name}", [*argv, "-p", str(child.pid)], log=log)
     with contextlib.suppress(TimeoutError):
@@ -192,7 +199,8 @@ def etcd_of(world: World, machine: str) -> Child:
 def child_of(world: World, component: str, machine: str) -> Child:
     """Gives what runs of a component on a machine."""
     topology = world.topology
-    found, _ = topology[component], topology.machine(machine)
+    found = topology[component]
+    _ = topology.machine(machine)
     refuse(no_process(component, machine, topology))
     if isinstance(found, RaftGroup) and found.engine == "etcd":
         name = f"etcd-{machine}"

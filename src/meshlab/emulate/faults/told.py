@@ -34,10 +34,12 @@ def words() -> list[str]:
 
 async def says(world: World, asked: Asked) -> Struck:
     """Lets a machine, one of its programs or its cloud say that it has a fault."""
-    name, word = named(asked, "component"), named(asked, "word")
+    name = named(asked, "component")
+    word = named(asked, "word")
     if word not in words():
         raise MeshlabError(f"unknown log symptom {word!r}; available: {', '.join(words())}")
-    machine, text = powered(world, name), f"{name} reports symptoms of {word}"
+    machine = powered(world, name)
+    text = f"{name} reports symptoms of {word}"
     if word not in sayings():
         return _by_the_cloud(world, machine, word, text)
     saying = sayings()[word]
@@ -56,7 +58,8 @@ async def says(world: World, asked: Asked) -> Struck:
 
 
 async def _say(world: World, name: str, saying: InjectedLog) -> None:
-    machine, lines = powered(world, name), partial(render, saying, datetime.now(UTC), machine=name)
+    machine = powered(world, name)
+    lines = partial(render, saying, datetime.now(UTC), machine=name)
     match saying.by:
         case "kernel":
             for line in lines():

@@ -46,10 +46,8 @@ def emulated_managers(
             [f"https://{host}:{API_PORT}"], context, local_addr=host, agent=agent, times=balancer
         )
 
-    manager, scheduler = (
-        client(tls.manager, "kube-controller-manager"),
-        client(tls.scheduler, "kube-scheduler"),
-    )
+    manager = client(tls.manager, "kube-controller-manager")
+    scheduler = client(tls.scheduler, "kube-scheduler")
     return Controllers(manager, scheduler, name, tls.authority, times)
 
 

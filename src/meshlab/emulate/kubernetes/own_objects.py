@@ -121,7 +121,8 @@ def _pod(name: str, image: str, **more: object) -> Object:
 
 
 def _workload(kind: str, app: str, pod: Object, **more: object) -> list[Object]:
-    name, labels = pod["containers"][0]["name"], {"k8s-app": app}
+    name = pod["containers"][0]["name"]
+    labels = {"k8s-app": app}
     account = name.removeprefix("kube-") if app == "flannel" else name
     template = {"metadata": {"labels": labels}, "spec": {**pod, "serviceAccountName": account}}
     return [

@@ -178,7 +178,8 @@ class Fabric:
         if behind is None:
             return
         entry = self._ports.setdefault((behind, port), _Port(machine, None, None))
-        entry.machine, entry.target = machine, target
+        entry.machine = machine
+        entry.target = target
         self._listen(behind, port, entry)
 
     def _give_up(self, address: str) -> None:
@@ -189,7 +190,8 @@ class Fabric:
 
     def _crossed(self, opening: Opening) -> tuple[Link, Link]:
         """Gives the links there and back; nothing leads past a filter, nor from outside to a hidden address."""
-        source, target = opening.source, opening.target
+        source = opening.source
+        target = opening.target
         hidden = source == OUTSIDE and target in self._hidden and opening.host == self._hosts[target]
         if hidden or not all(self.filters[one](opening) for one in (source, target) if one in self.filters):
             return self._nowhere, self._nowhere

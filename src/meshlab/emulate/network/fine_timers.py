@@ -18,7 +18,9 @@ from functools import cache
 from typing import Protocol
 
 _CLOCK_MONOTONIC = 1
-_NONBLOCK, _CLOEXEC, _ABSOLUTE = 0o4000, 0o2000000, 1
+_NONBLOCK = 0o4000
+_CLOEXEC = 0o2000000
+_ABSOLUTE = 1
 _SWEEP_FROM = 128
 FINE_S = 2e-5
 COARSE_S = 5e-4

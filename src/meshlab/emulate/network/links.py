@@ -130,7 +130,8 @@ class Link:
             return 0.0
         segments = -(-size // SEGMENT_BYTES)
         lost = self._random.random() < 1 - (1 - loss) ** segments
-        stall, timeout = 0.0, RTO_MIN_S + round_trip_s
+        stall = 0.0
+        timeout = RTO_MIN_S + round_trip_s
         while lost:
             stall += timeout
             timeout = min(2 * timeout, RTO_MAX_S)
@@ -334,7 +335,8 @@ def next_retransmission(first_s: float, now_s: float, timeout_s: float) -> float
     -----
     Retransmissions come ``timeout_s`` after the first sending; each gap is twice the one before, up to 120 s.
     """
-    at, gap = first_s + timeout_s, timeout_s
+    at = first_s + timeout_s
+    gap = timeout_s
     while at <= now_s:
         gap = min(2 * gap, RTO_MAX_S)
         at += gap

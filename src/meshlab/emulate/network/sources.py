@@ -106,8 +106,11 @@ def _client_end(client: Address, server: Address) -> _End | None:
         return _listed(client, server)
 
 
-_SOCK_DIAG_BY_FAMILY, _NLMSG_ERROR, _NETLINK_SOCK_DIAG = 20, 2, 4
-_ANY_STATE, _NO_COOKIE = 0xFFFFFFFF, 0xFFFFFFFF
+_SOCK_DIAG_BY_FAMILY = 20
+_NLMSG_ERROR = 2
+_NETLINK_SOCK_DIAG = 4
+_ANY_STATE = 0xFFFFFFFF
+_NO_COOKIE = 0xFFFFFFFF
 _LISTENING = 10
 
 

@@ -62,7 +62,8 @@ class AuditLog:
         Fault
             One of them is no day (``2026-12-24``).
         """
-        since, until = _day(first), _day(last)
+        since = _day(first)
+        until = _day(last)
         self.note(ACCESS, who, audit_log_access={"start": first, "end": last})
         for event in self._events:
             if since <= event["event_ts"] / 1000 < (until or float("inf")):

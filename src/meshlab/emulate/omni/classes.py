@@ -34,11 +34,13 @@ def chooses(selector: str, labels: Mapping[str, str]) -> bool:
 
 def version_conflict(store: ResourceStore, uuid: str, cluster: str) -> str:
     """Return why a machine's Talos version keeps it out of a cluster, or an empty string (``version_compat.go``)."""
-    machine, wanted = store.get(types.MACHINE_STATUS, uuid), store.spec(types.CLUSTER, cluster)
+    machine = store.get(types.MACHINE_STATUS, uuid)
+    wanted = store.spec(types.CLUSTER, cluster)
     if machine is None or wanted is None:
         return ""
     labels = machine.metadata.labels
-    has, needs = numbers(labels[f"{types.PREFIX}talos-version"])[:2], numbers(wanted.talos_version)[:2]
+    has = numbers(labels[f"{types.PREFIX}talos-version"])[:2]
+    needs = numbers(wanted.talos_version)[:2]
     if has > needs:
         return "the machine has a newer Talos version installed: downgrade is not allowed"
     if has == needs or has >= (1, 13) or f"{types.PREFIX}installed" in labels:
@@ -48,7 +50,8 @@ def version_conflict(store: ResourceStore, uuid: str, cluster: str) -> str:
 
 def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
     """Give a set the machines that it lacks; gives its nodes that are to go: forgotten ones, and those too many."""
-    id, labels = machine_set.metadata.id, dict(machine_set.metadata.labels)
+    id = machine_set.metadata.id
+    labels = dict(machine_set.metadata.labels)
     wish = types.MACHINE_SET.spec_class.FromString(machine_set.spec.proto_spec).machine_allocation
     chosen = store.spec(types.MACHINE_CLASS, wish.name) if wish.name else None
     if chosen is None or machine_set.metadata.phase != "running":

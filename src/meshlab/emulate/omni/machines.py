@@ -23,7 +23,8 @@ HOLDER = "MeshlabController"
 """Who holds what Omni still has to clean up after."""
 
 
-ACTIVE, REVOKED = 1, 2
+ACTIVE = 1
+REVOKED = 2
 _OF_MACHINE = (
     types.MACHINE_STATUS,
     types.MACHINE,
@@ -89,7 +90,8 @@ class Machines(Mapping[str, Host]):
 
         After v1.10.4 ``internal/pkg/siderolink/manager.go``: by the constant of WireGuard that KubeSpan has, too.
         """
-        machine, now = self._joined[uuid], time.monotonic()
+        machine = self._joined[uuid]
+        now = time.monotonic()
         if _answers(machine):
             self._heard[uuid] = now
         return now - self._heard.get(uuid, float("-inf")) < machine.site.timings.kubespan.peer_down_s

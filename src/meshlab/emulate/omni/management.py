@@ -84,7 +84,8 @@ class ManagementService:
         return management.TalosconfigResponse(talosconfig=text.encode())
 
     async def Kubeconfig(self, request: Any, context: Any, identity: str) -> Any:
-        cluster, user = self._cluster(context), request.service_account_user
+        cluster = self._cluster(context)
+        user = request.service_account_user
         if not request.service_account:
             raise Fault(
                 "UNIMPLEMENTED", "the emulated Omni does not support user sign-in: request a service account"

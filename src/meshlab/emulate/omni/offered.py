@@ -22,5 +22,6 @@ def may_follow(before: str, after: str) -> bool:
 
     (siderolabs/go-kubernetes v0.2.41 ``kubernetes/upgrade/path.go``)
     """
-    there, goal = numbers(before)[:2], numbers(after)[:2]
+    there = numbers(before)[:2]
+    goal = numbers(after)[:2]
     return goal in (there, (there[0], there[1] + 1))

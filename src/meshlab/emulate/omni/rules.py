@@ -65,13 +65,12 @@ def _locked(store: ResourceStore, cluster: str) -> bool:
 def _cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Iterator[str]:
     """Like Omni (commit b1ea5df2), accept config patches and an update that removes the lock."""
     if kind is types.CLUSTER:
-        cluster, refused = metadata.id, types.CLUSTER_LOCKED in metadata.annotations
+        cluster = metadata.id
+        refused = types.CLUSTER_LOCKED in metadata.annotations
     else:
         new_set = kind is types.MACHINE_SET and store.get(kind, metadata.id) is None
-        cluster, refused = (
-            metadata.labels.get(types.LABEL_CLUSTER, ""),
-            new_set or kind is types.MACHINE_SET_NODE,
-        )
+        cluster = metadata.labels.get(types.LABEL_CLUSTER, "")
+        refused = new_set or kind is types.MACHINE_SET_NODE
     if refused and _locked(store, cluster):
         yield f'writing "{metadata.id}" is not allowed: the cluster "{cluster}" is locked'
 
@@ -164,7 +163,8 @@ def _machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str
     )
     if types.LABEL_CONTROL_PLANE in metadata.labels and at_once > 1:
         yield "the emulated Omni only updates control-plane nodes one at a time"
-    chosen, before = spec.machine_allocation.name, store.spec(types.MACHINE_SET, metadata.id)
+    chosen = spec.machine_allocation.name
+    before = store.spec(types.MACHINE_SET, metadata.id)
     if chosen and store.get(types.MACHINE_CLASS, chosen) is None:
         yield f'machine class with name "{chosen}" doesn\'t exist'
     if before is not None and bool(before.machine_allocation.name) != bool(chosen):

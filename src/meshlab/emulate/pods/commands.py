@@ -45,7 +45,8 @@ def prepare(
         log.write_text(f"the emulator does not support the command {script or ' '.join(command)}\n")
         return
     mounted = mounts(container, folders, variables)
-    source, goal = local_path(found[1], mounted), local_path(found[2], mounted)
+    source = local_path(found[1], mounted)
+    goal = local_path(found[2], mounted)
     if source and goal and source.is_file() and goal.parent.is_dir() and inside((source, goal), mounted):
         goal.write_text(localise(source.read_text()))
         return

@@ -369,7 +369,8 @@ class Container:
         )
 
     async def _probe(self) -> None:
-        readiness, liveness = self._spec.get("readinessProbe"), self._spec.get("livenessProbe")
+        readiness = self._spec.get("readinessProbe")
+        liveness = self._spec.get("livenessProbe")
         startup = self._spec.get("startupProbe")
         if startup and not await self._passes(startup):
             await self._end_unhealthy("startup")
@@ -398,7 +399,8 @@ class Container:
             await asyncio.sleep(verdict.timing.period_s)
 
     async def _ask(self, probe: Spec) -> bool:
-        image, named = str(self._spec.get("image", "")), dict(declared_ports(self._spec))
+        image = str(self._spec.get("image", ""))
+        named = dict(declared_ports(self._spec))
         failure = await ask(probe, Asked(self.kind, image, self._around.variables, named, self._ports))
         if self.running:
             self.message = f"probe failed: {failure}" if failure else ""

@@ -49,7 +49,8 @@ def settings(text: str) -> Iterator[Setting]:
 
 
 def _words(text: str) -> list[_Word]:
-    found, at = [], 0
+    found = []
+    at = 0
     strange = _CONTROL.search(text)
     if strange is not None:
         raise ValueError(f"line {_line(text, strange.start())}: invalid character {strange[0]!r}")
@@ -86,7 +87,8 @@ class _Reader:
         """The settings up to a closing brace, or to the end of the text."""
         while self._at < len(self._words) and not (end is not None and self._comes(end)):
             first = self._next()
-            name, labels = _named(first), []
+            name = _named(first)
+            labels = []
             while not self._comes("=", "{"):
                 labels.append(_named(self._next()))
             if self._comes("="):

@@ -158,7 +158,8 @@ class Pods:
     def _prepare(
         self, pod: Spec, spec: Spec, folders: Mapping[str, Path], variables: Mapping[str, str], folder: Path
     ) -> None:
-        name, namespace = pod["metadata"]["name"], pod["metadata"].get("namespace", "default")
+        name = pod["metadata"]["name"]
+        namespace = pod["metadata"].get("namespace", "default")
 
         def local(text: str) -> str:
             return localise(text, pod_name=name, namespace=namespace, address_of=self._addresses.of)

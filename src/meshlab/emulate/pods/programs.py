@@ -105,7 +105,8 @@ def given(container: Mapping[str, Any]) -> tuple[str, dict[str, str]]:
     """Gives a container's program and the value of each option, by its first name; nothing of an unknown image."""
     image = image_of(str(container.get("image", "")))
     program, *rest = (_words(container, image) if image else []) or [""]
-    program, values = PurePosixPath(program).name, dict[str, str]()
+    program = PurePosixPath(program).name
+    values = dict[str, str]()
     _read(program, rest, values)
     return program, values
 

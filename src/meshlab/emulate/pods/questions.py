@@ -86,7 +86,9 @@ async def _run(program: str, words: Sequence[str], text: str, call: Call) -> str
 
 
 async def _curl(words: Sequence[str], call: Call) -> str:
-    body, url, rest = "", "", list(words)
+    body = ""
+    url = ""
+    rest = list(words)
     while rest:
         word = rest.pop(0)
         if word in ("-d", "-H", "-m") and rest:

@@ -159,7 +159,8 @@ def _keep_names(text: str, names: re.Pattern[str]) -> str:
 
 def _edit(text: str, head: str, change: Callable[[str], str]) -> str:
     """Replaces every block ``head { ... }`` by what ``change`` makes of it."""
-    out, at = [], 0
+    out = []
+    at = 0
     for start, end in _blocks(text, head):
         out += [text[at:start], change(text[start:end])]
         at = end

@@ -40,7 +40,8 @@ def _start_of_last(log: Path, lines: int, end: int) -> int:
     """Where the last lines before ``end`` begin; an unfinished line is one too."""
     if lines == 0:
         return end
-    position, left = end, lines
+    position = end
+    left = lines
     while position > 0:
         size = min(BLOCK, position)
         block = _read(log, position - size, size)

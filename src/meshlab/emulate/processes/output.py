@@ -75,7 +75,8 @@ class Output:
         if wish.previous and len(self._begins) < 2:
             raise LookupError("previous terminated container not found")
         begin, end = self._begins[-2:] if wish.previous else (self._begins[-1], self.look())
-        place, lines = begin if after is None else after, []
+        place = begin if after is None else after
+        lines = []
         if end > place:
             with self._path.open("rb") as file:
                 file.seek(place)

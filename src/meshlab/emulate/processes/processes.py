@@ -81,7 +81,8 @@ class Child:
         return f"<Child {self.name} pid {self.pid} {state}>"
 
 
-_NEW_UTS, _NEW_USER = 0x04000000, 0x10000000
+_NEW_UTS = 0x04000000
+_NEW_USER = 0x10000000
 _SET_PDEATHSIG = 1
 
 
@@ -90,7 +91,9 @@ def _preparation(hostname: str | None) -> Callable[[], None] | None:
     if not sys.platform.startswith("linux"):
         return None
     libc = ctypes.CDLL(None, use_errno=True)
-    prctl, unshare, sethostname = libc.prctl, libc.unshare, libc.sethostname
+    prctl = libc.prctl
+    unshare = libc.unshare
+    sethostname = libc.sethostname
     parent = os.getpid()
     name = (hostname or "").encode()
 

@@ -108,7 +108,8 @@ class Disk:
     @property
     def device(self) -> str:
         """The kernel name of the disk that Talos is installed on; empty if it is not installed."""
-        names, record = [disk.name for disk in self._hardware.disks], self._directory / "DEVICE"
+        names = [disk.name for disk in self._hardware.disks]
+        record = self._directory / "DEVICE"
         if not (self.installed and names):
             return ""
         return name if record.exists() and (name := record.read_text()) in names else names[0]

@@ -377,12 +377,14 @@ class Site:
 
     def observed_endpoint(self, source: str, target: str) -> str:
         """Give where ``target`` sees ``source``'s mesh port."""
-        one, other = self.machines[source].hardware, self.machines[target].hardware
+        one = self.machines[source].hardware
+        other = self.machines[target].hardware
         inside = one.location == other.location or one.external_address is None
         return mesh_endpoint(one.address if inside else str(one.external_address))
 
     def _endpoints(self, here: Host, there: Host) -> list[str]:
-        one, other = here.hardware, there.hardware
+        one = here.hardware
+        other = there.hardware
         announced = there.config.extra_announced_endpoints if there.config is not None else []
         result = list(announced)
         if other.external_address is not None:

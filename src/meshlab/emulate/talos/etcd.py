@@ -46,7 +46,9 @@ class EtcdService:
         self._go = asyncio.Event()
         self._bootstrap = self._recover = self._skip_hash_check = False
         self.initial_cluster: dict[str, str] = {}
-        self.running, self.promoted, self.flaw = False, True, Flaw()
+        self.running = False
+        self.promoted = True
+        self.flaw = Flaw()
         self.voting = asyncio.Event()
 
     @property
@@ -106,7 +108,9 @@ class EtcdService:
 
     def bootstrap(self, *, recover: bool = False, skip_hash_check: bool = False) -> None:
         """Let this machine found the cluster: an empty one, or one with the keys of the uploaded snapshot."""
-        self._bootstrap, self._recover, self._skip_hash_check = True, recover, skip_hash_check
+        self._bootstrap = True
+        self._recover = recover
+        self._skip_hash_check = skip_hash_check
         self._go.set()
 
     async def stop(self, *, wipe: bool = False) -> None:
@@ -143,7 +147,8 @@ class EtcdService:
         await self._watch_health()
 
     async def _restore(self) -> None:
-        name, skip = self._machine.name, self._skip_hash_check
+        name = self._machine.name
+        skip = self._skip_hash_check
         await restore(self.snapshot, self.data_dir, name, self.peer_url, skip_hash_check=skip)
         self.snapshot.unlink()
 
@@ -158,7 +163,8 @@ class EtcdService:
 
         A learner refuses nearly everything; etcd's own client then tries the next member.
         """
-        machine, site = self._machine, self._machine.site
+        machine = self._machine
+        site = self._machine.site
         known = {
             spec.hostname for spec in machine.store.specs(types.MEMBER).values() if spec.machine_type == 2
         }

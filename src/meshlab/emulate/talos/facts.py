@@ -43,7 +43,8 @@ network_pb: Any = talos_network_pb2
 runtime_pb: Any = talos_runtime_pb2
 v1alpha1_pb: Any = talos_v1alpha1_pb2
 
-VOLUME_FAILED, VOLUME_READY = 1, 6
+VOLUME_FAILED = 1
+VOLUME_READY = 6
 RESOLVERS = ("1.1.1.1", "8.8.8.8")
 """Talos' own default."""
 REQUIRED_EVERYWHERE = ("apid", "machined", "kubelet")
@@ -58,7 +59,9 @@ def publish_config(store: ResourceStore, id: str, text: str) -> None:
 
 def publish(machine: Host) -> None:
     """Publish what follows from hardware and configuration."""
-    store, hardware, config = machine.store, machine.hardware, machine.config
+    store = machine.store
+    hardware = machine.hardware
+    config = machine.config
     store.put(types.VERSION, "version", runtime_pb.VersionSpec(name="Talos", version=machine.talos_version))
     store.put(types.HOSTNAME_STATUS, "hostname", network_pb.HostnameStatusSpec(hostname=machine.hostname))
     store.put(
@@ -109,7 +112,8 @@ def _publish_extensions(store: ResourceStore, extensions: Extensions) -> None:
 
 def time_servers(machine: Host) -> list[str]:
     """Return the configured NTP servers, else the Talos default."""
-    config, servers = machine.config, None
+    config = machine.config
+    servers = None
     if config is not None:
         ntp = (config.document("TimeSyncConfig") or {}).get("ntp") or {}
         servers = ntp.get("servers") or config.at("machine.time.servers")
@@ -123,7 +127,8 @@ def publish_control_plane_pods(machine: Host, *, ready: bool) -> None:
     machine.store.put(types.BOOTSTRAP_MANIFESTS, "manifests", made)
     for name, place in CONTROL_PLANE_PODS.items():
         spec = k8s_pb.StaticPodStatusSpec()
-        image, own = str(machine.config.at(place) or ""), f"containerd://{uuid.uuid4().hex}"
+        image = str(machine.config.at(place) or "")
+        own = f"containerd://{uuid.uuid4().hex}"
         container = {"name": name, "image": image, "ready": ready, "containerID": own}
         condition = {"type": "Ready", "status": str(ready)}
         spec.pod_status.update(
@@ -140,10 +145,14 @@ def withdraw_control_plane_pods(machine: Host) -> None:
 
 def publish_disks(machine: Host) -> None:
     """Publish the disks of a machine, and the volumes on them."""
-    store, system, found = machine.store, machine.disk.device, volumes(machine)
+    store = machine.store
+    system = machine.disk.device
+    found = volumes(machine)
     if machine.config is not None:
         machine.disk.user_partitions = [one for one in found if one.id.startswith("u-") and one.disk]
-    discovered, statuses, devices = {}, {}, {}
+    discovered = {}
+    statuses = {}
+    devices = {}
     for disk in (ROOT_IMAGE, *machine.hardware.disks):
         common = {"dev_path": f"/dev/{disk.name}", **_sizes(disk.size)}
         spec = block_pb.DiskSpec(

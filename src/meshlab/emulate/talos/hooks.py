@@ -271,7 +271,8 @@ class ClusterHooks:
         def client(user: str, *groups: str) -> Pair:
             return _pair(machine_pki.kubernetes_certificate(machine, user, list(groups), "client"))
 
-        manager, scheduler = f"system:{MANAGER}", f"system:{SCHEDULER}"
+        manager = f"system:{MANAGER}"
+        scheduler = f"system:{SCHEDULER}"
         return ControlPlaneTls(
             self._serving_tls(machine),
             (machine.config.certificate("cluster.ca") or "").encode(),
@@ -369,7 +370,8 @@ class ClusterHooks:
     def _network(self, machine: Host) -> PodNetwork:
         """Gives the pod network of a machine, which outlives its kubelet."""
         if machine.name not in self._networks:
-            folder, admin = folder_of(machine, "/etc/cni/net.d"), partial(self.admin, machine)
+            folder = folder_of(machine, "/etc/cni/net.d")
+            admin = partial(self.admin, machine)
             network = PodNetwork(machine.name, self._pods, folder, admin, partial(machine.node_is, True))
             self._networks[machine.name], self._fabric.filters[machine.name] = network, network.admits
             machine.node_is(network.configured)
@@ -410,7 +412,8 @@ class ClusterHooks:
 
     def node_changed(self, machine: Host) -> None:
         """Lets the node be what the machine's configuration now makes of it: labels, taints, version."""
-        kubelet, settings = self._kubelets.get(machine.name), self._node_settings.get(machine.name)
+        kubelet = self._kubelets.get(machine.name)
+        settings = self._node_settings.get(machine.name)
         if kubelet is not None:
             kubelet.describe(self._node_facts(machine))
         if settings is not None and machine.config is not None:

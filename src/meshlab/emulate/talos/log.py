@@ -131,7 +131,8 @@ class ServiceTable:
         if service.state != state or not service.history:
             service.history.append((message, state, now))
             del service.history[:-20]
-        service.state, service.healthy = state, healthy
+        service.state = state
+        service.healthy = healthy
         service.message = message if healthy is False else ""
         health = service.info().health
         event = pb.ServiceStateEvent(service=name, action=ACTIONS[state], message=message, health=health)

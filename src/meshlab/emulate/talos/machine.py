@@ -83,14 +83,16 @@ class Machine:
         self.stage: Stage = "off"
         self.powered = False
         self.boot_id = ""
-        self.boots, self.clock_ahead_s = 0, 0.0
+        self.boots = 0
+        self.clock_ahead_s = 0.0
         self.config: ConfigView | None = None
         self.config_text: Secret[str] | None = None
         self.mesh: MeshNode | None = None
         self.etcd: EtcdService | None = None
         self.ready = False
         self._node_ready = True
-        self._omni_address, self.tunnel_cut = "", False
+        self._omni_address = ""
+        self.tunnel_cut = False
         self.problem = ""
         self.events = EventLog()
         self.kernel = KernelLog()
@@ -297,7 +299,8 @@ class Machine:
 
     def _fresh_boot(self) -> None:
         self.boots += 1
-        self.boot_id, self.clock_ahead_s = str(uuid.uuid4()), 0.0
+        self.boot_id = str(uuid.uuid4())
+        self.clock_ahead_s = 0.0
         self._pending = None
         self.events.end()
         self.events = EventLog()

@@ -26,7 +26,8 @@ _CORDONED = "talos.dev/cordoned"
 _OWNED = "talos.dev/owned-"
 _LOOK_S = 5.0
 """How often the node is looked at; Talos watches it."""
-_AGAIN_S, _LONGEST_S = 0.5, 30.0
+_AGAIN_S = 0.5
+_LONGEST_S = 30.0
 
 T = TypeVar("T")
 
@@ -47,7 +48,8 @@ class NodeSpec:
         def texts(path: str) -> dict[str, str]:
             return {str(key): str(value) for key, value in (config.at(path) or {}).items()}
 
-        labels, taints = texts("machine.nodeLabels"), {}
+        labels = texts("machine.nodeLabels")
+        taints = {}
         if config.is_control_plane:
             labels[CONTROL_PLANE] = ""
             if not config.at("cluster.allowSchedulingOnControlPlanes"):
@@ -60,7 +62,8 @@ class NodeSpec:
 
 def applied(node: Object, spec: NodeSpec) -> Object:
     """Gives a node as Talos makes it of what it is and what the configuration says."""
-    metadata, before = node["metadata"], node["spec"].get("taints") or []
+    metadata = node["metadata"]
+    before = node["spec"].get("taints") or []
     notes = metadata.get("annotations") or {}
 
     def owned(kind: str) -> set[str]:
@@ -78,7 +81,8 @@ def applied(node: Object, spec: NodeSpec) -> Object:
     listed = [ours.pop(taint["key"], taint) for taint in before if taint["key"] in taints]
     closed = bool(node["spec"].get("unschedulable"))
     if spec.cordoned and not closed:
-        closed, annotations[_CORDONED] = True, "true"
+        closed = True
+        annotations[_CORDONED] = "true"
     elif closed and not spec.cordoned and annotations.pop(_CORDONED, None):
         closed = False
     return {
@@ -149,7 +153,8 @@ class NodeApply:
                 wanted = applied(node, self._spec)
                 if wanted != node:
                     await self._client.update(NODES, wanted, timeout_s=10.0)
-                failures, pause = 0, _LOOK_S
+                failures = 0
+                pause = _LOOK_S
             except KubeError as error:
                 failures, pause = failures + 1, min(_AGAIN_S * 2**failures, _LONGEST_S)
                 if error.code == 403:

@@ -36,7 +36,8 @@ def names_and_addresses(entries: list[str]) -> tuple[list[str], list[str]]:
     """Split subject alternative names into DNS names and addresses."""
     import ipaddress
 
-    names, found = [], []
+    names = []
+    found = []
     for entry in entries:
         try:
             found.append(str(ipaddress.ip_address(entry)))

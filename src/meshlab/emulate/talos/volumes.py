@@ -66,7 +66,8 @@ class _Partitions:
     """The partition tables of one machine."""
 
     def __init__(self, machine: Host) -> None:
-        self.disks, self.system = machine.hardware.disks, machine.disk.device
+        self.disks = machine.hardware.disks
+        self.system = machine.disk.device
         self.found: list[Volume] = []
         for disk in self.disks:
             if disk.name == self.system:

@@ -148,7 +148,8 @@ def _machine(resources: Resources, one: Resource, form: _Form, name: str, where:
     """The machine, and the places that it is in."""
     said, doubts = role_by_names(name, one.base.split(".")[-1], one.path)
     if role := role_by_tags(one.values):
-        said, doubts = {"role": role}, ()
+        said = {"role": role}
+        doubts = ()
     at = re.sub(r"-dc\d+$", "", str(_value(one.values, form.at) or ""))
     zoned = form.at == "zone" and at.count("-") > 1
     region = at.rpartition("-")[0] if zoned else at

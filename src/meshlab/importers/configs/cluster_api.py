@@ -81,7 +81,8 @@ class ClusterApi:
 
 def _filled(text: str, file: str) -> str:
     """The template with its variables filled in; what nobody gives a value stays as it is."""
-    path, limits = Path(file).with_suffix(".env"), YAML.raised()
+    path = Path(file).with_suffix(".env")
+    limits = YAML.raised()
     known: dict[str, str] = {}
     room = limits.size  # a value may hold another many times, and that one a third
 
@@ -100,7 +101,10 @@ def _filled(text: str, file: str) -> str:
 
 class _Template:
     def __init__(self, found: list[Document], file: str, unknown: tuple[str, ...]) -> None:
-        self.file, self.found, self.open, self.patches = file, found, unknown, Patches(file)
+        self.file = file
+        self.found = found
+        self.open = unknown
+        self.patches = Patches(file)
         self.sites: dict[str, Part] = {}
         self.region, self.zones, self.provider = self._infrastructure()
 
@@ -122,7 +126,8 @@ class _Template:
             left = one.left(_PASSED_OVER) if not _ASIDE.fullmatch(one.kind) else ()
             shared.left_out += [line for line in left if not line.endswith(_UNFILLED)]
         if self.open:
-            name, beside = Path(self.file).name, Path(self.file).with_suffix(".env").name
+            name = Path(self.file).name
+            beside = Path(self.file).with_suffix(".env").name
             shared.left_out.append(f"{name}: {', '.join(self.open)}: variables not set here or in {beside}")
         return stated(shared, nodes, tuple(self.sites.values()))
 
@@ -150,16 +155,20 @@ class _Template:
         spec: tuple[str, ...]
         template: tuple[str, ...]
         if one.kind.endswith("ControlPlane"):
-            role, spec, template = "control-plane", ("spec",), ("spec", "infrastructureTemplate")
+            role = "control-plane"
+            spec = ("spec",)
+            template = ("spec", "infrastructureTemplate")
             if not one.has(*template):
                 template = ("spec", "machineTemplate", "infrastructureRef")
         elif one.kind in ("MachineDeployment", "MachinePool"):
-            role, spec = "worker", ("spec", "template", "spec")
+            role = "worker"
+            spec = ("spec", "template", "spec")
             template = (*spec, "infrastructureRef")
         else:
             return
         config = shared.copy()
-        config.left_out, config.role = [], role
+        config.left_out = []
+        config.role = role
         version = one.text(*spec, "version")
         if kubernetes := version_of(version.replace("vv", "v")):
             config.versions["kubernetes"] = kubernetes
@@ -167,7 +176,8 @@ class _Template:
         for document, keys in self._bootstraps(one, spec):
             config = self._configured(config, document, keys)
         said = self._made_of(one, template)
-        where, name = one.at("metadata"), name_of(one.text("metadata", "name")) or role
+        where = one.at("metadata")
+        name = name_of(one.text("metadata", "name")) or role
         replicas = one.text("spec", "replicas")
         count = int(replicas) if replicas.isdecimal() else 1
         doubts: tuple[str, ...] = ()

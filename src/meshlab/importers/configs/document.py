@@ -38,7 +38,9 @@ class Document:
         self.data = data if isinstance(data, Map) else Map()
         self.filled: Mapping[str, str] = {}
         """What is known of the values that another tool fills in, by their names."""
-        self.file, self.before, self.named = file, before, named
+        self.file = file
+        self.before = before
+        self.named = named
         self._clock = clock
         self._read: set[Keys] = set()
         self._looked: set[Keys] = set()
@@ -115,7 +117,8 @@ class Document:
 
     def line(self, *keys: str | int) -> int:
         """Gives the line of the innermost of these keys that is there."""
-        holder, line = self.data, min((place[0] for place in self.data.places.values()), default=1)
+        holder = self.data
+        line = min((place[0] for place in self.data.places.values()), default=1)
         for key in keys:
             if not isinstance(holder, (Map, List)) or key not in holder.places:
                 break

@@ -110,7 +110,8 @@ class Inventory:
 
 class _Reader:
     def __init__(self, table: CsvTable) -> None:
-        self.table, self.file = table, Path(table.file).name
+        self.table = table
+        self.file = Path(table.file).name
         self.units = {column: unit.replace(" ", "") for column, unit in table.units.items()}
         self.problems: list[Problem] = []
         self.lines: dict[str, int] = {}
@@ -118,7 +119,8 @@ class _Reader:
         for column in table.columns:
             header = re.sub(r"[\W_]", "", column)
             if suffix := re.fullmatch(r"(.+?)(?:in)?([kmgt]i?b|bytes|usd|eur|gbp)", header):
-                header, self.units[column] = suffix[1], suffix[2]
+                header = suffix[1]
+                self.units[column] = suffix[2]
             free[header] = column
         self.columns: dict[str, str] = {}
         for field, headers in _FIELDS.items():
@@ -154,7 +156,8 @@ class _Reader:
         return "" if cell.lower() in _EMPTY else cell
 
     def _parsed(self, row: TableRow, field: str, parse: Callable[[str, str], Any]) -> Any:
-        column, cell = self.columns.get(field, field), self._cell(row, field)
+        column = self.columns.get(field, field)
+        cell = self._cell(row, field)
         try:
             return parse(cell[:1000], self.units.get(column, "")) if cell else None
         except _NotImported as reason:
@@ -166,12 +169,11 @@ class _Reader:
         return None
 
     def _machines(self, row: TableRow) -> Iterator[Part]:
-        where, written = f"{self.file}:{row.line}", self._cell(row, "role")
+        where = f"{self.file}:{row.line}"
+        written = self._cell(row, "role")
         label = self._cell(row, "name") if "name" in self.columns else written
-        name, role = (
-            name_of(label),
-            role_named(written) or role_by_names(re.sub(r"\W", " ", written))[0].get("role"),
-        )
+        name = name_of(label)
+        role = role_named(written) or role_by_names(re.sub(r"\W", " ", written))[0].get("role")
         footer = re.fullmatch(r"(?:grand |sub)?totals?:?|sum", label, re.IGNORECASE) or (
             " " in label and len(row.cells) == 1
         )
@@ -237,7 +239,8 @@ class _Reader:
     def _integer(self, cell: str, _: str) -> int:
         value, unit = amount(cell, self.table.decimal)
         if unit == "m":
-            value, unit = value / 1000, ""
+            value = value / 1000
+            unit = ""
         if (
             value % 1
             or not 0 <= value < 1e9

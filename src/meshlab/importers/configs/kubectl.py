@@ -75,7 +75,8 @@ def stated_snapshot(snapshot: Snapshot, *, running: bool = False) -> Stated:
     """
     index = Index(snapshot)
     groups = pod_sets(index)
-    nodes, parts = stated_nodes(index), workloads(index, groups)
+    nodes = stated_nodes(index)
+    parts = workloads(index, groups)
     running = running or is_running_cluster(snapshot)
     gaps = [*nodes.doubts, *(coverage_gaps(index, groups) if running else ())]
     notes = [*snapshot.source_notes, *nodes.left_out, *index.notes, *_skipped_objects(snapshot)]

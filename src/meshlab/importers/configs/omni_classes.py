@@ -40,7 +40,8 @@ class OmniClasses:
             ]
         classes = []
         for data, where, line in found:
-            metadata, spec = mapping(data.get("metadata")), _plain_keys(data.get("spec"))
+            metadata = mapping(data.get("metadata"))
+            spec = _plain_keys(data.get("spec"))
             if metadata.get("type") != _TYPE:
                 continue
             provider = _plain_keys(spec.get("autoprovision")).get("providerdata")

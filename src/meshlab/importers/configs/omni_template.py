@@ -156,10 +156,8 @@ class _Template:
         disks = {one.text("metadata", "id"): one for one in found if one.text("spec", "disk")}
         nodes = []
         for one in found:
-            uuid, name = (
-                one.text("metadata", "id"),
-                name_of(one.text("metadata", "labels", "meshlab/machine")),
-            )
+            uuid = one.text("metadata", "id")
+            name = name_of(one.text("metadata", "labels", "meshlab/machine"))
             if uuid and name and one.text("metadata", "labels", "meshlab/class") == group:
                 own = config.copy()
                 for patch in patches.get(uuid, ()):

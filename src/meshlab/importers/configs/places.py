@@ -51,7 +51,8 @@ def place_by_labels(
 
     `provider` is the scheme of the node's providerID; without one a region is AWS's where it is called like one.
     """
-    region, zone = labels.get(REGION, ""), labels.get(ZONE, "")
+    region = labels.get(REGION, "")
+    zone = labels.get(ZONE, "")
     return place(region, zone, where, provider)
 
 

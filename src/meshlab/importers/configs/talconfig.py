@@ -133,7 +133,8 @@ def _node(shared: Config, document: Document, patches: Patches, i: int) -> Node:
     group = "controlPlane" if first else "worker"
     config = shared.copy()
     config.left_out = []
-    config.role, config.whole = "control-plane" if first else "worker", True
+    config.role = "control-plane" if first else "worker"
+    config.whole = True
     for address in document.text(*keys, "ipAddress").split(","):
         if known := address_of(address.strip()):
             config.addresses[known] = document.at(*keys, "ipAddress")
@@ -156,7 +157,9 @@ def _settings(config: Config, document: Document, node: tuple[str | int, ...], g
     def at(key: str) -> tuple[str | int, ...]:
         return (*node, key) if document.has(*node, key) else (group, key)
 
-    interfaces, labels, wall = at("networkInterfaces"), at("nodeLabels"), at("ingressFirewall")
+    interfaces = at("networkInterfaces")
+    labels = at("nodeLabels")
+    wall = at("ingressFirewall")
     for i in range(document.count(*interfaces)):
         interface(config, document, *interfaces, i)
     node_labels(config, document, *labels)

@@ -84,7 +84,8 @@ class Topf:
 def _node(shared: Config, document: Document, patches: Patches, folder: Path, i: int) -> Node:
     config = shared.copy()
     config.left_out = []
-    host, role = document.text("nodes", i, "host"), document.text("nodes", i, "role")
+    host = document.text("nodes", i, "host")
+    role = document.text("nodes", i, "role")
     config.platform = document.text("nodes", i, "platform") or document.text("platform") or "metal"
     config.role = "worker" if role == "worker" else "control-plane"
     if address := address_of(document.text("nodes", i, "ip")):
@@ -122,7 +123,8 @@ def _filled(text: str, document: Document, node: int) -> tuple[str, bool]:
     def lines(cut: re.Match[str]) -> str:
         return "\n" * cut[0].count("\n")
 
-    text, whole = _ASIDE.sub(lines, text), True
+    text = _ASIDE.sub(lines, text)
+    whole = True
     for _ in range(YAML.depth):
         text, blocks = _BLOCK.subn(lines, text)
         if not blocks:

@@ -99,7 +99,8 @@ def _without_needless_mesh(stated: Stated, sites: int) -> Stated:
 def _without_strangers(stated: Stated) -> Stated:
     """The same without machines that parts speak of and no document has: pods on a node that is not in the files."""
     known = {part.name for part in stated.of(c.Machine)}
-    parts, left_out = [], list(stated.left_out)
+    parts = []
+    left_out = list(stated.left_out)
     for part in stated.parts:
         key = {c.LoadBalancer: "targets", c.RaftGroup: "voters"}.get(part.kind, "machines")
         there = tuple(name for name in part.get(key, ()) if name in known)

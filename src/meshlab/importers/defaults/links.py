@@ -13,7 +13,9 @@ from meshlab.model.topology import Topology
 
 def links(stated: Stated, places: Places, like: Topology) -> list[Link]:
     """Gives a link for each pair of places that a machine may have to cross, and one within a place that is alone."""
-    zones, within, wan = like.links[0], next(link for link in like.links if link.a == link.b), like.links[-1]
+    zones = like.links[0]
+    within = next(link for link in like.links if link.a == link.b)
+    wan = like.links[-1]
     sites = places.sites
     pairs: list[tuple[str, str, Link]] = []
     for site in sites:

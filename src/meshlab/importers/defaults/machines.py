@@ -112,7 +112,8 @@ def _machine(part: Part, standing: Standing, place: str, like: Topology, sketch:
         Missing("boot", None, f"not specified; {AS_THERE}"),
     ]
     if sketch and place == "aws-region":  # a drawn cluster has yet to be launched, which needs a type
-        cores, memory = part.get("cores", 0), part.get("memory", 0.0)
+        cores = part.get("cores", 0)
+        memory = part.get("memory", 0.0)
         chosen = fitting(cores, memory) if cores or memory else similar.instance_type
         missing.append(
             Missing("instance_type", chosen, f"not specified; a plan would launch {chosen or 'none'}")

@@ -195,10 +195,8 @@ class _Placing:
             network = ranges.around((*known, *ends))
             if network is None or not ranges.apart(network, self.taken_ranges):
                 return "", "the design gives no address range; no CIDR covers only this site's machines"
-            text, why = (
-                str(network),
-                f"the design gives no address ranges; {network} covers the listed addresses",
-            )
+            text = str(network)
+            why = f"the design gives no address ranges; {network} covers the listed addresses"
         else:
             first = 40 if site.get("place", "datacentre") == "datacentre" else 20
             numbers = (*range(first + number, first + 20), *range(100, 200))
@@ -256,7 +254,8 @@ def _nowhere(name: str) -> Part:
 
 
 def _holds(network: str, part: str) -> bool:
-    whole, inner = ipaddress.ip_network(network), ipaddress.ip_network(part)
+    whole = ipaddress.ip_network(network)
+    inner = ipaddress.ip_network(part)
     return whole.version == inner.version and inner.subnet_of(whole)  # type: ignore[arg-type]
 
 

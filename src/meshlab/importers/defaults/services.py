@@ -104,7 +104,8 @@ def workloads(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[
         Missing("storage", None, f"the design gives no size; {AS_THERE}"),
         Missing("image", None, f"not specified; {AS_THERE}"),
     ]
-    vault, machines = _vault(stated), _vault_machines(stated, masters)
+    vault = _vault(stated)
+    machines = _vault_machines(stated, masters)
     if vault and machines:
         unsaid = "not specified; assuming Shamir key shares, the Vault default"
         probes = "probes: the design does not specify probes, disruption budgets or anti-affinity for Vault"
@@ -144,7 +145,8 @@ def on_known_machines(part: Part, names: Mapping[str, str]) -> Part:
     """Map a workload's nodes to machine names. Pods on other nodes are left to the scheduler."""
     nodes = part.get("machines", ())
     machines = tuple(names[node] for node in nodes if node in names)
-    said, lost = {**part.said, "machines": machines}, len(nodes) - len(machines)
+    said = {**part.said, "machines": machines}
+    lost = len(nodes) - len(machines)
     if not lost:
         return replace(part, said=said)
     if part.get("controller") in ("static", "daemonset"):

@@ -115,7 +115,8 @@ def _said(box: Box, said_as: Mapping[str, str]) -> Named | None:
 
 
 def _by_name(box: Box) -> Named | None:
-    kind, named = kind_of(box), machines_named(box.label)
+    kind = kind_of(box)
+    named = machines_named(box.label)
     if kind in ("omni", "managed") or (kind == "load-balancer" and not _runs_one(box, named)):
         return None
     named = named or (with_role(box.label) if kind not in _AROUND else None) or machines_named(box.id)

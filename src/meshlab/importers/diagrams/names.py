@@ -116,7 +116,8 @@ def machines_named(text: str) -> Named | None:
     if " " in f"{stem}{match['gap']}" and len(before.split()) <= _TITLE:
         stem = f"{before}{stem}"  # "Edge Node 1" is a title, "rack master-1" a host in its place
     stem = _host(stem) + ("-" if match["gap"] or " " in match["stem"] else "")
-    first, after = match["number"].lower(), line[match.end() :]
+    first = match["number"].lower()
+    after = line[match.end() :]
     if _PART.fullmatch(after):
         return None  # "Node 1 NVMe" is a disk of node 1
     role = role_of(f"{match['stem']}1")

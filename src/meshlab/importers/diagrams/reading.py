@@ -51,7 +51,9 @@ def read_drawing(chart: Flowchart, words: Words, file: str, said_as: Mapping[str
 
 class _Reading:
     def __init__(self, chart: Flowchart, words: Words, file: str, said_as: Mapping[str, str]) -> None:
-        self.chart, self.words, self.file = chart, words, file
+        self.chart = chart
+        self.words = words
+        self.file = file
         self.tree = Tree(chart)
         self.said_as = {box.id: kind for box in self.tree.boxes for kind in _said(box, said_as)}
         for frame in chart.subgraphs:
@@ -192,7 +194,8 @@ class _Reading:
 
     def _application(self, box: Node, machines: tuple[str, ...]) -> None:
         """Any other pod that is drawn in a machine."""
-        line, first_two = box.label.split("\n", 1)[0], " ".join(box.label.split("\n")[:2])
+        line = box.label.split("\n", 1)[0]
+        first_two = " ".join(box.label.split("\n")[:2])
         known = (kinds.ETCD, kinds.VAULT, kinds.OF_EVERY_NODE, *kinds.CHAINS.values())
         name = slug(line)[:50]
         if re.match(r"pods?\b", line, re.IGNORECASE):

@@ -20,7 +20,8 @@ def with_doubles_doubted(drawings: Sequence[Stated]) -> Iterator[Stated]:
     for drawing in drawings:
         machines = drawing.of(Machine)
         again = same_machines(tuple(earlier.values()), machines)
-        shown, known = {first.name for first, _ in again}, {second.name for _, second in again}
+        shown = {first.name for first, _ in again}
+        known = {second.name for _, second in again}
         absent = [part for part in earlier.values() if part.name not in shown]
         new = [part for part in machines if part.name not in known]
         namesakes = _namesakes(drawing)

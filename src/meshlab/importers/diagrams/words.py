@@ -169,9 +169,7 @@ def _denied(sentence: str, pattern: str) -> bool:
     found = re.search(pattern, sentence, re.IGNORECASE)
     if found is None:
         return False
-    before, after = (
-        sentence[max(0, found.start() - 40) : found.start()],
-        sentence[found.end() : found.end() + 40],
-    )
+    before = sentence[max(0, found.start() - 40) : found.start()]
+    after = sentence[found.end() : found.end() + 40]
     close = re.search(rf"{_NOT}(?:\W+\w+){{0,2}}\W*$", before, re.IGNORECASE)
     return bool(close or re.match(rf"(?:\W+\w+){{0,3}}?\W+{_GONE}", after, re.IGNORECASE))

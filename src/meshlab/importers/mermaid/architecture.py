@@ -31,11 +31,13 @@ def read(source: Source, file: str) -> Flowchart:
     """
     nodes: dict[str, Node] = {}
     groups: dict[str, Subgraph] = {}
-    edges, unread = [], []
+    edges = []
+    unread = []
     begin = source.text.find("\n", source.begin)
     at = begin if begin >= 0 else len(source.text)
     for text in source.text[at:].split("\n"):
-        line, statement = source.line(at), text.strip()
+        line = source.line(at)
+        statement = text.strip()
         at += len(text) + 1
         if part := _PART.fullmatch(statement):
             label = seen(part["label"] or ("" if part["what"] == "junction" else part["id"]))

@@ -34,7 +34,9 @@ def read(source: Source, file: str) -> Flowchart:
 
 class _Reading:
     def __init__(self, source: Source, file: str) -> None:
-        self.source, self.text, self.file = source, source.text, file
+        self.source = source
+        self.text = source.text
+        self.file = file
         self.nodes: dict[str, Node] = {}
         self.frames: dict[str, Subgraph] = {}
         self.edges: list[Edge] = []
@@ -66,7 +68,8 @@ class _Reading:
             if found.shown:
                 line = self.source.line(self._skip(found.begin))
                 self.edges.append(Edge(id_, other, found.label, found.both, found.dotted, line))
-            id_, at = other, end
+            id_ = other
+            at = end
         return at
 
     def _frame(self, at: int, begin: int) -> int:

@@ -78,7 +78,9 @@ class _Reader:
         )
 
     def _element(self, element: re.Match[str]) -> None:
-        what, said, line = element["what"], _said(element["said"]), self.source.line(element.start("what"))
+        what = element["what"]
+        said = _said(element["said"])
+        line = self.source.line(element.start("what"))
         if (box := _BOX.fullmatch(what)) and said:
             words = _label(said[1 : 3 if box["plain"] else 4])
             self.nodes[said[0]] = Node(said[0], words, self.around[-1], line)
@@ -97,7 +99,8 @@ class _Reader:
 
 def _said(words: str) -> list[str]:
     """What stands between the brackets, without `$tags="…"` and the like."""
-    found, at = [], 0
+    found = []
+    at = 0
     while at < len(words) and (word := _SAID.match(words, at)):
         at = word.end()
         if not word[1]:

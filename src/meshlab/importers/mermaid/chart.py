@@ -85,9 +85,11 @@ def _problems(loose: Iterable[Edge], file: str) -> Iterable[Problem]:
 
 def _without_circles(parents: dict[str, str]) -> dict[str, str]:
     """Frames that name one another are in one another by the letter; the link that closes the circle is dropped."""
-    kept, done = dict(parents), set[str]()
+    kept = dict(parents)
+    done = set[str]()
     for begin in parents:
-        path, at = set[str](), begin
+        path = set[str]()
+        at = begin
         while at in kept and at not in done:
             path.add(at)
             if kept[at] in path:

@@ -151,7 +151,8 @@ class _Reader:
             try:
                 end, title = label(self.text, named.end())
             except Unread:  # the bracket is part of the label
-                end, title = at, None
+                end = at
+                title = None
             if title is not None and (closed := _STATEMENT_ENDS.match(self.text, end)):
                 self.open.append(_Frame((named[1] or named[2] or "").strip(), title, begin))
                 return closed.end()
@@ -175,7 +176,8 @@ class _Reader:
     def _chain(self, begin: int) -> int:
         """Takes in nodes and the arrows between them, as far as they can be read."""
         sources, at = self._group(begin)
-        arrow, ends = link(self.text, at), _STATEMENT_ENDS.match(self.text, at)
+        arrow = link(self.text, at)
+        ends = _STATEMENT_ENDS.match(self.text, at)
         if not arrow and not ends and all(node.label is None for node in sources):
             raise Unread("expected an arrow", begin)  # words, not a drawing
         if arrow or sources[0].id not in self.edge_ids:  # else it is `e1@{…}`, which says how an arrow looks
@@ -184,7 +186,9 @@ class _Reader:
             targets, at = self._group(arrow.end, arrow.begin)
             self._take_in(targets, member=True)
             self._connect([n.id for n in sources], [n.id for n in targets], arrow)
-            sources, arrow, ends = targets, link(self.text, at), _STATEMENT_ENDS.match(self.text, at)
+            sources = targets
+            arrow = link(self.text, at)
+            ends = _STATEMENT_ENDS.match(self.text, at)
         if not ends:
             raise Unread("expected an arrow", at)
         return ends.end()

@@ -21,7 +21,8 @@ def seen(text: str, markdown: bool = False) -> str:
     if len(text) > 1 and text[0] == text[-1] == '"':
         text = text[1:-1]
     if len(text) > 1 and text[0] == text[-1] == "`":
-        text, markdown = text[1:-1], True
+        text = text[1:-1]
+        markdown = True
     text = _TAG.sub("", _BREAK.sub("\n", _ICON.sub("", text)))
     if markdown:
         text = _EMPHASIS.sub(lambda words: words["strong"] or words["slanted"], text)

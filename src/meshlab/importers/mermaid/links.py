@@ -46,14 +46,18 @@ def link(text: str, at: int) -> Link | None:
     if called:
         at = _skip(text, called.end())
     if line := _LINE.match(text, at):
-        tail, drawn, end = line[1] or "", line[2] or "", line.end()
+        tail = line[1] or ""
+        drawn = line[2] or ""
+        end = line.end()
         said = _PIPES.match(text, end, end + LONGEST)
         words = (said[1] or said[2] or said[3] or "") if said else ""
         end = said.end() if said else end
     elif (opening := _OPENING.match(text, at)) and (
         said := _WORDS[opening[2]].match(text, opening.end(), opening.end() + LONGEST)
     ):
-        tail, drawn, end = opening[1], said[3] or said[5], said.end()
+        tail = opening[1]
+        drawn = said[3] or said[5]
+        end = said.end()
         words = said[1] if said[1] is not None else _without_tail(said[2] or said[4] or "", opening[2])
     else:
         return None

@@ -47,7 +47,8 @@ def _without_comments(text: str, first_line: int) -> list[tuple[int, str]]:
 
 def _without_directives(text: str) -> str:
     """Without `%%{init: …}%%`, which may go over lines; its line ends stay."""
-    parts, at = [], 0
+    parts = []
+    at = 0
     while (begin := text.find("%%{", at)) >= 0 and (end := text.find("}%%", begin)) >= 0:
         parts += [text[at:begin], "\n" * text.count("\n", begin, end)]
         at = end + 3

@@ -27,7 +27,8 @@ def advice(finding: Finding, evidence: Evidence | None = None, *, resolved: bool
         raise ValueError(f"a finding of kind {finding.kind!r} is not a fault")
     values = _values(finding, evidence)
     name = values.get("pod", finding.component) if fault.subject == "vault" else finding.component
-    steps, words = fault.advice, {"component": " and ".join(name.split("--"))}
+    steps = fault.advice
+    words = {"component": " and ".join(name.split("--"))}
     destructive = finding.corroborated and not (resolved or finding.recovery) and bool(steps.destructive)
     do = f"{steps.do}; then (destructive) {steps.destructive}" if destructive else steps.do
     changes = (*steps.commands, *(steps.destructive_commands if destructive else ()))

@@ -30,7 +30,8 @@ class Costs(NamedTuple):
     alone: bool = True
 
 
-ETCD, VAULT = "etcd", "hashicorp"
+ETCD = "etcd"
+VAULT = "hashicorp"
 _NO_PART = Remedy(
     "check the status and log of etcd on {component}",
     "its node responds, but the member is unresponsive or has no leader",
@@ -131,7 +132,8 @@ def found(findings: Iterable[Finding], topology: Topology) -> Condition:
     """Gives how the parts of a design stood by the facts of which no line shows an end; of the rest nothing is said."""
     words = {one.fault: word for word, one in STATES.items() if one.alone}
     words |= {FAULTS["lost-log"]: "diskless", FAULTS["vault-ended"]: "no-vault"}
-    down, states = [], {}
+    down = []
+    states = {}
     lasting = [_placed(one, topology) for one in findings if one.end is None]
     for one in lasting:
         if one.component not in topology:

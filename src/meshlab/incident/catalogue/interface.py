@@ -6,7 +6,9 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-CAUSE, LIKELY, SIGN = 0.9, 0.5, 0.1
+CAUSE = 0.9
+LIKELY = 0.5
+SIGN = 0.1
 PRIORS = {"cause": CAUSE, "intermediate": LIKELY, "symptom": SIGN}
 """By role, how often a detected fault is the root cause. Estimates that order faults which explain the same."""
 SEVERITIES = ("critical", "major", "minor")

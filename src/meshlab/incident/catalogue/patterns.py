@@ -54,7 +54,8 @@ def check_cost(pattern: str) -> None:
     """Raise ValueError for a pattern like ``[a-m].{300}x``: linear, but at seconds per megabyte."""
     probe = _probe()
     for _ in range(2):  # one slow measurement may be noise
-        expression, start = pattern_set([pattern]), time.thread_time()
+        expression = pattern_set([pattern])
+        start = time.thread_time()
         expression.Match(probe)
         if time.thread_time() - start < _PROBE_CPU_S:
             return

@@ -43,7 +43,8 @@ class RuleReader:
     """Builds the faults of one file and collects its `problems`."""
 
     def __init__(self, file: str, document: Any, group: str = "") -> None:
-        self.file, self.document = file, document
+        self.file = file
+        self.document = document
         self.problems: list[Problem] = []
         self.faults: dict[str, Fault] = {}
         if not isinstance(document, dict) or not document:
@@ -76,7 +77,8 @@ class RuleReader:
 
     def _build(self, cls: Any, parent: Any, key: str | int, **values: Any) -> Any:
         """Build a dataclass from a map whose keys are its field names; return None after a problem."""
-        node, before = parent[key], len(self.problems)
+        node = parent[key]
+        before = len(self.problems)
         known = {one.name.replace("_", "-"): one for one in fields(cls) if one.name not in values}
         if not isinstance(node, dict):
             self.report(parent, key, "expected a map", f"its keys are {', '.join(known)}")
@@ -117,7 +119,8 @@ class RuleReader:
     def verify(self, events: Collection[str], known: Collection[str]) -> None:
         """Check patterns, examples, templates and references; `known` holds all fault ids and kinds."""
         for name, fault in self.faults.items():
-            node, before = self.document[name], len(self.problems)
+            node = self.document[name]
+            before = len(self.problems)
             if not fault.signatures and not fault.group:
                 self.report(self.document, name, f"rule {name!r} has no signatures, so it can never match")
             for key in _SIGNATURE_LISTS:
@@ -132,7 +135,8 @@ class RuleReader:
     def _verify_signature(
         self, signature: Signature, parent: Any, index: int, events: Collection[str]
     ) -> None:
-        node, before = parent[index], len(self.problems)
+        node = parent[index]
+        before = len(self.problems)
         if not (patterns.required(signature) or signature.event):
             self.report(parent, index, "a signature needs 'error', 'operation' or 'event'")
         if not signature.matches:

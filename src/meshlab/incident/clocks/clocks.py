@@ -49,7 +49,8 @@ class Clocks:
     """
 
     def __init__(self, zone: str = "", year: int | None = None, *, now: float | None = None) -> None:
-        self._zone, self._year = zone_of(zone), year
+        self._zone = zone_of(zone)
+        self._year = year
         self._now = time.time() if now is None else now
         self._ledger = Ledger()
         self._streams: dict[tuple[str, str], dict[_Form, Stream]] = defaultdict(dict)
@@ -96,11 +97,10 @@ class Clocks:
         import numpy as np
         import pyarrow as pa
 
-        glances, line = run.glances, run.block.number + run.begin
-        codes, seconds = (
-            glances.codes[run.some],
-            np.stack((glances.seconds[run.some], glances.outer_seconds[run.some])),
-        )
+        glances = run.glances
+        line = run.block.number + run.begin
+        codes = glances.codes[run.some]
+        seconds = np.stack((glances.seconds[run.some], glances.outer_seconds[run.some]))
         # Layer 0 is the program's own timestamp, and layer 1 that of the container runtime.
         members: dict[Stream, np.ndarray] = defaultdict(lambda: np.zeros((len(glances.shapes), 2), bool))
         for first in sorted(np.unique(codes, return_index=True)[1].tolist()):
@@ -136,7 +136,9 @@ class Clocks:
         import pyarrow as pa
         import pyarrow.compute as compute
 
-        shapes, codes, ledger = run.glances.shapes, run.glances.codes[run.some], self._ledger
+        shapes = run.glances.shapes
+        codes = run.glances.codes[run.some]
+        ledger = self._ledger
         windows = [
             math.inf
             if shape.kind in self._kinds
@@ -156,7 +158,8 @@ class Clocks:
 
     def _show(self, piece: Piece, at: Moment) -> None:
         """Shows a piece with a stamp to those whom it may tell of a clock."""
-        said, ledger = piece.said, self._ledger
+        said = piece.said
+        ledger = self._ledger
         quarter = at.seconds % QUARTER_S
         if said.kind:
             witnesses = self._kinds.get(said.kind, ())
@@ -188,7 +191,8 @@ class Clocks:
         said = piece.outer[depth] if depth < len(piece.outer) else piece.said
         assert said.stamp is not None
         _, resolution, lacks = said.stamp
-        streams, form = self._streams[source, machine], (depth, lacks, resolution) if lacks else depth
+        streams = self._streams[source, machine]
+        form = (depth, lacks, resolution) if lacks else depth
         if (stream := streams.get(form)) is None:
             printed = bool(said.inner) or (lacks == "year" and resolution == 1.0)
             stream = Stream(source, machine, self._names, lacks, resolution, piece.said.program, printed)

@@ -141,7 +141,9 @@ class Dates:
         """Reads a stream as if it were UTC, apart from what is known; then all that stands beside it."""
         day = self._day(stream)
         if day is None:
-            day, why, unknown = 0.0, "unknown date", "date"
+            day = 0.0
+            why = "unknown date"
+            unknown = "date"
         shape = self._clock(stream), stream.lacks, stream.resolution, stream.printed
         like = self._like.get(shape)
         if unknown == "zone" and like is not None:
@@ -172,7 +174,8 @@ class Dates:
             for other, pairs in self._beside[stream]:
                 if other not in self.dials and (pair := self._learn(other, pairs)):
                     how = dial.how if dial.apart else "found"
-                    here, there = pair[0].place, pair[1].place
+                    here = pair[0].place
+                    there = pair[1].place
                     why = (
                         f"{there} is the same line as {here}"
                         if here != there

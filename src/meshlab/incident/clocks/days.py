@@ -36,7 +36,8 @@ class Dated:
 
     def year(self, stream: Stream) -> int | None:
         """Gives the year in which a stream without years begins; None where nothing has a date."""
-        first, last = stream.stretches[0], stream.stretches[-1]
+        first = stream.stretches[0]
+        last = stream.stretches[-1]
 
         def span(year: int) -> Span:
             return dated(first.low, year + first.turn), dated(last.high, year + last.turn)
@@ -46,8 +47,10 @@ class Dated:
 
     def day(self, stream: Stream) -> float | None:
         """Gives what is added to the stamps of a stream without dates: whole days; None where nothing has a date."""
-        first, last = stream.stretches[0], stream.stretches[-1]
-        low, high = first.low, last.high + last.turn * DAY_S
+        first = stream.stretches[0]
+        last = stream.stretches[-1]
+        low = first.low
+        high = last.high + last.turn * DAY_S
         days = {
             (end - high) // DAY_S * DAY_S + more
             for near in self._near(stream)
@@ -93,5 +96,6 @@ def first_year(moment: Moment, instant: float) -> int:
 
 def last_year(stream: Stream, now: float) -> int:
     """Gives the last year in which a stream can have begun."""
-    last, year = stream.stretches[-1], year_of(now)
+    last = stream.stretches[-1]
+    year = year_of(now)
     return year - last.turn - (dated(last.high, year) > now + DAY_S)

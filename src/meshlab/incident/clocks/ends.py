@@ -28,13 +28,16 @@ def with_its_ends(
     against = [span for one in seen for span in _if_not_right(one, key, cuts, found)]
     if not against:
         return own
-    first, last = min(start for start, _ in against), max(end for _, end in against)
-    began, ended = _middle(own.intervals[0]), _middle(own.intervals[-1])
+    first = min(start for start, _ in against)
+    last = max(end for _, end in against)
+    began = _middle(own.intervals[0])
+    ended = _middle(own.intervals[-1])
     before = [Cut(*at) for at in readings.turns_of(-began) if at[1] <= first] if abs(began) > NEARLY_S else []
     after = [Cut(*at) for at in readings.turns_of(ended) if at[0] >= last] if abs(ended) > NEARLY_S else []
     before = [cut for cut in before if not own.cuts or cut.after <= own.cuts[0].before][-1:]
     after = [cut for cut in after if not own.cuts or cut.before >= own.cuts[-1].after][:1]
-    head, tail = _across(own.intervals[0], -began), _across(own.intervals[-1], ended)
+    head = _across(own.intervals[0], -began)
+    tail = _across(own.intervals[-1], ended)
     intervals = (head,) * len(before) + own.intervals + (tail,) * len(after)
     return Profile(intervals, (*before, *own.cuts, *after))
 

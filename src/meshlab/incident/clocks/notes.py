@@ -47,7 +47,8 @@ class Notes:
         (one, at), (other, other_at) = self._place(link.first), self._place(link.then)
         if one != other:
             apart = at % FAR - other_at % FAR
-            least, most = link.least + apart - link.then.resolution, link.most + apart + link.first.resolution
+            least = link.least + apart - link.then.resolution
+            most = link.most + apart + link.first.resolution
             yield Note(one, at, other, other_at, link._replace(least=least, most=most))
 
     def _set(self, moment: Moment, by: float) -> Iterator[Note]:

@@ -76,7 +76,9 @@ class Sampled(Generic[T]):
 
     def __init__(self, most: int) -> None:
         self.items: list[T] = []
-        self._most, self._every, self._count = most, 1, 0
+        self._most = most
+        self._every = 1
+        self._count = 0
 
     def add(self, item: T) -> None:
         if self._count % self._every == 0:
@@ -188,8 +190,10 @@ class Ledger:
         self.clocks: dict[tuple[str, str], Stretch] = {}
         """The clocks that somebody says something of: whose, and in which source."""
         self.differences: Sampled[Difference] = Sampled(MOST_MEASURED)
-        self._begun, self._happened = Seen(), Seen()
-        self.of_note, self.others = Lines(), Lines()
+        self._begun = Seen()
+        self._happened = Seen()
+        self.of_note = Lines()
+        self.others = Lines()
 
     def clock(self, machine: str, source: str = "") -> Stretch:
         """Gives the clock of a machine, for what a source says that it showed; what is of no machine has its own."""

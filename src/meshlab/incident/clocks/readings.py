@@ -68,7 +68,8 @@ class Readings:
         for stretch in self._stretches:
             places = [(a, b) for a, b in self._leaps(by, (stretch,)) if a < after and b > before]
             if places:
-                before, after = max(before, places[0][0]), min(after, places[-1][1])
+                before = max(before, places[0][0])
+                after = min(after, places[-1][1])
         return before, after
 
     def turns_of(self, by: float) -> list[tuple[float, float]]:
@@ -118,10 +119,12 @@ class Readings:
             return 0
         if stretch.stream.stretches[-1].back == self._backs and not stretch.stream.unordered:
             return stretch.back
-        low, high = stretch.low + stretch.shift, stretch.high + stretch.shift
+        low = stretch.low + stretch.shift
+        high = stretch.high + stretch.shift
 
         def fit(other: Stretch) -> tuple[float, float]:
-            start, end = other.low + other.shift, other.high + other.shift
+            start = other.low + other.shift
+            end = other.high + other.shift
             return max(start - high, low - end, 0.0), max(low, start) - min(high, end)
 
         return min(self._guide, key=fit).back

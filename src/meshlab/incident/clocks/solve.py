@@ -60,10 +60,12 @@ class ClockSolver:
             if (low, high) != found[era]
         ]
         found |= closed
-        profiles, known_by = self._profiles(placed, found, seen), proofs(seen)
+        profiles = self._profiles(placed, found, seen)
+        known_by = proofs(seen)
         doubts = {key: with_its_doubts(key, profiles, self._readings, seen) for key in profiles if not key[1]}
         doubted = profiles | {key: own for key, (own, _) in doubts.items()}
-        shifts, clocks = {}, []
+        shifts = {}
+        clocks = []
         for stream in self._streams:
             dial = self._dials[stream]
             own = profile(dial, doubted)

@@ -67,7 +67,8 @@ class Stretch:
     @property
     def shift(self) -> float:
         """What is added to a stamp for what its clock read, in UTC (as far as the zone is known)."""
-        lacks, zone = self.stream.lacks, self.zone_s or 0.0
+        lacks = self.stream.lacks
+        zone = self.zone_s or 0.0
         if lacks == "year":
             return dated(self.low, (self.stream.year or LEAP_YEAR) + self.turn) - self.low - zone
         return self.turn * DAY_S - zone if lacks == "date" else -zone
@@ -123,7 +124,8 @@ class Stream:
         """
         if not self.stretches:
             return self._begin(seconds, line, 0, 0)
-        now, ahead = self.now, seconds - self.last
+        now = self.now
+        ahead = seconds - self.last
         if 0 <= ahead < LEAP_S and seconds < self.end:
             self.last = seconds
             return now
@@ -151,9 +153,12 @@ class Stream:
         """Gives what `read` does for each of many stamps, as stretches and how many in a row are of each."""
         ahead = seconds[1:] - seconds[:-1]
         odd = [*(((ahead < 0) | (ahead >= LEAP_S)).nonzero()[0] + 1).tolist(), len(seconds)]
-        found, counts, place = [], [], 0
+        found = []
+        counts = []
+        place = 0
         while place < len(seconds):
-            stretch, end = self.read(seconds.item(place), lines.item(place)), place + 1
+            stretch = self.read(seconds.item(place), lines.item(place))
+            end = place + 1
             usual = odd[bisect_right(odd, place)]
             if usual > end and stretch is self.now and self.last == seconds[place]:
                 end += int(seconds[end:usual].searchsorted(self.end))

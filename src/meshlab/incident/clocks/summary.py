@@ -32,12 +32,16 @@ def told(stream: Stream, dial: TimeBase, own: Profile, proofs: Mapping[Key, Link
         for cut, (a, b), (c, d) in zip(own.cuts, own.intervals, own.intervals[1:], strict=False)
         if not (a <= c <= d <= b or c <= a <= b <= d)  # otherwise the step is only a possibility
     )
-    how, why = dial.how, dial.why
-    own_proof, proof = proofs.get(dial.key), proofs.get((dial.clock, 0))
+    how = dial.how
+    why = dial.why
+    own_proof = proofs.get(dial.key)
+    proof = proofs.get((dial.clock, 0))
     if own_proof is not None and dial.apart:
-        how, why = _how(own_proof), _cited(own_proof)
+        how = _how(own_proof)
+        why = _cited(own_proof)
     elif proof is not None:
-        how, why = how if dial.apart or how == "given" else _how(proof), f"{why}; {_cited(proof)}"
+        how = how if dial.apart or how == "given" else _how(proof)
+        why = f"{why}; {_cited(proof)}"
     return ClockSummary(stream.stretches[0].name, (low - zone_s, high - zone_s), steps, how, why)
 
 

@@ -32,7 +32,8 @@ def with_its_doubts(
         return own, ""
     spans = [one.span if one.one == key else one.other_span for one in shared]
     places = [place for span in (*spans, *own.cuts) for place in span]
-    first, last = min(places), max(places)
+    first = min(places)
+    last = max(places)
     own = _with_what_was_left_out(key, own, profiles, shared)
     if not own.cuts and readings[key[0]].ran_back and (either := _or_right(own.intervals[0])):
         own = Profile((either,))
@@ -44,14 +45,14 @@ def with_its_doubts(
     ends = [readings[one[0]].end % FAR + profiles[one].intervals[-1][1] for one in others]
     low, high = own.intervals[-1]
     for before, after in readings[key[0]].turns_after(last):
-        began, went_on = before % FAR + low, after % FAR + low
+        began = before % FAR + low
+        went_on = after % FAR + low
         if went_on < began:
-            both, why = (low, high + began - went_on + SILENCE_S), f"jumps back by {began - went_on:.0f} s"
+            both = (low, high + began - went_on + SILENCE_S)
+            why = f"jumps back by {began - went_on:.0f} s"
         elif len(ends) >= PARTNERS and all(began - NEAR_S <= end < went_on for end in ends):
-            both, why = (
-                (low + began - went_on, high),
-                f"resumes {went_on - max(ends):.0f} s after the other logs end",
-            )
+            both = (low + began - went_on, high)
+            why = f"resumes {went_on - max(ends):.0f} s after the other logs end"
         else:
             continue
         said = f"the log of {key[0]} {why}: its clock may have been stepped, so later times are less certain"
@@ -78,7 +79,8 @@ def _with_what_was_left_out(
         by = way * (one.guess - apart)
         early = not one.low.bound - one.slack <= apart <= one.high.bound + one.slack
         if one.cost(apart) and abs(by) <= LEAP_S + one.slack and (early or _or_right(own.intervals[0])):
-            low, high = min(low, own.intervals[0][0] + by), max(high, own.intervals[0][1] + by)
+            low = min(low, own.intervals[0][0] + by)
+            high = max(high, own.intervals[0][1] + by)
     return Profile(((low, high),))
 
 

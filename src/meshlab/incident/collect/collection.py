@@ -150,8 +150,11 @@ class _Collection:
         """Fetches a piece and writes it down."""
         heard, outcome, why = self._asked(piece.fetch, MOST + LONGEST)
         if heard.left_out:
-            outcome, why = Outcome.CUT_SHORT, f"only its last {MOST >> 20} MiB were kept"
-        name, size, secrets = safe(piece.file), 0, Counter[str]()
+            outcome = Outcome.CUT_SHORT
+            why = f"only its last {MOST >> 20} MiB were kept"
+        name = safe(piece.file)
+        size = 0
+        secrets = Counter[str]()
         if any(heard.parts):
             path = self._folder / name
             try:
@@ -172,7 +175,8 @@ class _Collection:
         if seconds <= 0:
             return Response(), Outcome.CUT_SHORT, "skipped: the time limit was reached"
         heard = self._alone.ask(question, seconds, most)
-        error, some = heard.error, any(heard.parts)
+        error = heard.error
+        some = any(heard.parts)
         if heard.ended and (error is None or (isinstance(error, Nothing) and not some)):
             return heard, Outcome.GOT if some else Outcome.EMPTY, _told(error)
         if error is None and self._alone.stopped:

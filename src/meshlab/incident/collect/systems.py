@@ -119,7 +119,8 @@ def reached(
 
 def _once(make: Callable[[], T]) -> Callable[[], T]:
     """Gives the same thing each time, made at the first: who asks meanwhile waits for it, and shares its failure."""
-    lock, made = threading.Lock(), Future[T]()
+    lock = threading.Lock()
+    made = Future[T]()
 
     def get() -> T:
         with lock:

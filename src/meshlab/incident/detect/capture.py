@@ -175,7 +175,8 @@ def capture_state(
     failed_copies = grouped(
         (one for one in snapshot.superseded if one.health.state == "down"), lambda one: one.key
     )
-    checks, undecided = [], []
+    checks = []
+    undecided = []
     for record in _checked_records(snapshot):
         health = snapshot.health(record)
         in_rollout = health.state == "degraded" and record.key in rolling_out
@@ -228,7 +229,8 @@ def _plausible(time: float | None) -> float | None:
 
 
 def _check(record: Record, health: Health, failed_copies: Sequence[Record], evidence: Evidence) -> Check:
-    kind, name = CHECK_KINDS[record.kind], record.name
+    kind = CHECK_KINDS[record.kind]
+    name = record.name
     node = evidence.name(record.node) if record.node else ""
     if kind in ("node", "machine"):
         name = node = node or evidence.name(name)
@@ -272,7 +274,8 @@ def _symptom(check: Check, at: float, evidence: Evidence) -> Finding:
     start = (since, since) if math.isfinite(since) else UNKNOWN
     text = f"{noun} {check.label} is {problem} at capture: {check.status}".removesuffix(": ")
     if check.kind in _CONTROLLER_CHECKS:
-        fault, component = "replicas-unavailable", f"{check.kind}/{check.name}"
+        fault = "replicas-unavailable"
+        component = f"{check.kind}/{check.name}"
         details = {"namespace": check.namespace} if check.namespace else {}
     else:
         fault = "ends-again" if "CrashLoopBackOff" in check.status else "unhealthy"

@@ -18,7 +18,8 @@ def expired(evidence: Evidence) -> Iterator[Finding]:
     rejected = (row for row in rejections(evidence, "after") if not row.keys.get("remote"))
     off = {row.component: by for row in evidence.of("clock") if (by := ahead(row)) and by >= OFF_S}
     for (machine, limit), rows in bursts(rejected, lambda row: (subject(row), str(row.keys["limit"]))):
-        late, end = -max(map(to_limit, rows)), full(limit)
+        late = -max(map(to_limit, rows))
+        end = full(limit)
         when = f"{day(end.seconds)}, {clock(end.seconds)}" if end else limit
         text = f"a certificate expired on {when}: {machine or 'a program'} rejected it {duration(late)} later"
         if off.get(machine, late) > late:

@@ -37,7 +37,8 @@ def _said(evidence: Evidence) -> Iterator[Finding]:
         if (row.kind != "step" or row.keys.get("became") == "done") and row.actor != "autoscaling"
     )
     for _, rows in bursts(changed, lambda row: (row.component, row.actor, row.keys.get("event") or row.text)):
-        where, text = rows[0].component, rows[0].text
+        where = rows[0].component
+        text = rows[0].text
         text = text if where in ("", rows[0].actor) or where in text else f"{where}: {text}"
         count = len({(row.t_lo, row.text) if row.dated else (row.source, row.line) for row in rows})
         yield finding(

@@ -32,7 +32,8 @@ def too_new(evidence: Evidence) -> Iterator[Finding]:
         valid = full(limit)
         if valid is None or behind <= 0:
             continue
-        own, start = full(str(mine[0].keys["now"])), moment(mine[0])
+        own = full(str(mine[0].keys["now"]))
+        start = moment(mine[0])
         text = (
             f"the clock of {machine} is at least {duration(behind)} behind that of a certificate's issuer: "
         )
@@ -49,7 +50,8 @@ def off(evidence: Evidence) -> Iterator[Finding]:
     """Clocks that were held against another one and are off by a second or more."""
 
     def clocks(row: Row) -> tuple[str, str]:
-        peer, server = row.keys.get("peer"), row.keys.get("server") or "the time server's"
+        peer = row.keys.get("peer")
+        server = row.keys.get("server") or "the time server's"
         return row.component, f"that of {evidence.name(peer)}" if peer else str(server)
 
     skewed = (row for row in evidence.of("clock") if abs(ahead(row)) >= OFF_S)
@@ -80,7 +82,8 @@ def rejections(evidence: Evidence, way: str) -> list[Row]:
 
 def to_limit(row: Row) -> float:
     """Gives the seconds from the clock of who refused a certificate to the end of its time that it met."""
-    now, limit = full(str(row.keys.get("now"))), full(str(row.keys.get("limit")))
+    now = full(str(row.keys.get("now")))
+    limit = full(str(row.keys.get("limit")))
     return limit.seconds - now.seconds if now and limit else 0.0
 
 

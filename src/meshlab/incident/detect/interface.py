@@ -297,7 +297,8 @@ def distinct(rows: Iterable[Row]) -> list[Row]:
 def as_said(rows: Iterable[Row]) -> list[Row]:
     """Gives rows as they followed each other: what has no time stands after the line before it in its file."""
     times: list[tuple[float, str, int, Row]] = []
-    time, source = -math.inf, ""
+    time = -math.inf
+    source = ""
     for row in sorted(rows, key=lambda row: (row.source, row.line)):
         time = row.time if row.dated else time if row.source == source else -math.inf
         source = row.source
@@ -317,7 +318,8 @@ def span(rows: Iterable[Row]) -> tuple[Moment, Moment | None]:
     dated = [row for row in rows if row.dated]
     if not dated:
         return UNKNOWN, None
-    first, last = min(dated, key=lambda row: row.time), max(dated, key=lambda row: row.time)
+    first = min(dated, key=lambda row: row.time)
+    last = max(dated, key=lambda row: row.time)
     return (first.t_lo, first.t_hi), (last.t_lo, last.t_hi)
 
 

@@ -30,7 +30,8 @@ def troubles(evidence: Evidence) -> Iterator[Finding]:
         dated = [row for row in own if row.dated]
         for rows in overlapping(dated, lambda row: (row.time, row.time + row.took + BURST_GAP_S)) or [own]:
             start, end = lasted(rows) if dated else (UNKNOWN, None)
-            fault, text = "full-disk" if kind == "nospace" else kind, f"metrics show: {rows[0].text}"
+            fault = "full-disk" if kind == "nospace" else kind
+            text = f"metrics show: {rows[0].text}"
             yield finding(fault, component, text, rows, start=start, end=end, state=_STATES[kind])
 
 
@@ -70,7 +71,8 @@ def false_alarms(evidence: Evidence) -> Iterator[Finding]:
     """
     targets = _scrapes(evidence)
     for row in evidence.of("unhealthy"):
-        name, job = str(row.keys.get("alert", "")), str(row.keys.get("job", ""))
+        name = str(row.keys.get("alert", ""))
+        job = str(row.keys.get("job", ""))
         if _AWAY.search(name) and targets.get(job) and all(one.keys.get("low") for one in targets[job]):
             text = f"the alert {name} fires although all {len(targets[job])} targets of {job} are up"
             yield finding(FALSE, job, f"{text}: check its expression", [row], row, *targets[job])

@@ -197,7 +197,8 @@ def _since(rows: Sequence[Row]) -> Moment:
 
 def _rotates(row: Row) -> bool:
     """Tells an endpoint that was changed again after the first one had been tried in vain."""
-    changed, created = row.keys.get("endpoint_since"), row.keys.get("created")
+    changed = row.keys.get("endpoint_since")
+    created = row.keys.get("created")
     return bool(changed and created and changed - created > ROTATES_S and not row.keys.get("handshake"))
 
 
@@ -210,7 +211,8 @@ def _translated(seen: Mapping[Pair, Sequence[Row]], up: set[Pair], pair: Pair) -
             if not neighbour or neighbour == near or way not in up:
                 continue
             at = {row.component: str(row.keys.get("endpoint", "")) for row in (*seen[way], *seen[one])}
-            outside, inside = at.get(near, ""), at.get(far, "")
+            outside = at.get(near, "")
+            inside = at.get(far, "")
             if outside and inside and outside != inside and not outside.endswith(f":{PORT}"):
                 return f"{near} reaches {neighbour}, a neighbour of {far}, behind a NAT ({outside}, not {inside})"
     return ""

@@ -83,7 +83,8 @@ def unmeasured(evidence: Evidence) -> Iterator[Finding]:
     measured = grouped(sampled, lambda row: str(row.keys.get("target", "")))
     gaps = [gap for target, rows in measured.items() for gap in _gaps(target, rows)]
     for component, alike in _by_component(evidence, measured, gaps):
-        begin, end = max(gap.begin for gap in alike), min(gap.end for gap in alike)
+        begin = max(gap.begin for gap in alike)
+        end = min(gap.end for gap in alike)
         rows = [row for gap in alike for row in gap.rows]
         text = f"there are no samples of {component} from {clock(begin)}Z to {clock(end)}Z"
         text += f": a gap in the data of {duration(round(end - begin))}, during which its state is unknown"
@@ -169,7 +170,9 @@ def _counted(gap: _Gap, rows: Sequence[Row]) -> Iterator[str]:
         after = [row for row in told if row.time >= gap.end - 1]
         if not (before and after):
             continue
-        name, old, new = str(before[-1].keys["metric"]), before[-1].keys["value"], after[0].keys["low"]
+        name = str(before[-1].keys["metric"])
+        old = before[-1].keys["value"]
+        new = after[0].keys["low"]
         if name not in _COUNTS or new is None:
             continue
         if old == new >= PROVES:
@@ -184,7 +187,8 @@ def _alerts(
     evidence: Evidence, gaps: Sequence[_Gap], begin: float, end: float, *, everything: bool
 ) -> list[Row]:
     """Gives the alerts that began to fire in a gap, and are about what was not measured."""
-    targets, service = {gap.target for gap in gaps}, gaps[0].service
+    targets = {gap.target for gap in gaps}
+    service = gaps[0].service
     return [
         row
         for row in evidence.near(begin, 0.0, end - begin, "unhealthy")

@@ -62,7 +62,8 @@ def _said(watch: Timeline) -> Iterator[Finding]:
         end = next((e for e in later if (e.kind, e.component) == (said.ends, one.component)), None)
         if (end.time if end else watch.horizon) - one.time >= said.lasted and _by_itself(one, watch, pairs):
             over = _moment(watch, end.span) if end else None
-            began, proof = _moment(watch, one.span), (*one.evidence, *(end.evidence if end else ()))
+            began = _moment(watch, one.span)
+            proof = (*one.evidence, *(end.evidence if end else ()))
             yield Finding(said.kind, one.component, one.text, began, over, said.state, proof, said.fault)
 
 
@@ -80,10 +81,12 @@ def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
     for one in watch.intervals:
         if one.state is State.UP or one.length <= LASTING_S:
             continue
-        kind, fault = "unhealthy", ""
+        kind = "unhealthy"
+        fault = ""
         text = f"{one.component} is {one.state}" + (f": {one.cause}" if one.cause else "")
         if one.component in machines and not one.state.serving:
-            kind, fault = "stopped", "machine-lost"
+            kind = "stopped"
+            fault = "machine-lost"
         elif one.state in (State.NO_LEADER, State.NO_QUORUM):
             kind = "no-leader"
         elif one.state is State.SEALED:

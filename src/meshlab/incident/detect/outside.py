@@ -77,7 +77,8 @@ def unresolved(evidence: Evidence) -> Iterator[Finding]:
     """
     failed = distinct(row for row in evidence.rows if "dns" in (row.kind, row.keys.get("failure")))
     for who, rows in bursts((row for row in failed if not _NO_WAY.search(row.text)), subject):
-        names, asked = values(rows, "asked"), values(rows, "resolver")
+        names = values(rows, "asked")
+        asked = values(rows, "resolver")
         text = f"{who or 'a program'} cannot resolve {first(names) or 'names'}"
         text += f" (resolver {first(asked)}, {times(len(rows))})" if asked else f" ({times(len(rows))})"
         fault = "name-gone" if len(names) == 1 and not values(rows, "servfail") else "dns"

@@ -49,7 +49,8 @@ def largest(evidence: Evidence) -> Iterator[Finding]:
         trips = [rtt / 1000 for row in passed if (rtt := number(row, "rtt_ms")) > 0]
         text += "; small requests work" + (f", within {duration(max(trips))}" if trips else "")
         text += _interfaces(evidence, packet)
-        late, link = _late(evidence, target, rows), _link(evidence, trips) or evidence.name(target)
+        late = _late(evidence, target, rows)
+        link = _link(evidence, trips) or evidence.name(target)
         yield finding("mtu", link, text, late or rows, least, most, *late, *rows)
 
 
@@ -132,7 +133,8 @@ def _lost(one: str, other: str, rows: Sequence[Row], captured: set[str]) -> tupl
         if where != one and len(again) >= MANY - 1 and len(answers) >= len(asks) - 1:
             return other, one, f"{other} responds each time, but {one} retries ({len(asks)} times)"
     if {one, other} <= captured and len(at[one][0]) >= MANY:
-        sent, heard = len(at[one][0]), len(at[other][0])
+        sent = len(at[one][0])
+        heard = len(at[other][0])
         if len(at[other][1]) >= MANY and not at[one][1]:
             return other, one, f"{len(at[other][1])} responses left {other}, none arrived at {one}"
         if not heard and at[one][1]:

@@ -59,7 +59,8 @@ def scan(folder: Path, catalogue: Catalogue = BUILT_IN) -> tuple[Match, ...]:
     """Match a catalogue against the original lines of an incident."""
     series: dict[tuple[Matcher, str, str], list[tuple[Candidate, list[int]]]] = defaultdict(list)
     for one in search(folder, catalogue.prefilters, catalogue.events):
-        entry, when = one.entry, one.concluded
+        entry = one.entry
+        when = one.concluded
         if entry.kind in NOT_MESSAGES:
             continue
         for matcher in catalogue.classify(one.searchable, one.program, entry.kind, entry.level, entry.file):
@@ -86,7 +87,8 @@ class Recoveries:
 
     def close(self, found: Finding) -> Finding:
         """End a finding at the first later recovery of its component whose named groups agree with its details."""
-        fault, last = fault_of(found), sum(found.last) / 2
+        fault = fault_of(found)
+        last = sum(found.last) / 2
         if fault is None or found.recovery or not math.isfinite(last):
             return found
         lines = self._lines[fault.id, found.component]
@@ -135,7 +137,8 @@ def detect(evidence: Evidence, recoveries: Recoveries, excused: Collection[str] 
 
 
 def _component(match: Match, evidence: Evidence) -> str:
-    row, subject = match.row, match.fault.subject
+    row = match.row
+    subject = match.fault.subject
     if match.matcher.signature.component:
         return match.matcher.signature.component
     if subject == "pod":
@@ -177,7 +180,8 @@ def _confirmation(burst: Burst, matches: Sequence[Match]) -> Row | None:
 def _finding(
     component: str, name: str, burst: Burst, rows: Sequence[Row], confirmation: Row | None = None
 ) -> Finding:
-    fault, count = burst[0].fault, _count(burst)
+    fault = burst[0].fault
+    count = _count(burst)
     decisive = min(burst, key=lambda match: fault.signatures.index(match.matcher.signature))
     details = _details(decisive)
     title = fault.describe(name, details.get("program", ""))

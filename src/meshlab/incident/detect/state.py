@@ -38,7 +38,8 @@ def leaders(evidence: Evidence) -> list[tuple[float, str, str]]:
 def _of_etcd(evidence: Evidence) -> Iterator[dict[str, Any]]:
     known = configurations(evidence)
     if known:
-        last, led = known[-1], terms(evidence)
+        last = known[-1]
+        led = terms(evidence)
         voters, learners = ({evidence.name(one) for one in of} for of in (last.voters, last.learners))
         yield _group("etcd", voters, learners, led[-1].leader if led else "", last.rows)
 

@@ -120,7 +120,8 @@ def findings(evidence: Evidence, rules: Sequence[Rule] = RULES) -> tuple[Finding
     claims = [one for one in evidence.matched if one.role in ("fault", "harmless")]
     visible = evidence.without(one for one in claims if one.role == "harmless" or not one.fault.group)
     unclaimed = evidence.without(one for one in claims if not one.matcher.signature.fallback)
-    rows, recoveries = {row.evidence: row for row in evidence.rows}, Recoveries(evidence)
+    rows = {row.evidence: row for row in evidence.rows}
+    recoveries = Recoveries(evidence)
     found = [
         recoveries.close(_with_evidence(one, rows))
         for rule in rules

@@ -35,9 +35,11 @@ def timeline(rows: Sequence[Row], findings: Sequence[Finding], watch: Timeline |
         begins = [row.t_lo for row in dated] + [one.start[0] for one in found]
         ends = [row.t_hi for row in dated] + [(one.end or one.start)[1] for one in found]
         first, last = (min(begins), max(ends)) if begins else (0.0, 0.0)
-        known, until = Timeline("observed", last - first, epoch=first), last - first
+        known = Timeline("observed", last - first, epoch=first)
+        until = last - first
     else:
-        known, until = watch, 0.0
+        known = watch
+        until = 0.0
     epoch = known.epoch or 0.0
     told = (*events(rows, epoch), *(_event(one, epoch) for one in found))
     return replace(

@@ -144,10 +144,12 @@ class Baseline:
             yield Burst(template, math.nan, math.nan, len(template.lines), int(template.lines[0]), "new")
             return
         dated = dated[np.argsort(template.times[dated], kind="stable")]
-        times, lines = template.times[dated], template.lines[dated]
+        times = template.times[dated]
+        lines = template.lines[dated]
 
         def burst(run: np.ndarray, reason: str) -> Burst:
-            start, last = float(times[run[0]]), float(times[run[-1]])
+            start = float(times[run[0]])
+            last = float(times[run[-1]])
             return Burst(template, start, last, len(run), int(lines[run[0]]), reason)
 
         def runs(indexes: np.ndarray) -> list[np.ndarray]:

@@ -64,7 +64,8 @@ class Consequences:
     def reached(self, *causes: int) -> set[int]:
         """Return the other findings that some can have caused, directly or indirectly."""
         unvisited = {key: list(numbers) for key, numbers in self._index.items()}
-        seen, pending = set(causes), list(causes)
+        seen = set(causes)
+        pending = list(causes)
         while pending:
             new = self._effects(pending.pop(), unvisited, remove=True) - seen
             seen |= new
@@ -75,7 +76,9 @@ class Consequences:
         return ("",) if kind in EVERYWHERE else self._places[number]
 
     def _effects(self, number: int, index: _Index, *, remove: bool = False) -> set[int]:
-        found, cause, effects = self._found, self._found[number], set[int]()
+        found = self._found
+        cause = self._found[number]
+        effects = set[int]()
         since = cause.start[0] - SLACK_S
         until = cause.end[1] + LATER_S if cause.end and cause.start != UNKNOWN else math.inf
         for kind in fault.leads_to if (fault := fault_of(cause)) else ():

@@ -74,7 +74,8 @@ def causal_view(signal: Signal) -> Finding:
     if not signal.dated:
         return signal.finding
     low, high = (signal.start,) * 2 if signal.finding.start == UNKNOWN else signal.finding.start
-    low, high = max(low, signal.start - GAP_S), min(high, signal.start + GAP_S)
+    low = max(low, signal.start - GAP_S)
+    high = min(high, signal.start + GAP_S)
     if signal.truncated and signal.role != "symptom":
         low -= 6 * GAP_S
     ended = signal.finding.state and signal.finding.end
@@ -107,7 +108,8 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
 
     boots = [row.time for row in evidence.of("booted") if row.dated and not row.keys.get("ready")]
     known = [one for one in signals if one.finding]
-    foreground, links = [one for one in known if not one.background], list(_links(known, evidence))
+    foreground = [one for one in known if not one.background]
+    links = list(_links(known, evidence))
     current = _current(foreground, links)
     sets = UnionFind(foreground)
     for pair in _neighbours([one for one in foreground if not (one.resolved and one in current)], boots):
@@ -138,7 +140,8 @@ def _links(known: Sequence[Signal], evidence: Evidence) -> Iterator[tuple[Signal
     """Yield possible causes with their effects. Two ongoing signals need no link: they share an episode anyway."""
     views = [causal_view(one) for one in known]
     ongoing = {number for number, one in enumerate(known) if one.resolved is False}
-    every, ended = Consequences(views, evidence), Consequences(views, evidence, ignored=ongoing)
+    every = Consequences(views, evidence)
+    ended = Consequences(views, evidence, ignored=ongoing)
     for number, cause in enumerate(known):
         effects = (ended if number in ongoing else every).direct(number)
         yield from ((cause, known[effect]) for effect in effects if _concurrent(cause, known[effect]))

@@ -98,7 +98,8 @@ def _headline(known: Document, episode: Document | None, captured: float) -> str
     lead = state if known["capture"]["healthy"] is False else f"{state} {limit}".strip()
     if episode is None:
         return f"{lead} No known failure pattern was found.".strip()
-    start, end = _seconds(episode["from"]), _seconds(episode["to"])
+    start = _seconds(episode["from"])
+    end = _seconds(episode["to"])
     label = {True: "Earlier", False: "Ongoing", None: "Possibly ongoing"}[episode["resolved"]]
     if episode["resolved"] and not episode["notable"]:
         label = "Earlier (minor)"

@@ -135,7 +135,8 @@ class _History:
     """Boots, restarts and status checks, against which signals are classified."""
 
     def __init__(self, evidence: Evidence, capture: Capture, baseline: Baseline) -> None:
-        self._capture, self._baseline = capture, baseline
+        self._capture = capture
+        self._baseline = baseline
         self._rows = {match.row.evidence: match.row for match in evidence.matched}
         self._rows |= {row.evidence: row for row in evidence.rows}
         self._failing = {place: check for check in capture.failing for place in check.proofs}
@@ -171,7 +172,8 @@ class _History:
 
     def of_finding(self, finding: Finding, until: float) -> Signal:
         place = finding.proof[0] if finding.proof else ""
-        row, file = self._rows.get(place), place.rpartition(":")[0]
+        row = self._rows.get(place)
+        file = place.rpartition(":")[0]
         start = midpoint(finding.start)
         start = start if math.isfinite(start) else self._baseline.locate(place)[1]
         ends = [end for end in (start, midpoint(finding.end), midpoint(finding.last)) if math.isfinite(end)]

@@ -41,7 +41,8 @@ class Course:
         best = found.best
         first = frozenset((best.name, *best.alike)) if found.known and best.fault else frozenset()
         if not self._first & first:
-            self._first, self._since = first, time
+            self._first = first
+            self._since = time
         self._first &= first
         return bool(first) and best.probability >= LIKELY and time - self._since >= SETTLED_S
 

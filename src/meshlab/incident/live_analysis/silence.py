@@ -29,10 +29,12 @@ def silences(samples: Samples) -> tuple[tuple[float, float], ...]:
 
 def heard(samples: Samples, topology: Topology) -> Timeline:
     """Gives what was observed while machines answered; while none does, what was known before."""
-    timeline, quiet = observed(samples, topology), silences(samples)
+    timeline = observed(samples, topology)
+    quiet = silences(samples)
     kept = timeline.intervals
     for start, end in quiet:
-        first, last = start - AROUND_S, end + AROUND_S
+        first = start - AROUND_S
+        last = end + AROUND_S
         kept = tuple(
             replace(one, start=a, end=b)
             for one in kept

@@ -32,7 +32,10 @@ class Lines:
     def __init__(self, data: bytes, number: int, offset: int, cut: bool) -> None:
         import numpy as np
 
-        self.data, self.number, self.offset, self.cut = data, number, offset, cut
+        self.data = data
+        self.number = number
+        self.offset = offset
+        self.cut = cut
         ends = np.flatnonzero(np.frombuffer(data, np.uint8) == ord("\n"))
         self.edges = np.concatenate(([0], ends + 1, [len(data) + 1]))
         """Where each line begins in the block, and where one more would."""
@@ -40,7 +43,8 @@ class Lines:
 
     def line(self, place: int) -> Line:
         """Gives one of them; bytes that are no UTF-8 are kept as surrogates."""
-        begin, end = self.edges.item(place), self.edges.item(place + 1) - 1
+        begin = self.edges.item(place)
+        end = self.edges.item(place + 1) - 1
         text = self.data[begin:end].decode("utf-8", "surrogateescape")
         return Line(text, self.number + place, self.offset + begin, end - begin)
 
@@ -57,11 +61,13 @@ class Lines:
 
 def blocks(stream: BinaryIO) -> Iterator[Lines]:
     """Gives the lines of a stream, many at a time."""
-    offset, number = 0, 1
+    offset = 0
+    number = 1
     while chunk := stream.read(_CHUNK):
         if chunk[-1:] != b"\n":
             chunk += stream.readline(LONGEST_LINE)
-        size, cut = len(chunk), chunk[-1:] != b"\n" and len(chunk) >= LONGEST_LINE
+        size = len(chunk)
+        cut = chunk[-1:] != b"\n" and len(chunk) >= LONGEST_LINE
         while cut and (rest := stream.readline(_CHUNK)):
             size += len(rest)
             if rest[-1:] == b"\n":

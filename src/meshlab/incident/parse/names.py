@@ -139,7 +139,9 @@ class Names:
 
     def _see_inventory(self, fields: Mapping[str, Any], machine: str) -> None:
         """Record nodes, their addresses and their pods from Kubernetes objects and Talos resources."""
-        capture, resource, name = fields.get("capture"), fields.get("resource"), str(fields.get("name", ""))
+        capture = fields.get("capture")
+        resource = fields.get("resource")
+        name = str(fields.get("name", ""))
         if capture == "node":
             self._nodes[name] = str(fields.get("address") or self._nodes.get(name, ""))
             if fields.get("role") and self.roles.get(name) != "control-plane":

@@ -37,7 +37,8 @@ AHEAD = 512 << 20
 """Bytes of files that are read ahead; what was found in them waits on the disk."""
 MOST = 4
 """With more processes this one is the slowest."""
-_AT_ONCE, _BLOCKS = 100, 8
+_AT_ONCE = 100
+_BLOCKS = 8
 
 
 class Reading(NamedTuple):
@@ -50,7 +51,8 @@ class Reading(NamedTuple):
 
 def readings(sources: Iterable[Source], folder: Path) -> Generator[Reading, None, None]:
     """Gives each file with what it says; the same on any number of cores. Close it, so that the processes end."""
-    waiting, started = deque(sources), process_time()
+    waiting = deque(sources)
+    started = process_time()
     left = sum(source.size for source in waiting)
     while waiting:
         worth = WORTH // 8 if process_time() - started > SLOW_S else WORTH
@@ -64,7 +66,8 @@ def readings(sources: Iterable[Source], folder: Path) -> Generator[Reading, None
 def _read_ahead(sources: Iterable[Source], folder: Path) -> Iterator[Reading]:
     begun: deque[tuple[Source, Future[Path | None]]] = deque()
     with ExitStack() as stack:
-        helpers, size = _Helpers(min(cores(), MOST), folder, stack), 0
+        helpers = _Helpers(min(cores(), MOST), folder, stack)
+        size = 0
         for source in sources:
             begun.append((source, helpers.read(source)))
             size += source.size

@@ -127,11 +127,14 @@ class Run(NamedTuple):
 
     def piece(self, place: int) -> Piece:
         """Gives one of them by itself, by its place in the block."""
-        line, glances = self.block.line(place), self.glances
-        shape, text = glances.shapes[glances.codes.item(place)], clean(line.text, line.number)
+        line = self.block.line(place)
+        glances = self.glances
+        shape = glances.shapes[glances.codes.item(place)]
+        text = clean(line.text, line.number)
         outer: tuple[LogRecord, ...] = ()
         if shape.outer:
-            fields, text = {"stream": text.split(" ", 2)[1]}, text[shape.prefix :]
+            fields = {"stream": text.split(" ", 2)[1]}
+            text = text[shape.prefix :]
             stamp = Stamp(glances.outer_seconds.item(place), shape.outer.resolution)
             outer = (LogRecord(text, stamp, fields=fields, inner=text),)
         stamp = Stamp(glances.seconds.item(place), shape.resolution, shape.lacks)
@@ -177,7 +180,8 @@ class Pieces:
             self.tally.cut += block.cut
             glances = self._shapes.glance(block)
             ends = chain((glances.codes < 0).nonzero()[0].tolist(), (block.count,))
-            place, end = 0, next(ends)
+            place = 0
+            end = next(ends)
             while place < block.count:
                 if place < end and self._begins_anew():
                     yield from self._run(Run(block, glances, place, end, self._glancing))
@@ -268,7 +272,8 @@ class Pieces:
         block = None if alone else next(filter(None, (begin(text) for begin in LAYOUTS)), None)
         if block is not None:
             yield from self._let_go()
-            self._block, self._held = block, [line]
+            self._block = block
+            self._held = [line]
             if block.closed:
                 yield from self._close()
             return
@@ -300,8 +305,10 @@ class Pieces:
                 if whole is None:
                     self.tally.rows += 1
                     return
-                first, found = whole.first, [self._within(whole.text, whole.outer, whole.reader)]
-                layers, text = whole.outer, whole.text
+                first = whole.first
+                found = [self._within(whole.text, whole.outer, whole.reader)]
+                layers = whole.outer
+                text = whole.text
             elif said.inner and self._goes_on_from(layers) and self._belongs(said.inner):
                 self._goes_on(line, said.inner)
                 return
@@ -313,7 +320,9 @@ class Pieces:
         length = line.offset + line.length - first.offset
         for one in found[:-1]:
             yield Piece(*one, *place, first.offset, length)
-        self._last, self._text, self._around = Piece(*found[-1], *place, first.offset, length), text, layers
+        self._last = Piece(*found[-1], *place, first.offset, length)
+        self._text = text
+        self._around = layers
 
     def _belongs(self, text: str) -> bool:
         """Tells whether a line within layers goes on from the one before."""
@@ -374,8 +383,10 @@ class Pieces:
 
     def _close(self) -> Iterator[Piece]:
         """Gives what the open block holds; lines of it that no record has are tried by themselves."""
-        block, held = self._block, self._held
-        self._block, self._held = None, []
+        block = self._block
+        held = self._held
+        self._block = None
+        self._held = []
         if block is None:
             return
         taken: set[int] = set()
@@ -392,7 +403,8 @@ class Pieces:
 
     def _of_record(self, record: Record, held: list[Line]) -> Iterator[Piece]:
         """Gives what a record of a block says; of a document that no reader knows, what the objects in it say."""
-        first, last = held[record.first], held[record.first + record.lines - 1]
+        first = held[record.first]
+        last = held[record.first + record.lines - 1]
         begin, end = record.span or (
             first.offset - held[0].offset,
             last.offset + last.length - held[0].offset,
@@ -489,7 +501,8 @@ def _pairs(text: str) -> dict[str, object]:
     """Gives the pairs of a cut object, and of those within it, whose value is a plain one and is there to its end."""
     if text.count('"') < 6:
         return {}
-    tokens, found = _TOKEN.findall(text), {}
+    tokens = _TOKEN.findall(text)
+    found = {}
     for place in range(len(tokens) - 2):
         if tokens[place + 1] == ":" and tokens[place][0] == '"':
             try:

@@ -64,9 +64,11 @@ def full(text: str, at: int = 0) -> Stamp | None:
     begun = _hour(hour)
     if begun is None:
         return None
-    seconds, resolution = begun + int(minute) * 60 + int(second), 1.0
+    seconds = begun + int(minute) * 60 + int(second)
+    resolution = 1.0
     if fraction:
-        seconds, resolution = seconds + float("." + fraction), _PLACES[len(fraction)]
+        seconds = seconds + float("." + fraction)
+        resolution = _PLACES[len(fraction)]
     if zone is None:
         return Stamp(seconds, resolution, "zone")
     return Stamp(seconds if zone == "Z" else seconds - offset(zone), resolution)
@@ -74,7 +76,8 @@ def full(text: str, at: int = 0) -> Stamp | None:
 
 @lru_cache(_REMEMBERED)
 def _hour(text: str) -> float | None:
-    day, hour = midnight(text[:10]), int(text[11:])
+    day = midnight(text[:10])
+    hour = int(text[11:])
     return None if day is None or hour > 23 else day + hour * 3600
 
 
@@ -94,7 +97,9 @@ def midnight(day: str) -> float | None:
 
 def time_of_day(hours: str, minutes: str, seconds: str, fraction: str | None = None) -> float | None:
     """Gives the seconds since midnight; None where there is no such time. A leap second is the one after :59."""
-    hour, minute, second = int(hours), int(minutes), int(seconds)
+    hour = int(hours)
+    minute = int(minutes)
+    second = int(seconds)
     if hour > 23 or minute > 59 or second > 60:
         return None
     whole = hour * 3600 + minute * 60 + second

@@ -61,7 +61,8 @@ def explained(
     progress: Progress | None = None,
 ) -> Explanation:
     """Gives the causes of an incident that was watched, by all its evidence; raises what `explain` does."""
-    seen, topology = incident.watched, incident.topology
+    seen = incident.watched
+    topology = incident.topology
     assert seen is not None
     check(seen, topology)
     facts = _Facts(incident)
@@ -119,7 +120,8 @@ def _each_once(causes: list[Cause], named: Iterable[Named]) -> tuple[list[Cause]
         if twin is None:
             kept.append(one)
             continue
-        causes, both = [cause for cause in causes if cause is not twin], one.probability + twin.probability
+        causes = [cause for cause in causes if cause is not twin]
+        both = one.probability + twin.probability
         if twin.probability >= one.probability:
             causes.append(replace(twin, probability=both))
         else:
@@ -157,16 +159,15 @@ class _Facts:
     def __init__(self, incident: Incident) -> None:
         seen = incident.watched
         assert seen is not None
-        self._incident, self._epoch = incident, seen.epoch or 0.0
+        self._incident = incident
+        self._epoch = seen.epoch or 0.0
         lasting = [one for one in deviating(with_parts(seen), incident.topology) if one.length > BLIP_S]
         window = incident_in(lasting, seen.horizon) if lasting else Window(0.0, seen.horizon, ())
         self._trouble = (
             (window.lasting[0].start, window.lasting[-1].start) if lasting else (SOON_S, seen.horizon)
         )
-        since, until = (
-            self._epoch + min(window.start, self._trouble[0] - SOON_S),
-            self._epoch + window.end + AFTER_S,
-        )
+        since = self._epoch + min(window.start, self._trouble[0] - SOON_S)
+        until = self._epoch + window.end + AFTER_S
         given = _given(incident.about.get("names"))
         names = Names(incident.topology, given)
         names.settle()

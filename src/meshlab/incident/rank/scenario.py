@@ -87,7 +87,8 @@ def staged(incident: Incident, finding: Finding, until: float = math.inf, captur
     """
     if not modelled(incident):
         raise NotPlayedError(NO_DESIGN)
-    word, topology = finding.fault or finding.kind, incident.topology
+    word = finding.fault or finding.kind
+    topology = incident.topology
     entry = FAULTS.get(word)  # a user's rule has no scenario
     on_pod = entry and finding.component not in topology and entry.pod_scenario
     examples = _examples(word, on_pod or (entry.scenario if entry else ()))
@@ -112,7 +113,9 @@ def staged(incident: Incident, finding: Finding, until: float = math.inf, captur
     )
     if wrong := next(faults_findings(scenario, topology), None):
         raise NotPlayedError(f"the scenario does not fit the cluster: {wrong.message}")
-    zero, names, groups = began - BEFORE_S, services(topology), topology.raft_groups
+    zero = began - BEFORE_S
+    names = services(topology)
+    groups = topology.raft_groups
     led = {
         names.get(group): name for since, group, name in incident.about.get("leaders", ()) if since <= zero
     }

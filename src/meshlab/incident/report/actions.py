@@ -109,7 +109,8 @@ def _just_missed(observed: Timeline, name: str) -> bool:
 
 def _now(incident: Incident, explanation: Explanation) -> list[Action]:
     """What is left to do when the watch ends; voters are counted as `advise` counts them."""
-    observed, topology = incident.timeline, incident.topology
+    observed = incident.timeline
+    topology = incident.topology
     told = watched(observed, topology)
     late = [one.name for one in topology.machines if _just_missed(observed, one.name)]
     told = replace(told, down=tuple(name for name in told.down if name not in late))
@@ -121,8 +122,10 @@ def _now(incident: Incident, explanation: Explanation) -> list[Action]:
         why = "only the last probes timed out, so the failure may be transient"
         found.append(Action("now", text, why, last_troubles(observed, late)))
     for advice in groups:
-        now, name = advice.now, advice.group
-        lost, lines = [voter for voter in now.lost if voter in away], last_troubles(observed, [name, *away])
+        now = advice.now
+        name = advice.group
+        lost = [voter for voter in now.lost if voter in away]
+        lines = last_troubles(observed, [name, *away])
         if lost and now.margin < 0:
             text = f"bring back {min(-now.margin, len(lost))} of {', '.join(lost)} before anything else"
             found.append(Action("now", text, f"{name} has no quorum and rejects writes", lines))
@@ -180,7 +183,8 @@ def changes(otherwise: Sequence[Counterfactual]) -> list[Action]:
 
 def _prevent(incident: Incident, proposed: Collection[str]) -> list[Action]:
     """What the design suggests, though no simulation of this incident shows a saving."""
-    topology, observed = incident.topology, incident.timeline
+    topology = incident.topology
+    observed = incident.timeline
     found: list[Action] = []
     near = [m for m in margins(topology, observed) if m.spare <= 0 and m.seconds > 1.0]
     shared = _shared_voters(topology)

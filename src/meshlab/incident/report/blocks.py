@@ -48,7 +48,8 @@ def listing(
 
     A row may end with one more item than there are headings: the places that it cites.
     """
-    rows, width = list(rows), len(headings)
+    rows = list(rows)
+    width = len(headings)
     if len(rows) > MAX_ROWS:
         caption += f" The first {MAX_ROWS} of {len(rows):,} rows{f'; the rest is in {rest}' * bool(rest)}."
     cells = tuple(tuple(row[:width]) for row in rows[:MAX_ROWS])

@@ -150,7 +150,8 @@ def evaluate(
 def _other_leaders(topology: Topology, was: Scenario) -> Iterator[tuple[str, Scenario]]:
     """Yield the scenario with a fault that hit a leader hitting a follower instead, or the reverse."""
     for group in topology.raft_groups:
-        leader, hit = was.initial.get(group.name), voters_hit(was, group, topology)
+        leader = was.initial.get(group.name)
+        hit = voters_hit(was, group, topology)
         others = [voter for voter in group.voters if (voter in hit) != (leader in hit)]
         if leader and others:
             swapped = replace(was, initial={**was.initial, group.name: others[0]})
@@ -179,7 +180,8 @@ def _waited(was: Scenario, play: Callable[[Scenario], Prediction]) -> tuple[str,
     over = max((one.end for lane in lanes for one in lane if one.state is not State.UP), default=0.0)
     if not second.at < over < DAY_S:
         return None
-    what, later = KINDS[second.kind].says(second), duration(round(over - second.at))
+    what = KINDS[second.kind].says(second)
+    later = duration(round(over - second.at))
     words = f"'{what}' postponed until full recovery, by up to {later}"
     return words, replace(was, faults=(first, replace(second, at=over + 1.0)), horizon=over + DAY_S)
 

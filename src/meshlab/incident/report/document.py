@@ -76,10 +76,12 @@ def build_report(
     """
     incident = replace(incident, timeline=incident.timeline.shifted(0.0))
     if isinstance(prediction, Replay):
-        table, predicted = prediction.outages, prediction.predicted
+        table = prediction.outages
+        predicted = prediction.predicted
         prediction = prediction.prediction
     else:
-        table, predicted = outages(prediction, incident.timeline), prediction.typical()
+        table = outages(prediction, incident.timeline)
+        predicted = prediction.typical()
     how = f"{prediction.replicates} replicates, seed {prediction.seed}"
     tried = _otherwise(incident, explanation, parameters)
     found = actions(incident, explanation, table, tried or ())
@@ -161,7 +163,8 @@ def _title(incident: Incident, explanation: Explanation) -> str:
 
 def _subtitle(incident: Incident, author: str) -> str:
     """When it was, how long it was watched, and the name that people gave it."""
-    observed, folder = incident.timeline, incident.folder
+    observed = incident.timeline
+    folder = incident.folder
     given = "" if folder is not None and incident.name == folder.name else incident.name
     watched = f"{duration(observed.horizon)} recorded"
     if observed.epoch is not None:

@@ -147,7 +147,8 @@ def outage_lines(outages: Sequence[Outage], *, foreseen: bool = True) -> list[Ou
 
     Where the cause is none that was simulated, nothing was `foreseen`.
     """
-    lines, well = [], []
+    lines = []
+    well = []
     for outage in outages:
         if outage.observed is None:
             continue

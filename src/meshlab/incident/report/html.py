@@ -12,7 +12,8 @@ from meshlab.reporting.html import html_report
 def html(report: Page, figures: Mapping[str, bytes | str], script: str = "") -> str:
     """Return the report as a self-contained page. See `html_report` for `figures` and `script`."""
     # Folded sections go last: they print expanded and can fill many pages.
-    sections, quotes = sorted(report.sections, key=lambda section: section.folded), report.quotes
+    sections = sorted(report.sections, key=lambda section: section.folded)
+    quotes = report.quotes
     if quotes:
         entries = tuple((_anchor(place), place, quotes[place]) for place in sorted(quotes, key=_order))
         sections.append(Section("Cited evidence", (Definitions(entries),), anchor="evidence"))

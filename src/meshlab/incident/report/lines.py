@@ -50,7 +50,8 @@ def lines(folder: Path) -> dict[str, Any]:
     if not len(dated):
         return {}
     time = (earliest[dated] + latest[dated]) / 2
-    begin, end = float(time.min()), float(time.max())
+    begin = float(time.min())
+    end = float(time.max())
     time -= begin
     levels, level = _numbered(kept["level"].take(dated))
     kinds, kind = _numbered(kept["kind"].take(dated))

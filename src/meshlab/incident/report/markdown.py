@@ -37,7 +37,8 @@ def markdown(
             return Link(place, f"{quote(plain(path, line=True), safe='/._-')}#L{line}")
         return Link(place, f"#{place}" if place in SIMULATIONS else "")
 
-    sections, quotes = report.sections, report.quotes
+    sections = report.sections
+    quotes = report.quotes
     cited: list[Heading | Sentence] = []
     for name in filter(quotes.get, SIMULATIONS):
         cited += [Heading(name), Sentence(quotes[name])]

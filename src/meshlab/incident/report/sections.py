@@ -96,11 +96,13 @@ def summary(
 
 def _outages(incident: Incident, table: Sequence[Outage], *, foreseen: bool) -> list[Statement]:
     """Each service's outage with its share of the error budget, the longest first; then those that nobody saw."""
-    observed, seconds = incident.timeline, {one.service: one.observed for one in table}
+    observed = incident.timeline
+    seconds = {one.service: one.observed for one in table}
     indirect = through_the_cluster(observed, incident.topology)
     found = []
     for line in outage_lines(sorted(table, key=lambda one: -(one.observed or 0.0)), foreseen=foreseen):
-        text, service = line.text, line.services[0]
+        text = line.text
+        service = line.services[0]
         if gone := seconds.get(service):
             text += f"; {budget(gone)} of a month's error budget"
         if gone and service in indirect:
@@ -231,7 +233,8 @@ def impact(table: Sequence[Outage], how: str) -> Section:
 
 def course(incident: Incident, explanation: Explanation) -> Section:
     """Trigger, detection, response and recovery, and what went well, badly and luckily."""
-    first, observed = explanation.first_sign, incident.timeline
+    first = explanation.first_sign
+    observed = incident.timeline
     if first is None:
         return Section("Sequence of events", (Statement("No failure was observed."),))
     epoch = observed.epoch or 0.0
@@ -257,7 +260,8 @@ def course(incident: Incident, explanation: Explanation) -> Section:
 
 def _chain(incident: Incident, explanation: Explanation) -> list[Statement]:
     """What came of the cause, in the order in which it was seen; of two faults, what each brought about."""
-    best, observed = explanation.best, incident.timeline
+    best = explanation.best
+    observed = incident.timeline
     if named := explanation.first_named:
         later = "; ".join(f"{of} {kind}" for kind, of in named.follows)
         return [Statement(f"Chain: {named.name} → {later}.", named.proof)] if later else []
@@ -287,13 +291,15 @@ def _facts_since(incident: Incident, first: Interval) -> list[Finding]:
 
 def responded(incident: Incident, explanation: Explanation) -> float | None:
     """Gives when something was first changed after the first sign, in seconds of the watch."""
-    first, epoch = explanation.first_sign, incident.timeline.epoch or 0.0
+    first = explanation.first_sign
+    epoch = incident.timeline.epoch or 0.0
     done = (one for one in (_facts_since(incident, first) if first else ()) if one.component == LANE)
     return next((sum(one.start) / 2 - epoch for one in done), None)
 
 
 def _trigger(explanation: Explanation, observed: Timeline) -> str:
-    best, named = explanation.best, explanation.first_named
+    best = explanation.best
+    named = explanation.first_named
     if named:
         return named.name
     if not explanation.known or best.fault is None:
@@ -321,7 +327,8 @@ def _recovery(incident: Incident, explanation: Explanation) -> list[Statement]:
 
 
 def _well_and_luckily(incident: Incident, explanation: Explanation) -> list[Statement]:
-    observed, found = incident.timeline, []
+    observed = incident.timeline
+    found = []
     for near in margins(incident.topology, observed):
         lane = [one for one in observed.of(near.group) if one.state is not State.UP]
         if near.spare == 0 and near.seconds > BLIP_S and lane:
@@ -340,7 +347,8 @@ def _first_lines(intervals: Iterable[Interval]) -> tuple[str, ...]:
 
 def changes(incident: Incident) -> Section:
     """Every change of state and every election that the observer saw."""
-    observed, written = incident.timeline, {row.evidence for row in incident.rows}
+    observed = incident.timeline
+    written = {row.evidence for row in incident.rows}
     entries = [
         (one.start, one.uncertainty, one.component, str(one.state), one.cause, one.evidence)
         for one in observed.intervals
@@ -368,7 +376,8 @@ def _chronicle(
 
 def logs(incident: Incident) -> Section:
     """What logs and events say, a burst of like lines folded into one row."""
-    start, end = incident.timeline.epoch or 0.0, incident.timeline.horizon
+    start = incident.timeline.epoch or 0.0
+    end = incident.timeline.horizon
     told = _told(incident)
     entries = [
         (
@@ -389,7 +398,8 @@ def logs(incident: Incident) -> Section:
 
 def before(incident: Incident) -> Section:
     """What was changed, and what lines found amiss, in the time before the watch: the latest of it."""
-    observed, epoch = incident.timeline, incident.timeline.epoch or 0.0
+    observed = incident.timeline
+    epoch = incident.timeline.epoch or 0.0
     found = [one for one in incident.findings if -math.inf < one.start[1] < epoch]
     shown = found[-MOST_STEPS:]
     rows = tuple((moment(observed, sum(one.start) / 2 - epoch), one.component, one.text) for one in shown)
@@ -401,7 +411,8 @@ def before(incident: Incident) -> Section:
 
 def _told(incident: Incident) -> list[Row]:
     """The rows of logs, events and our journal that are of the time that was watched."""
-    start, end = incident.timeline.epoch or 0.0, incident.timeline.horizon
+    start = incident.timeline.epoch or 0.0
+    end = incident.timeline.horizon
     return [row for row in incident.rows if -row.uncertainty <= row.time - start <= end + row.uncertainty]
 
 
@@ -478,7 +489,8 @@ def automation(incident: Incident) -> Section:
 
 def margin(incident: Incident) -> Section:
     """How long each raft group was how far from losing its quorum."""
-    observed, rows = incident.timeline, []
+    observed = incident.timeline
+    rows = []
     for one in margins(incident.topology, observed):
         if one.spare > 0:
             meaning = f"tolerates {one.spare} more failure{'s' * (one.spare > 1)}"

@@ -43,7 +43,8 @@ def conclude(folder: Path, names: Names, clocks: Settled) -> None:
     import pyarrow as pa
 
     history, copies = _talos_events(folder, names, clocks)
-    dated, times = np.array(list(history), np.int64), np.array(list(history.values()))
+    dated = np.array(list(history), np.int64)
+    times = np.array(list(history.values()))
     first = 0
     with Writer(folder / CONCLUDED, Concluded) as concluded:
         for batch in columns(folder / FILE, (*_WHO, *_WHEN, "writer")):
@@ -69,11 +70,15 @@ def _talos_events(folder: Path, names: Names, clocks: Settled) -> tuple[dict[int
     """
     import numpy as np
 
-    duplicates, ends, ages, first = Duplicates(), dict[str, float](), [], 0
+    duplicates = Duplicates()
+    ends = dict[str, float]()
+    ages = []
+    first = 0
     for whole in columns(folder / FILE, (*_WHO, *_WHEN, "level", "text")):
         wanted = among(whole["program"], "talos", "kernel") & ~among(whole["level"], "debug")
         rows = (np.flatnonzero(wanted) + first).tolist()
-        batch, first = whole.filter(wanted), first + whole.num_rows
+        batch = whole.filter(wanted)
+        first = first + whole.num_rows
         earliest, latest = _intervals([batch[name] for name in _WHEN], clocks)
         each = zip(rows, earliest.tolist(), latest.tolist(), values(batch, (*_WHO, "text")), strict=True)
         for row, low, high, (of, file, program, text) in each:
@@ -100,7 +105,8 @@ def span(folder: Path) -> tuple[list[str], float, float]:
     import pyarrow.compute as compute
 
     components: set[str] = set()
-    begin, end = math.inf, -math.inf
+    begin = math.inf
+    end = -math.inf
     for batch in columns(folder / CONCLUDED, Concluded._fields):
         components.update(compute.unique(batch["component"]).to_pylist())
         dated = batch.filter(compute.less(batch["latest"], math.inf))
@@ -115,7 +121,8 @@ def _components(who: Sequence[pa.Array], names: Names) -> pa.Array:
     import numpy as np
     import pyarrow as pa
 
-    codes, words = np.zeros(len(who[0]), np.int64), []
+    codes = np.zeros(len(who[0]), np.int64)
+    words = []
     for column in who:
         encoded = column.dictionary_encode()
         words.append(encoded.dictionary.to_pylist())
@@ -139,7 +146,8 @@ def _intervals(
     encoded = stream.dictionary_encode()
     codes = encoded.indices.to_numpy()
     stamps, last, lasted = (one.fill_null(0.0).to_numpy() for one in (seconds, resolution, took))
-    earliest, latest = np.empty(len(codes)), np.empty(len(codes))
+    earliest = np.empty(len(codes))
+    latest = np.empty(len(codes))
     for code, name in enumerate(encoded.dictionary.to_pylist()):
         rows = np.flatnonzero(codes == code)
         earliest[rows], latest[rows] = clocks.intervals(name, stamps[rows], last[rows])

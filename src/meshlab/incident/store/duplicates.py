@@ -37,7 +37,8 @@ class Duplicates:
                 files, key=lambda name: (name.endswith((".state", ".json")), -len(files[name]), name)
             ):
                 tolerance = HISTORY_TOLERANCE_S if file.endswith(".state") else TOLERANCE_S
-                index, added = 0, []
+                index = 0
+                added = []
                 for time, row in sorted(files[file]):
                     while index < len(kept) and kept[index] < time - tolerance:
                         index += 1

@@ -73,7 +73,8 @@ class Candidate(NamedTuple):
 
     def row(self, suffix: str = "") -> Row:
         """Return the record as a row, with `suffix` appended to its text."""
-        entry, when = self.parsed(), self.concluded
+        entry = self.parsed()
+        when = self.concluded
         return Row(
             when.earliest,
             when.latest,
@@ -146,7 +147,8 @@ def rows(
             timed = batch.append_column("time", midpoints(batch))
             yield from values(timed, ("component", "kind", "file", "text", "time"))
 
-    suffixes, end = folded(lines()) if bursts else {}, 0
+    suffixes = folded(lines()) if bursts else {}
+    end = 0
     with SourceFiles(folder) as sources:
         for batch in kept(Entry._fields):
             begin, end = end, end + batch.num_rows
@@ -202,13 +204,15 @@ def insist_unchanged(folder: Path) -> None:
 
 def said_at(folder: Path, places: np.ndarray) -> Generator[dict[str, Any], None, None]:
     """Gives what stands at some places of what is kept, in their order, each with its line as it was written."""
-    kept, concluded = table(folder / FILE, _SHOWN), table(folder / CONCLUDED, Concluded._fields)
+    kept = table(folder / FILE, _SHOWN)
+    concluded = table(folder / CONCLUDED, Concluded._fields)
     with SourceFiles(folder) as sources:
         for begin in range(0, len(places), _AT_ONCE):
             now = places[begin : begin + _AT_ONCE]
             some = kept.take(now).to_pylist(), concluded.take(now).to_pylist()
             for one, when in zip(*some, strict=True):
-                text, reader = one["text"], one["reader"]
+                text = one["text"]
+                reader = one["reader"]
                 length = one["length"] if reader else min(one["length"], LONGEST_RAW)
                 record = sources.record(one["file"], one["offset"], length)
                 yield {
@@ -226,12 +230,14 @@ def said_at(folder: Path, places: np.ndarray) -> Generator[dict[str, Any], None,
 def _keys(files: pa.ChunkedArray, concluded: pa.Table) -> list[float]:
     """Gives the place of each thing said in the order of time."""
     keys: list[float] = []
-    before, last = "", math.inf
+    before = ""
+    last = math.inf
     names = chain.from_iterable(chunk.to_pylist() for chunk in files.chunks)
     times = (concluded[end].to_numpy().tolist() for end in ("earliest", "latest"))
     for file, earliest, latest in zip(names, *times, strict=True):
         if file != before:
-            before, last = file, math.inf
+            before = file
+            last = math.inf
         if latest < math.inf:
             last = (earliest + latest) / 2
         keys.append(last)

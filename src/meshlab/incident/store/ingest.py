@@ -78,7 +78,8 @@ def ingest(
     InputError
         The folder is another's.
     """
-    names, clocks = Names(topology, given), Clocks(zone=zone, year=year)
+    names = Names(topology, given)
+    clocks = Clocks(zone=zone, year=year)
     tallies: dict[str, LineCounts] = {}
     objects: list[FileObjects] = []
     sources = opened(paths, folder)
@@ -95,7 +96,8 @@ def ingest(
     names.settle()
     settled = clocks.settled(lambda name: names.meant(name).component)
     conclude(folder, names, settled)
-    left, kept = tuple(sources.not_read), tuple(sources.kept)
+    left = tuple(sources.not_read)
+    kept = tuple(sources.kept)
     return Ingested(folder, tallies, left, settled.told(), names, kept, settled.contradictions, objects)
 
 
@@ -109,7 +111,9 @@ def _store(
 ) -> None:
     """Store the records of one file, and show them to `objects`, `names` and `clocks`."""
     source = objects.source
-    file, origin, command = source.name, file_origin(about), about.get("command", "")
+    file = source.name
+    origin = file_origin(about)
+    command = about.get("command", "")
     listing = command in ("talosctl processes", "talosctl mounts", "talosctl support")
     ring_buffer = source.size > RING_BUFFER and "program" in about
     for piece in pieces:
@@ -156,9 +160,11 @@ def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, 
     """Gives what `meshlab incident ingest --json` says."""
     components, earliest, latest = span(ingested.folder)
     cut = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
-    earliest, latest = max(earliest, within[0]), min(latest, within[1])
+    earliest = max(earliest, within[0])
+    latest = min(latest, within[1])
     if latest < earliest:
-        earliest, latest = math.inf, -math.inf
+        earliest = math.inf
+        latest = -math.inf
     return {
         "files": [
             {

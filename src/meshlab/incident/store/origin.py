@@ -23,7 +23,8 @@ class Origin(NamedTuple):
 
 def file_origin(about: Mapping[str, str]) -> Origin:
     """Return the origin that follows from the path of a file (`Source.about`)."""
-    machine, program = about.get("machine", ""), about.get("container", "")
+    machine = about.get("machine", "")
+    program = about.get("container", "")
     if not program and about.get("command", "").startswith("talosctl logs"):
         program = about.get("program", "")
     subject = machine or about.get("pod", "")
@@ -32,7 +33,8 @@ def file_origin(about: Mapping[str, str]) -> Origin:
 
 def section_origin(marker: Mapping[str, str], names: Names) -> Origin:
     """Return the origin of a container's log in a cluster dump."""
-    pod, container = marker["pod"], marker["container"]
+    pod = marker["pod"]
+    container = marker["container"]
     subject = (marker["namespace"] == "kube-system" and names.static_pod_node(pod)) or pod
     # Each container is its own stream of timestamps; otherwise time would run backwards at every marker.
     return Origin(subject, names.pod_nodes.get(pod, subject), f"{container}/{subject}", container)

@@ -131,7 +131,8 @@ def _saved_exports(
 
 
 def _export(file: FileObjects) -> Export:
-    name, records = file.source.name, file.records
+    name = file.source.name
+    records = file.records
     content = _kubectl_output(file.source)
     parsed = parse_export(content, name) if content else None
     # Log lines below a table are errors to `parse_export`, but no damage if the log parsers know them.

@@ -33,7 +33,8 @@ def log_spans(folder: Path) -> dict[str, LogSpan]:
     import numpy as np
 
     spans: dict[str, LogSpan] = {}
-    partial, booted = set[str](), set[str]()
+    partial = set[str]()
+    booted = set[str]()
     for batch in joined(folder, ("file", "line", "offset", "form", "kind", "took", "text")):
         dated = np.isfinite(batch["latest"])
         heads = batch.filter((batch["line"].to_numpy() == 1) & ~dated & among(batch["form"], UNPARSED))

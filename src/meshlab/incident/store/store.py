@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     import numpy as np
     import pyarrow as pa
 
-FILE, CONCLUDED = "evidence.parquet", "concluded.parquet"
+FILE = "evidence.parquet"
+CONCLUDED = "concluded.parquet"
 _BATCH = 50_000
 _ROWS = 1_000
 """Rows that wait as objects: the garbage collector looks at each, again and again."""
@@ -63,9 +64,11 @@ class Entry(NamedTuple):
 
 def entry(piece: Piece, file: str, stream: str, origin: Origin) -> Entry:
     """Return the row that is stored for a record."""
-    said, glanced = piece.said, piece.glanced is not None
+    said = piece.said
+    glanced = piece.glanced is not None
     stamp = said.stamp
-    of, program = said.of, said.program
+    of = said.of
+    program = said.program
     for layer in reversed(piece.outer):
         if stamp is None:
             stamp = layer.stamp
@@ -100,12 +103,12 @@ def entries(run: Run, file: str, streams: pa.Array, origin: Origin) -> list[pa.A
     import numpy as np
     import pyarrow as pa
 
-    block, glances, some = run.block, run.glances, run.some
-    number, codes, edges = (
-        run.end - run.begin,
-        pa.array(glances.codes[some]),
-        block.edges[run.begin : run.end + 1],
-    )
+    block = run.block
+    glances = run.glances
+    some = run.some
+    number = run.end - run.begin
+    codes = pa.array(glances.codes[some])
+    edges = block.edges[run.begin : run.end + 1]
 
     def words(each: list[str]) -> pa.Array:
         """Gives a column of what each shape has."""
@@ -114,7 +117,8 @@ def entries(run: Run, file: str, streams: pa.Array, origin: Origin) -> list[pa.A
     def always(word: str) -> pa.Array:
         return pa.DictionaryArray.from_arrays(np.zeros(number, np.int32), [word])
 
-    shapes, nothing = glances.shapes, pa.repeat("", number)
+    shapes = glances.shapes
+    nothing = pa.repeat("", number)
     return [
         always(file),
         pa.array(np.arange(block.number + run.begin, block.number + run.end)),

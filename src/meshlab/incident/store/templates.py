@@ -128,14 +128,17 @@ def _lines(folder: Path) -> Iterator[tuple[Any, ...]]:
     """Yield the stored columns, the node and the time of each record that belongs to a template."""
     import numpy as np
 
-    file, previous = "", math.nan
+    file = ""
+    previous = math.nan
     for batch in joined(folder, (*_STORED, "form", "took")):
-        objects, markers = among(batch["form"], OBJECT), among(batch["form"], SECTION)
+        objects = among(batch["form"], OBJECT)
+        markers = among(batch["form"], SECTION)
         times = midpoints(batch) + batch["took"].to_numpy()
         own = np.isfinite(times) | objects | markers
         own[[rows.start for name, rows in file_ranges(batch) if name != file]] = True
         times = np.append(times, previous)[np.maximum.accumulate(np.where(own, np.arange(len(own)), -1))]
-        file, previous = batch["file"][-1].as_py(), times[-1]
+        file = batch["file"][-1].as_py()
+        previous = times[-1]
         skipped = markers | (np.asarray(batch["duplicate"]) > 0)
         skipped |= among(batch["level"], "debug") & among(batch["kind"], "")
         skipped |= objects & (~among(batch["level"], *SEVERITY) | among(batch["kind"], "state"))

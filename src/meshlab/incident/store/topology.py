@@ -36,7 +36,8 @@ ORIGIN = "derived from the evidence"
 STANDS_IN = "the reference cluster: the evidence names no control-plane node"
 _INVENTORY = "inventory: "
 """Prefix of the gap that marks a derived topology; unlike `origin`, gaps are saved with the spec."""
-_HEAD, _MAX_BYTES = 64 << 10, 16 << 20
+_HEAD = 64 << 10
+_MAX_BYTES = 16 << 20
 _RESOURCE = re.compile(
     rb'type"?: ?"?(?:Members|Infos|PlatformMetadatas|SiderolinkStatuses)\.[\w.]*talos\.dev'
 )
@@ -222,7 +223,8 @@ def _from_logs(read: Ingested, members: Sequence[str]) -> Stated:
 
 
 def _raft_groups(stated: Stated, voters: Mapping[str, tuple[str, ...]]) -> Iterator[Part]:
-    etcd, vault = voters.get("etcd", ()), voters.get("vault", ())
+    etcd = voters.get("etcd", ())
+    vault = voters.get("vault", ())
     if etcd and _control_plane(stated.parts).issuperset(etcd):
         yield Part(RaftGroup, "etcd", {"voters": etcd})
     else:

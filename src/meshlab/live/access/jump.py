@@ -45,7 +45,8 @@ class Jump:
         self._lock = threading.Lock()
         self._closed = threading.Event()
         self._open: dict[str, tuple[str, subprocess.Popen[bytes]]] = {}
-        self._failed_at, self._failure = float("-inf"), ""
+        self._failed_at = float("-inf")
+        self._failure = ""
 
     def address(self, machine: str) -> str:
         # Asked before the lock as well: who has a way does not wait while the host is silent for another.
@@ -67,7 +68,8 @@ class Jump:
             raise NoWay(self._failure)
         if machine in self._open:
             _end(self._open.pop(machine)[1])
-        here, there = _own_address(machine), self._target.dial(machine)
+        here = _own_address(machine)
+        there = self._target.dial(machine)
         try:
             self._open[machine] = here, self._carried(here, there)
         except NoWay as error:

@@ -96,6 +96,7 @@ class Ways:
         """Ends what was opened on the way."""
         with self._lock:
             self._closed = True
-            ways, self._open = list(self._open.values()), {}
+            ways = list(self._open.values())
+            self._open = {}
         for way in ways:
             way.close()

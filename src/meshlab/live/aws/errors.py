@@ -59,8 +59,11 @@ class AwsError(LiveError):
     def __init__(
         self, kind: ErrorKind, code: str, message: str, *, request_id: str = "", operation: str = ""
     ) -> None:
-        self.kind, self.code, self.message = kind, code, message
-        self.request_id, self.operation = request_id, operation
+        self.kind = kind
+        self.code = code
+        self.message = message
+        self.request_id = request_id
+        self.operation = operation
         place = f"{operation}: " if operation else ""
         trailer = f" (request {request_id})" if request_id else ""
         super().__init__(f"{place}{code}: {message}{trailer} [{kind}]")

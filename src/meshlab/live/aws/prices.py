@@ -37,7 +37,8 @@ def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, Ro
         for m in machines
         for item in (m.instance_type, *(disk.medium for disk in m.disks if disk.medium in EBS))
     }
-    found, notes = {}, []
+    found = {}
+    notes = []
     for region, item in sorted(pair for pair in items if all(pair)):
         kinds, volumes = ([], [item]) if item in EBS else ([item], [])
         try:

@@ -71,7 +71,8 @@ def _decisions(
             return {}
         first = _decisions(aws, actions[:half], unrelated, **params)
         return first | _decisions(aws, actions[half:], unrelated, **params)
-    ignored, decided = {key.lower() for key in unrelated}, {}
+    ignored = {key.lower() for key in unrelated}
+    decided = {}
     for row in rows:
         specific = row.get("ResourceSpecificResults", ())
         missing = {key.lower() for one in (row, *specific) for key in one.get("MissingContextValues", ())}

@@ -180,7 +180,10 @@ class AwsSession:
     def in_region(self, region: str) -> AwsSession:
         """Return a session with the same credentials for another region. The caller closes it."""
         other = copy(self)
-        other.region, other._clients, other._fresh, other._reads = region, {}, {}, None
+        other.region = region
+        other._clients = {}
+        other._fresh = {}
+        other._reads = None
         return other
 
     def __repr__(self) -> str:
@@ -355,7 +358,8 @@ class AwsSession:
     def _call(self, service: str, operation: str, params: dict[str, Any]) -> dict[str, Any]:
         client = self.client(service, repeat=operation.startswith(_READS) or "ClientToken" in params)
         _require_token(client, operation, params)
-        began, pause = self._clock(), 0.1
+        began = self._clock()
+        pause = 0.1
         while True:
             started = self._clock()
             try:
@@ -410,7 +414,9 @@ class AwsSession:
             request_id = str(metadata.get("RequestId", ""))
         except exceptions.ParamValidationError as error:
             # The SDK quotes the refused value, which may be user data.
-            kind, code, request_id = ErrorKind.INVALID, "ParamValidation", ""
+            kind = ErrorKind.INVALID
+            code = "ParamValidation"
+            request_id = ""
             message = _BOTO_VALUE.sub("value: (not shown), type", str(error))
         except (exceptions.EndpointConnectionError, exceptions.ConnectTimeoutError) as error:
             kind, code, message, request_id = ErrorKind.UNREACHABLE, type(error).__name__, str(error), ""

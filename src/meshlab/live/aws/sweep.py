@@ -167,7 +167,8 @@ def leftovers(
     arns = sorted(row["ResourceARN"] for row in rows)
     kinds = {arn.split(":", 5)[5].partition("/")[0] for arn in arns if ":ec2:" in arn} & set(_KINDS)
     there = {kind: _ids(aws, kind, {name: value}) for kind in sorted(kinds)}
-    resources, pending = [], []
+    resources = []
+    pending = []
     for arn in arns:
         kind, _, object_id = arn.split(":", 5)[5].partition("/")
         if ":ec2:" in arn and object_id not in there.get(kind, {object_id}):

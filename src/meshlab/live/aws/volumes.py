@@ -57,7 +57,8 @@ def root_among(rows: Iterable[Mapping[str, Any]], instance_id: str) -> tuple[str
     if not found:
         return None
     row = min(found, key=lambda one: str(one["Attachments"][0]["Device"]))
-    iops, throughput = int(row.get("Iops") or 0), int(row.get("Throughput") or 0)
+    iops = int(row.get("Iops") or 0)
+    throughput = int(row.get("Throughput") or 0)
     return str(row["VolumeId"]), Volume.of(int(row["Size"]), str(row["VolumeType"]), iops, throughput)
 
 

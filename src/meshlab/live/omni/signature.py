@@ -164,7 +164,8 @@ def verify(
         raise InvalidSignature("invalid signature") from None
     if scheme != "siderov1" or abs(age) > CLOCK_SKEW_S or signed.get("method") != method:
         raise InvalidSignature("invalid signature")
-    headers, actual = signed.get("headers") or {}, _headers(metadata)
+    headers = signed.get("headers") or {}
+    actual = _headers(metadata)
     if any(headers.get(name) != actual[name] for name in SIGNED_HEADERS):
         raise InvalidSignature("invalid signature")
     # By its fingerprint alone, as Omni does: omnictl calls a service account by its short name.

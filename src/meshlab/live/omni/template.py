@@ -22,7 +22,10 @@ ALLOWED = {
     "Machine": "kind name locked install patches",
 }
 """What is read here, by kind of document; what omnictl knows beyond that is refused, not passed over."""
-INSTALL_WEIGHT, CLUSTER_WEIGHT, SET_WEIGHT, MACHINE_WEIGHT = 0, 200, 400, 400
+INSTALL_WEIGHT = 0
+CLUSTER_WEIGHT = 200
+SET_WEIGHT = 400
+MACHINE_WEIGHT = 400
 _ROLLING = 1
 
 

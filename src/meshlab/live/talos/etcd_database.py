@@ -28,7 +28,9 @@ class Examined:
     size: int = 0
 
     def __post_init__(self) -> None:
-        self._digest, self._tail, self._head = hashlib.sha256(), b"", b""
+        self._digest = hashlib.sha256()
+        self._tail = b""
+        self._head = b""
 
     def __iter__(self) -> Iterator[bytes]:
         for piece in self.pieces:

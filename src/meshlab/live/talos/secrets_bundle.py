@@ -148,7 +148,8 @@ class SecretsBundle:
                 " which meshlab cannot import yet"
             )
         main = next((one for one in documents if isinstance(one, Mapping) and "machine" in one), {})
-        machine, cluster = main.get("machine") or {}, main.get("cluster") or {}
+        machine = main.get("machine") or {}
+        cluster = main.get("cluster") or {}
         if cluster.get("aescbcEncryptionSecret"):
             raise UnsupportedConfiguration(
                 "the API server of this cluster encrypts Secrets with aescbc; meshlab supports only secretbox"

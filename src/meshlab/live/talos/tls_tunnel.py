@@ -78,7 +78,9 @@ class _State:
 
     def tell(self, problem: str, *, silent: bool = False, refused: bool = False) -> None:
         """Says how a connection went. Until then it is known how the last one did: a new attempt changes nothing."""
-        self.problem, self.silent, self.refused = problem, silent, refused
+        self.problem = problem
+        self.silent = silent
+        self.refused = refused
 
 
 class TlsTunnel:
@@ -138,7 +140,8 @@ class TlsTunnel:
 
         One that is only slow keeps its connection: other calls go over it, and a handshake would make it slower.
         """
-        state, loop = self._state, _Loop.get()
+        state = self._state
+        loop = _Loop.get()
 
         def drop() -> None:
             if state.listener is not None and state.heard_at < since:

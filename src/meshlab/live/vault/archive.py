@@ -38,14 +38,18 @@ def examined(pieces: Iterable[bytes]) -> Snapshot:
     NotASnapshot
         It is none, was cut off, or is not as it was written.
     """
-    sums, told, index, made = dict[str, str](), b"", 0, 0.0
+    sums = dict[str, str]()
+    told = b""
+    index = 0
+    made = 0.0
     try:
         with tarfile.open(fileobj=io.BufferedReader(_Pieces(iter(pieces)), PIECE), mode="r|gz") as archive:
             for member in archive:
                 content = archive.extractfile(member)
                 if content is None:
                     continue
-                digest, start = hashlib.sha256(), b""
+                digest = hashlib.sha256()
+                start = b""
                 while piece := content.read(PIECE):
                     digest.update(piece)
                     start = start or piece

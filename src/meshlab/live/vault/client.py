@@ -222,9 +222,11 @@ class VaultClient:
 
     def _health(self, answer: Any) -> Health:
         if isinstance(answer, dict):
-            code, data = 200, answer
+            code = 200
+            data = answer
         else:
-            code, data = answer.status_code, _json(answer)
+            code = answer.status_code
+            data = _json(answer)
         if code == 500 and "errors" in data:  # its own error: it is there
             raise VaultError("failed", "; ".join(map(str, data["errors"] or ()))[:300], self.name)
         if "initialized" not in data:

@@ -36,7 +36,8 @@ class Transport:
     def __init__(self, tls: ssl.SSLContext | None, dial: Dial | None) -> None:
         import requests
 
-        self._dial, self._proven = dial, True
+        self._dial = dial
+        self._proven = True
         self.session = requests.Session()
         # Proxies and certificates of the environment are for other traffic.
         self.session.trust_env = False
@@ -87,7 +88,8 @@ def _adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | 
     class Dialled(HTTPSConnection):
         def connect(self) -> None:
             assert connect is not None
-            self.sock, self.is_verified = connect(), True
+            self.sock = connect()
+            self.is_verified = True
 
     class Adapter(HTTPAdapter):
         def init_poolmanager(self, *args: Any, **kwargs: Any) -> None:

@@ -89,7 +89,8 @@ def _before(match: Match) -> bytes:
 
 def _in_yaml(match: Match, more: bool) -> list[Span]:
     """Gives all of a text without quotes: it goes on to the end of its line, or in the deeper lines after a bar."""
-    data, begin = match.string, match.start("secret")
+    data = match.string
+    begin = match.start("secret")
     end = _line_end(data, begin)
     comment = data.find(b" #", begin, end)
     last = end if comment < 0 else comment
@@ -99,7 +100,8 @@ def _in_yaml(match: Match, more: bool) -> list[Span]:
     width = len(data[line:begin]) - len(data[line:begin].lstrip(b" -"))
     found: list[Span] = []
     while end < len(data):
-        first, end = end + 1, _line_end(data, end + 1)
+        first = end + 1
+        end = _line_end(data, end + 1)
         text = data[first:end]
         if text.strip() and len(text) - len(text.lstrip(b" ")) <= width:
             return found

@@ -38,7 +38,8 @@ def secret_values(data: bytes, at: int, *, more: bool) -> list[Span]:
     json = None
     if data[at : at + 1] == b'"':
         first = at - len(data[max(0, at - 7) : at]) + len(data[max(0, at - 7) : at].rstrip(b"\\"))
-        json, at = _Json(data[first : at + 1]), first
+        json = _Json(data[first : at + 1])
+        at = first
     else:
         line = data.rfind(b"\n", 0, at) + 1
         if data[line:at].removesuffix(b"string").strip(b" -"):

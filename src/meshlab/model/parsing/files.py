@@ -147,7 +147,8 @@ def _all(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
 
 def _stream(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
     """All that comes through a pipe until its other end closes it; only the waiting for it counts as time."""
-    count, waited = 0, 0.0
+    count = 0
+    waited = 0.0
     try:
         while True:
             begun = time.monotonic()

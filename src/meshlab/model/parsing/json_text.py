@@ -168,7 +168,8 @@ def _nests(text: str, depth: int) -> bool:
 
 
 def _too_deep(text: str, file: str, limits: Limits, first_line: int) -> InputError:
-    depth, line = 0, first_line
+    depth = 0
+    line = first_line
     for token in _TOKEN.finditer(text):
         depth += token[0] in "[{"
         depth -= token[0] in "]}"

@@ -80,7 +80,8 @@ class Clock:
     """Counts processor time from when it is made; `check` ends the reading when it is used up."""
 
     def __init__(self, file: str, seconds: float) -> None:
-        self._file, self._seconds = file, seconds
+        self._file = file
+        self._seconds = seconds
         self._begun = time.thread_time()
 
     def check(self, line: int = 0) -> None:

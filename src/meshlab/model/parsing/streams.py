@@ -34,7 +34,8 @@ class Stream:
             while count < size and (part := self._next()):
                 parts.append(part)
                 count += len(part)
-            self._held, self._at = b"".join(parts), 0
+            self._held = b"".join(parts)
+            self._at = 0
         return self._held[self._at : self._at + size]
 
     def take(self, size: int) -> bytes:
@@ -48,7 +49,8 @@ class Stream:
         left = size
         while left is None or left > 0:
             if self._at == len(self._held):
-                self._held, self._at = self._next(), 0
+                self._held = self._next()
+                self._at = 0
                 if not self._held:
                     return
             end = len(self._held) if left is None else min(self._at + left, len(self._held))
@@ -69,7 +71,8 @@ class Stream:
     def back(self, data: bytes) -> None:
         """Puts bytes back that were taken too many."""
         if data:
-            self._held, self._at = data + self._held[self._at :], 0
+            self._held = data + self._held[self._at :]
+            self._at = 0
 
     def _next(self) -> bytes:
         if self.damage:

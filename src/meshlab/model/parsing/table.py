@@ -109,9 +109,11 @@ def parse_table(
     >>> table.columns, table.units, table.rows[0].line, table.rows[0]["memory"]
     (('host-name', 'memory'), {'memory': 'GiB'}, 4, '64')
     """
-    text, separators = text.lstrip("\ufeff").translate(_FULL_WIDTH), _SEPARATORS
+    text = text.lstrip("\ufeff").translate(_FULL_WIDTH)
+    separators = _SEPARATORS
     if stated := re.match(r'"?sep=([^\r\n"\w ])"?(?=[\r\n])', text, re.IGNORECASE):
-        text, separators = text[stated.end() :], stated[1]
+        text = text[stated.end() :]
+        separators = stated[1]
     aliases = _aliases({**dict.fromkeys(required, ()), **(columns or {})})
     separator, line = _find_header(text, file, separators, aliases)
     records = (record for record in _records(text, file, separator) if record[0] >= line)
@@ -240,7 +242,8 @@ def _find_header(text: str, file: str, separators: str, aliases: Mapping[str, st
 
 
 def _check_header(file: str, line: int, names: Sequence[str], required: Sequence[str]) -> None:
-    problems, seen = [], set()
+    problems = []
+    seen = set()
     for name in names:
         if name in seen:
             problems.append(Problem(file, line, 0, f"the column {name!r} appears twice", "rename one"))

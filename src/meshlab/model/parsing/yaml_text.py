@@ -137,9 +137,11 @@ class _Composer:
         self, events: _Events, resolve: Callable[..., Any], file: str, limits: Limits, unique: bool = True
     ) -> None:
         self.unique = unique
-        self.events, self.resolve = events.found, resolve
+        self.events = events.found
+        self.resolve = resolve
         self.kinds = events.kinds
-        self.file, self.limits = file, limits
+        self.file = file
+        self.limits = limits
         self.clock = limits.clock(file)
         self.anchors: dict[str, Any] = {}
         self.open: set[int] = set()
@@ -191,7 +193,8 @@ class _Composer:
             holder.places[len(holder)] = _place(event)
             value, values, below = self._value(event, depth + 1)
             holder.append(value)
-            count, height = count + values, max(height, below)
+            count = count + values
+            height = max(height, below)
         return count, height
 
     def _map(self, holder: Map, depth: int) -> tuple[int, int]:
@@ -208,7 +211,8 @@ class _Composer:
                 merged.append((event, value))
             else:
                 holder[key], holder.places[key] = value, _place(event)
-            count, height = count + values, max(height, below)
+            count = count + values
+            height = max(height, below)
         for event, value in merged:
             self._merge(holder, event, value)
         return count, height

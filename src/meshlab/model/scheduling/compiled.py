@@ -112,7 +112,8 @@ class Compiled:
 
     def __init__(self, topology: Topology, scale: Scale = 1.0) -> None:
         _check(scale, topology)
-        machines, self.workloads = topology.machines, topology.all_workloads
+        machines = topology.machines
+        self.workloads = topology.all_workloads
         self.names = [machine.name for machine in machines]
         self.node_index = {name: n for n, name in enumerate(self.names)}
         self.workload_index = {workload.name: w for w, workload in enumerate(self.workloads)}
@@ -316,12 +317,14 @@ class Compiled:
                 )
 
     def _add_spread(self, w: int) -> None:
-        template, workload = self.templates[w], self.workloads[w]
+        template = self.templates[w]
+        workload = self.workloads[w]
         keys = [self.domains(term.topology).labelled for term in workload.spread if term.required]
         for term in workload.spread:
             # Unlike in affinity terms, a selector that matches everything counts no pods here.
             members = frozenset() if term.selector == "*" else self._matching(w, term)
-            group, domains = self._group(members), self.domains(term.topology)
+            group = self._group(members)
+            domains = self.domains(term.topology)
             if not term.required:
                 template.preferences.append((group, domains, 2.0))
                 continue

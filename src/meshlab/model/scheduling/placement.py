@@ -78,11 +78,15 @@ class Placement:
         pinned: Mapping[Pod, str],
         earlier: tuple[Pending, ...] = (),
     ) -> None:
-        self._state, self._cluster = state, state.cluster
-        self._sources, self._pinned, self._earlier = sources, pinned, earlier
+        self._state = state
+        self._cluster = state.cluster
+        self._sources = sources
+        self._pinned = pinned
+        self._earlier = earlier
 
     def __repr__(self) -> str:
-        running, pending = sum(map(len, self._state.pods)), sum(one.pods for one in self.pending)
+        running = sum(map(len, self._state.pods))
+        pending = sum(one.pods for one in self.pending)
         return f"<Placement: {running} pods running, {pending} Pending>"
 
     def scheduler(self) -> Scheduler:
@@ -135,7 +139,8 @@ class Placement:
     @cached_property
     def unknown(self) -> tuple[str, ...]:
         """The unknown or assumed inputs that this placement relies on, such as ``memory of worker-1``."""
-        cluster, found = self._cluster, []
+        cluster = self._cluster
+        found = []
         for r, resource in enumerate(cluster.resources):
             if cluster.any_unsized[r]:
                 used = self._state.used > cluster.system
@@ -214,10 +219,12 @@ class Placement:
         The Node objects remain, so they still count for topology spread. A `drain` also evicts the pods that tolerate
         an unreachable node. Disruption budgets and etcd quorum are not checked, and earlier Pending pods stay Pending.
         """
-        state, names = self._state.copy(), [machines] if isinstance(machines, str) else machines
+        state = self._state.copy()
+        names = [machines] if isinstance(machines, str) else machines
         lost = sorted({_index(self._cluster.node_index, name) for name in names})
         state.open[lost] = False
-        sources, pinned = {}, {}
+        sources = {}
+        pinned = {}
         for node in lost:
             for pod in state.pods[node]:
                 state.remove(pod)
@@ -300,7 +307,8 @@ def place_on_ready_nodes(topology: Topology, scale: Scale = 1.0, *, reschedule: 
 
 
 def _place(cluster: Compiled, reschedule: bool, closed: Iterable[str] = ()) -> Placement:
-    state, templates = Scheduler(cluster), cluster.templates
+    state = Scheduler(cluster)
+    templates = cluster.templates
     state.open[[cluster.node_index[name] for name in closed]] = False
     for w in sorted(range(len(templates)), key=lambda w: (templates[w].mobility != "none", state.order(w))):
         template = templates[w]

@@ -154,7 +154,8 @@ def _too_few_pods(topology: Topology, placement: Placement, names: set[str]) -> 
 
 
 def _with_dependents(names: set[str], dependents: dict[str, list[str]]) -> set[str]:
-    found, queue = set(names), list(names)
+    found = set(names)
+    queue = list(names)
     while queue:
         new = set(dependents.get(queue.pop(), ())) - found
         found |= new

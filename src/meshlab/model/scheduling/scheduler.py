@@ -99,13 +99,16 @@ class Scheduler:
 
         With `preempting`, omit the filters that evicting pods of lower priority could satisfy.
         """
-        cluster, template = self.cluster, self.cluster.templates[pod[0]]
+        cluster = self.cluster
+        template = self.cluster.templates[pod[0]]
         yield "node-down", self.open
         yield "taint", template.tolerated
         yield "node-selector", template.selected
-        home, mobility = self.homes.get(pod, UNBOUND), template.mobility
+        home = self.homes.get(pod, UNBOUND)
+        mobility = template.mobility
         if home == UNBOUND and template.shared:
-            home, mobility = max(self.where[pod[0]]), "none" if "local" in template.shared else "zone"
+            home = max(self.where[pod[0]])
+            mobility = "none" if "local" in template.shared else "zone"
         if home != UNBOUND and mobility == "none":
             yield "pinned", np.arange(len(cluster.names)) == home
         elif home != UNBOUND and mobility == "zone":
@@ -150,7 +153,8 @@ class Scheduler:
 
     def causes(self, pod: Pod) -> dict[str, int]:
         """Count the nodes that each filter is the first to reject. A node can lack several resources."""
-        left, found = np.ones_like(self.open), dict[str, int]()
+        left = np.ones_like(self.open)
+        found = dict[str, int]()
         for cause, passed in self.filters(pod):
             if rejected := int(np.count_nonzero(left & ~passed)):
                 found[cause] = found.get(cause, 0) + rejected
@@ -193,10 +197,12 @@ class Scheduler:
 
     def preempt(self, pod: Pod) -> list[Pod]:
         """Bind a pod that fits nowhere by evicting pods of lower priority. Return them; none if that cannot help."""
-        templates, template = self.cluster.templates, self.cluster.templates[pod[0]]
+        templates = self.cluster.templates
+        template = self.cluster.templates[pod[0]]
         if not template.tier or not template.workload.preempts:
             return []
-        mask, freed = self.feasible(pod, preempting=True), self._tiers[: template.tier].cumsum(axis=0)
+        mask = self.feasible(pod, preempting=True)
+        freed = self._tiers[: template.tier].cumsum(axis=0)
         enough = freed[:, 3] > 0
         for r, amount in template.amounts:
             enough &= self.free[r] + freed[:, r] >= amount
@@ -227,7 +233,8 @@ class Scheduler:
         lower.sort(key=lambda p: -templates[p[0]].tier)
         for w, _ in lower:
             self._account(w, node, -1)
-        possible, victims = self.feasible(pod)[node], []
+        possible = self.feasible(pod)[node]
+        victims = []
         for other in lower:
             self._account(other[0], node, 1)
             if possible and not (self.has_room(pod[0], node) and self.feasible(pod)[node]):
@@ -240,11 +247,14 @@ class Scheduler:
     def run(self, pods: Iterable[Pod]) -> dict[Pod, int]:
         """Schedule unbound pods until no more fit. Return the previous node of each, and of each preempted pod."""
         sources = {pod: self.homes[pod] for pod in pods}
-        waiting, progress = list(sources), True
+        waiting = list(sources)
+        progress = True
         while waiting and progress:
             queue = [(self.order(pod[0]), pod) for pod in waiting]
             heapify(queue)
-            waiting, progress, failed = [], False, None
+            waiting = []
+            progress = False
+            failed = None
             while queue:
                 pod = heappop(queue)[1]
                 if self.equivalence(pod) != failed and self.schedule(pod) == UNBOUND:
@@ -255,7 +265,8 @@ class Scheduler:
                     waiting.append(pod)
                     failed = self.equivalence(pod)
                 else:
-                    progress, failed = bool(waiting), None
+                    progress = bool(waiting)
+                    failed = None
         return sources
 
     def order(self, w: int) -> tuple[float, ...]:

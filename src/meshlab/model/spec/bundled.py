@@ -43,7 +43,8 @@ def file_or_bundled(name_or_file: str | Path, bundled: dict[str, Path], kind: st
     InputError
         The file does not exist and a bundled example may have been meant. Other missing files are left to the reader.
     """
-    given, path = str(name_or_file), Path(name_or_file)
+    given = str(name_or_file)
+    path = Path(name_or_file)
     exists = os.path.lexists(path)
     if given in bundled and (not exists or path.is_dir()):
         return bundled[given]

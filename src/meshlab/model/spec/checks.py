@@ -274,12 +274,14 @@ def addresses_fit(spec: Spec) -> Iterator[Found]:
 
 
 def _within(inner: str, outer: str) -> bool:
-    a, b = ipaddress.ip_network(inner), ipaddress.ip_network(outer)
+    a = ipaddress.ip_network(inner)
+    b = ipaddress.ip_network(outer)
     return a.version == b.version and a.subnet_of(b)  # type: ignore[arg-type]
 
 
 def _overlap(a: str, b: str) -> bool:
-    first, second = ipaddress.ip_network(a), ipaddress.ip_network(b)
+    first = ipaddress.ip_network(a)
+    second = ipaddress.ip_network(b)
     return first.version == second.version and first.overlaps(second)
 
 
@@ -363,7 +365,8 @@ def needs_are_acyclic(spec: Spec) -> Iterator[Found]:
     paths: dict[str, Path] = {s.name: ("services", i, "needs") for i, s in enumerate(spec.services)}
     for path, pods in workload_checks.entries(spec):
         if pods.needs:
-            needs[pods.name], paths[pods.name] = pods.needs, (*path, "needs")
+            needs[pods.name] = pods.needs
+            paths[pods.name] = (*path, "needs")
     reported: set[frozenset[str]] = set()
     for start in needs:
         cycle = _cycle(start, needs)

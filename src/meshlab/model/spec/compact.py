@@ -115,7 +115,8 @@ def _shared(base: dict[str, Any], item: dict[str, Any]) -> dict[str, Any]:
 def _new_anchor(item: dict[str, Any], anchors: set[str]) -> str:
     stem = item.get("role") or item.get("name") or ("link" if "between" in item else "entry")
     stem = re.sub(r"[^A-Za-z0-9_-]", "-", stem)
-    name, number = stem, 1
+    name = stem
+    number = 1
     while name in anchors:
         number += 1
         name = f"{stem}-type{number}"

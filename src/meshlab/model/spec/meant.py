@@ -131,7 +131,8 @@ def addresses_can_be_given(spec: Spec) -> Iterator[Found]:
         site, subnet = place.get(machine.zone or machine.site or "", (None, ""))
         if not machine.address or not subnet or site is None:
             continue
-        address, network = ipaddress.ip_address(machine.address), ipaddress.ip_network(subnet)
+        address = ipaddress.ip_address(machine.address)
+        network = ipaddress.ip_network(subnet)
         if address not in network or network.max_prefixlen - network.prefixlen < 2:
             continue
         number = int(address) - int(network.network_address)
@@ -250,7 +251,8 @@ def _nothing(part: Part, path: Path, *keys: str) -> Iterator[Found]:
 
 
 def _overlap(a: str, b: str) -> bool:
-    first, second = ipaddress.ip_network(a), ipaddress.ip_network(b)
+    first = ipaddress.ip_network(a)
+    second = ipaddress.ip_network(b)
     return first.version == second.version and first.overlaps(second)
 
 

@@ -97,7 +97,8 @@ class Repair:
 
     def _replace(self, path: Path, item: Any) -> None:
         self.doubt.add(path)
-        holder, key = _look(self.data, path[:-1]), path[-1] if path else ""
+        holder = _look(self.data, path[:-1])
+        key = path[-1] if path else ""
         if isinstance(holder, list) and isinstance(key, int):
             value = {} if item["type"] in ("model_type", "model_attributes_type") else self._name()
             if key < len(holder):
@@ -173,7 +174,8 @@ class _Given:
 
 def explain(item: Any, path: Path) -> tuple[str, str]:
     """Gives what a shape error means and what to do about it, without the words of the validator."""
-    where, given = _where(path), _Given(item.get("input"))
+    where = _where(path)
+    given = _Given(item.get("input"))
     match item["type"]:
         case "extra_forbidden":
             near = _near_key(str(path[-1]), path[:-1])

@@ -19,7 +19,8 @@ class Places:
 
     def of(self, path: Path) -> tuple[int, int]:
         """Gives line and column (from 1) of what is at the path, or of the nearest part above it."""
-        node, place = self._root, (1, 1)
+        node = self._root
+        place = (1, 1)
         for key in path:
             found = _key_place(node, key)
             if found is None:

@@ -178,7 +178,8 @@ def _ports(value: Any) -> tuple[int, int]:
     parts = str(value).split("-")
     if not 1 <= len(parts) <= 2 or not all(part.strip().isdigit() for part in parts):
         raise UnitError(f"{value!r} is not a port or a range of ports like 2379-2380")
-    first, last = int(parts[0]), int(parts[-1])
+    first = int(parts[0])
+    last = int(parts[-1])
     if not 0 < first <= last < 65536:
         raise UnitError(f"{value!r} is not a range of ports between 1 and 65535")
     return first, last

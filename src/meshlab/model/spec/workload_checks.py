@@ -39,7 +39,8 @@ def pod_counts_agree(spec: Spec) -> Iterator[Found]:
 def budgets_have_one_limit(spec: Spec) -> Iterator[Found]:
     """Kubernetes rejects a disruption budget with both limits, and one with neither has no effect."""
     for path, part in entries(spec):
-        budget, where = part.disruption_budget, (*path, "disruption-budget")
+        budget = part.disruption_budget
+        where = (*path, "disruption-budget")
         if budget and (budget.min_available is None) == (budget.max_unavailable is None):
             message = f"the disruption budget of {part.name} needs exactly one limit"
             yield Found(where, message, "set either `min-available` or `max-unavailable`", (where,))

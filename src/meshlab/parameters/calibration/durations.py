@@ -58,7 +58,8 @@ class Prior:
         constant says nothing of the spread: sigma is then about 0.5.
         """
         value = row.value
-        low, high = value.quantile(0.05), value.quantile(0.95)
+        low = value.quantile(0.05)
+        high = value.quantile(0.95)
         median = max(value.quantile(0.5), 1e-9)
         sigma = 0.5 if low == high else math.log(high / low) / (2 * Z90) if low > 0 else 0.8
         sigma = max(sigma, 0.05)
@@ -102,17 +103,21 @@ def fit_durations(measured: Sequence[Measured], prior: Prior, confidence: float 
             raise ValueError(f"a measurement has invalid duration bounds: {m.low:g} to {m.high:g} s")
     finite = [math.log(max(x, 1e-9)) for m in measured for x in (m.low, m.high) if 0 < x < math.inf]
     centre = math.log(prior.median)
-    lows, highs = [centre - 5 * prior.doubt, *finite], [centre + 5 * prior.doubt, *finite]
+    lows = [centre - 5 * prior.doubt, *finite]
+    highs = [centre + 5 * prior.doubt, *finite]
     mu = np.linspace(min(lows), max(highs), 101)
     lam = np.linspace(math.log(prior.sigma) - 4 * SPREAD_DOUBT, math.log(prior.sigma) + 4 * SPREAD_DOUBT, 41)
     weight = _weights(measured, prior, mu, lam)
     for _ in range(3):  # where the mass lies is known now: look there again, closer
-        mu, lam = _closer(mu, weight.sum(axis=1)), _closer(lam, weight.sum(axis=0))
+        mu = _closer(mu, weight.sum(axis=1))
+        lam = _closer(lam, weight.sum(axis=0))
         weight = _weights(measured, prior, mu, lam)
     tail = (1 - confidence) / 2
-    by_mu, by_lam = weight.sum(axis=1), weight.sum(axis=0)
+    by_mu = weight.sum(axis=1)
+    by_lam = weight.sum(axis=0)
     method = "posterior by grid integration"
-    middle, spread = float(by_mu @ mu), float(by_lam @ lam)
+    middle = float(by_mu @ mu)
+    spread = float(by_lam @ lam)
     median = _rounded(math.exp(middle))
     bounds = [math.exp(_quantile(mu, by_mu, q)) for q in (tail, 1 - tail)]
     widths = [math.exp(_quantile(lam, by_lam, q)) for q in (tail, 1 - tail)]
@@ -131,12 +136,14 @@ def _weights(
     import numpy as np
     from scipy.special import log_ndtr
 
-    m, sigma = mu[:, None], np.exp(lam)[None, :]
+    m = mu[:, None]
+    sigma = np.exp(lam)[None, :]
     log_p = -0.5 * ((m - math.log(prior.median)) / prior.doubt) ** 2
     log_p = log_p - 0.5 * ((lam[None, :] - math.log(prior.sigma)) / SPREAD_DOUBT) ** 2
     exact = np.array([math.log(x.low) for x in measured if x.low == x.high > 0])
     if len(exact):
-        n, mean = len(exact), float(exact.mean())
+        n = len(exact)
+        mean = float(exact.mean())
         squares = float(((exact - mean) ** 2).sum())
         log_p = log_p - n * np.log(sigma) - 0.5 * (squares + n * (m - mean) ** 2) / sigma**2
     for low, high in ((x.low, x.high) for x in measured if x.low != x.high):
@@ -160,7 +167,8 @@ def _closer(grid: NDArray[np.float64], weight: NDArray[np.float64]) -> NDArray[n
     import numpy as np
 
     kept = np.flatnonzero(weight > weight.max() * 1e-7)
-    low, high = max(kept[0] - 1, 0), min(kept[-1] + 1, len(grid) - 1)
+    low = max(kept[0] - 1, 0)
+    high = min(kept[-1] + 1, len(grid) - 1)
     return np.linspace(grid[low], grid[high], len(grid))
 
 

@@ -55,7 +55,8 @@ def _database(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[Fit]:
         found = {scrape.value(metric): scrape for scrape in scrapes if 0 < scrape.value(metric) < math.inf}
         if group and found:
             value = worst(found)
-            scrape, exact = found[value], Estimate(value, value, value)
+            scrape = found[value]
+            exact = Estimate(value, value, value)
             evidence = (Evidence(scrape.file, metric, 1, scrape.date, scrape.line(metric)),)
             yield Fit(
                 f"raft.{group.name}.{quantity}",

@@ -114,7 +114,8 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> Fitted:
             if len(able) > 1
             else ""
         )
-        least, most = min(e.low for e in found), max(e.high for e in found)
+        least = min(e.low for e in found)
+        most = max(e.high for e in found)
         return Estimate(least, found[0].mid, most, confidence, method)
 
     return Fitted(_distribution(form, at), interval(0.5), interval(0.99), Goodness(distance, p_value, aic))
@@ -141,14 +142,16 @@ def _moments(form: str, at: Point, edges: NDArray[np.float64]) -> tuple[NDArray[
             z = (np.log(edges) - math.log(a)) / b
         for k in (0, 1, 2):
             shifted = z - k * b
-            low, high = shifted[:-1], shifted[1:]
+            low = shifted[:-1]
+            high = shifted[1:]
             mass = np.where(low > 0, ndtr(-low) - ndtr(-high), ndtr(high) - ndtr(low))
             found.append(mass * math.exp(min(k * math.log(a) + k * k * b * b / 2, 600)))
     else:
         scale = a / b
         for k, factor in ((0, 1.0), (1, a), (2, a * a * (1 + 1 / b))):
             x = edges / scale
-            cdf, tail = gammainc(b + k, x), gammaincc(b + k, x)
+            cdf = gammainc(b + k, x)
+            tail = gammaincc(b + k, x)
             mass = np.where(cdf[:-1] > 0.5, tail[:-1] - tail[1:], cdf[1:] - cdf[:-1])
             found.append(mass * factor)
     return tuple(found)
@@ -166,7 +169,8 @@ def _log_likelihood(form: str, at: Point, histogram: Histogram, edges: NDArray[n
     if math.isfinite(histogram.total):
         mean = first[filled] / mass[filled]
         spread = np.maximum(second[filled] / mass[filled] - mean**2, 1e-18 * mean**2)
-        expected, variance = float(counts[filled] @ mean), float(counts[filled] @ spread)
+        expected = float(counts[filled] @ mean)
+        variance = float(counts[filled] @ spread)
         found -= 0.5 * math.log(variance) + 0.5 * (histogram.total - expected) ** 2 / variance
     return found if math.isfinite(found) else -1e300
 
@@ -208,7 +212,8 @@ def _covariance(loss: object, at: NDArray[np.float64]) -> NDArray[np.float64]:
     curvature = np.zeros((2, 2))
     for i in range(2):
         for j in range(2):
-            e, f = np.eye(2)[i] * step, np.eye(2)[j] * step
+            e = np.eye(2)[i] * step
+            f = np.eye(2)[j] * step
             corners = loss(at + e + f) - loss(at + e - f) - loss(at - e + f) + loss(at - e - f)
             curvature[i, j] = corners / (4 * step * step)
     found = np.linalg.pinv(curvature)
@@ -238,7 +243,8 @@ def _estimate(form: str, at: Point, covariance: NDArray[np.float64], p: float, c
 
 
 def _exact(form: str, at: Point) -> Distribution:
-    a, b = math.exp(at[0]), math.exp(at[1])
+    a = math.exp(at[0])
+    b = math.exp(at[1])
     return Distribution.lognormal(a, b) if form == "lognormal" else Distribution.gamma(a, b)
 
 
@@ -252,12 +258,15 @@ def _goodness(form: str, at: Point, histogram: Histogram) -> tuple[float, float]
     n = counts.sum()
     distance = float(np.abs(np.cumsum(mass) - np.cumsum(counts) / n).max())
     joined: list[tuple[float, float]] = []
-    seen, wanted = 0.0, 0.0
+    seen = 0.0
+    wanted = 0.0
     for count, expected in zip(counts, mass * n, strict=True):
-        seen, wanted = seen + count, wanted + expected
+        seen = seen + count
+        wanted = wanted + expected
         if wanted >= 5:
             joined.append((seen, wanted))
-            seen, wanted = 0.0, 0.0
+            seen = 0.0
+            wanted = 0.0
     if joined:
         joined[-1] = (joined[-1][0] + seen, joined[-1][1] + wanted)
     freedom = len(joined) - 1 - 2

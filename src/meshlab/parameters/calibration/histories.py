@@ -68,7 +68,8 @@ def check_histories(histories: Sequence[History]) -> None:
     dated = [h for h in histories if h.timeline.epoch is not None and h.timeline.components]
     for i, first in enumerate(dated):
         for second in dated[i + 1 :]:
-            a, b = first.timeline, second.timeline
+            a = first.timeline
+            b = second.timeline
             assert a.epoch is not None and b.epoch is not None
             over = min(a.epoch + a.horizon, b.epoch + b.horizon) - max(a.epoch, b.epoch)
             both = sorted(set(a.components) & set(b.components))
@@ -242,7 +243,8 @@ def _catch_up(
                 continue
             slope, error = gained
             if slope < 0:
-                low, high = grows - slope - 1.645 * error, grows - slope + 1.645 * error
+                low = grows - slope - 1.645 * error
+                high = grows - slope + 1.645 * error
                 exact = error <= 1e-6 * abs(slope)
                 found = Measured.exactly(grows - slope) if exact else Measured(max(low, 1e-9), high)
                 rates.append((history, found, interval))
@@ -272,7 +274,8 @@ def _slope(timeline: Timeline, component: str, interval: Interval) -> tuple[floa
     if len(points) < 4:
         return None
     n = len(points)
-    mean_t, mean_v = math.fsum(t for t, _ in points) / n, math.fsum(v for _, v in points) / n
+    mean_t = math.fsum(t for t, _ in points) / n
+    mean_v = math.fsum(v for _, v in points) / n
     around = math.fsum((t - mean_t) ** 2 for t, _ in points)
     if around <= 0:
         return None
@@ -346,7 +349,8 @@ def _failed(timeline: Timeline, component: Component) -> Iterator[list[Interval]
         if before is None or not before.serving:
             continue
         if isinstance(component, Machine):
-            start, end = run[0].start, run[-1].end
+            start = run[0].start
+            end = run[-1].end
             anew = any(
                 e.component == component.name and e.kind == "restart" and start <= e.time <= end + 5.0
                 for e in timeline.events

@@ -84,7 +84,8 @@ class Fit:
     def row(self) -> Parameter:
         """Gives the row for the table of parameters; its bounds are the 5th and 95th percentile of the value."""
         value = Distribution(self.value.kind, self.value.a, self.value.b, self.value.c, self.source)
-        low, high = value.quantile(0.05), value.quantile(0.95)
+        low = value.quantile(0.05)
+        high = value.quantile(0.95)
         return Parameter(self.name, value, self.unit, low, high, self.source, self.meaning)
 
     def to_dict(self) -> dict[str, Any]:
@@ -121,7 +122,8 @@ class Fit:
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Fit:
         """Gives the fit that `to_dict` wrote."""
-        i, g = data["interval"], data.get("goodness")
+        i = data["interval"]
+        g = data.get("goodness")
         return cls(
             str(data["name"]),
             parse_distribution(data["value"]),

@@ -35,7 +35,8 @@ class RatePrior:
         def off(shape: float) -> float:
             return float(gammaincinv(shape, 0.95) / gammaincinv(shape, 0.05)) - wanted
 
-        least, most = 0.2, 1e5
+        least = 0.2
+        most = 1e5
         if off(least) <= 0:
             shape = least
         elif off(most) >= 0:
@@ -58,7 +59,8 @@ class RatePrior:
             )
         from scipy.special import gammaincinv
 
-        shape, scale = self.failures + failures, 1 / (self.exposure + exposure)
+        shape = self.failures + failures
+        scale = 1 / (self.exposure + exposure)
         tail = (1 - confidence) / 2
         low, high = (float(gammaincinv(shape, q)) * scale for q in (tail, 1 - tail))
         return Estimate(low, shape * scale, high, confidence, "Gamma posterior")

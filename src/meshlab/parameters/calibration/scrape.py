@@ -89,7 +89,8 @@ class Scrape:
             raise InputError.single(
                 self.file, f"the histogram {name} has no +Inf bucket", "save the full /metrics output", line
             )
-        below, counts = 0.0, []
+        below = 0.0
+        counts = []
         for upper, value in found:
             if value < below - 1e-9 or value != round(value):
                 raise InputError.single(
@@ -207,7 +208,8 @@ def _samples(text: str, file: str) -> tuple[dict[tuple[str, Labels], float], dic
             key = (sample.name, frozenset(sample.labels.items()))
             if key in values:
                 raise InputError.single(file, f"{sample.name} appears twice with the same labels", "", number)
-            values[key], lines[key] = float(sample.value), number
+            values[key] = float(sample.value)
+            lines[key] = number
     if not values:
         raise InputError.single(file, "the file contains no metrics", "pass the output of /metrics", 1)
     return values, lines

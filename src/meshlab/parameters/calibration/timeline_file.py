@@ -63,7 +63,9 @@ def _problems(data: dict[str, Any]) -> Iterator[tuple[Where, str]]:
     rows = [(i, row) for i, row in enumerate(data["intervals"]) if isinstance(row, dict)]
     for index, row in sorted(rows, key=lambda r: (str(r[1].get("component")), _start(r[1]))):
         where: Where = ("intervals", index)
-        start, end, name = row.get("start_s"), row.get("end_s"), str(row.get("component"))
+        start = row.get("start_s")
+        end = row.get("end_s")
+        name = str(row.get("component"))
         if not (_number(start) and _number(end)):
             yield where, f"an interval of {name} needs numeric start_s and end_s"
             continue

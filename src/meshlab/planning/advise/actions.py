@@ -110,7 +110,8 @@ def _bring_back(topology: Topology, parameters: Parameters, now: Situation, comp
 
 def _of_the_group_itself(topology: Topology, parameters: Parameters, now: Situation, after: int) -> Action:
     """What to do for a group that does not serve although its machines answer: the fault is in its processes."""
-    name, voters = now.group.name, joined(now.group.voters)
+    name = now.group.name
+    voters = joined(now.group.voters)
     if _sealed_after_restart(topology, now.group):
         return Action(
             "unseal",

@@ -30,7 +30,8 @@ class Advice:
     @property
     def verdict(self) -> str:
         """One sentence for the person who is on call."""
-        now, voters = self.now, len(self.now.group.voters)
+        now = self.now
+        voters = len(self.now.group.voters)
         has = f"{self.group} has {len(now.up)} of {voters} voters"
         if self.group in now.down:
             return f"{self.group} is unavailable, although {len(now.up)} of {voters} voter machines are up"

@@ -71,7 +71,8 @@ def _looks_after(topology: Topology, name: str) -> str:
 def _for_group(
     topology: Topology, advice: Advice, sealed: Collection[str]
 ) -> Iterator[tuple[str, str, list[str]]]:
-    now, name = advice.now, advice.group
+    now = advice.now
+    name = advice.group
     seals = {one.seal for one in topology.workloads if one.group == name and one.role == "vault"}
     closed = [voter for voter in now.group.voters if voter in sealed] if seals else []
     if "shamir" in seals:

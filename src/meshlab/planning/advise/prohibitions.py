@@ -99,15 +99,11 @@ def _second_bootstrap(now: Situation) -> tuple[Prohibition, ...]:
     if not now.lost:
         return ()
     if now.group.engine == "etcd":
-        what, why = (
-            "run talosctl bootstrap, or recover from a snapshot",
-            "this can create a second etcd cluster with the same ID; the API does not prevent it",
-        )
+        what = "run talosctl bootstrap, or recover from a snapshot"
+        why = "this can create a second etcd cluster with the same ID; the API does not prevent it"
     else:
-        what, why = (
-            "initialise a new Vault, or write peers.json",
-            "the existing pods hold the only data; this would create a second Vault cluster with new keys",
-        )
+        what = "initialise a new Vault, or write peers.json"
+        why = "the existing pods hold the only data; this would create a second Vault cluster with new keys"
     if now.serving:
         return (Prohibition(what, why),)
     return (Prohibition(f"{what}, unless the loss of {joined(now.lost)} is permanent", why),)

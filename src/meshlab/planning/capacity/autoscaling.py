@@ -18,7 +18,8 @@ def autoscaling_warning(topology: Topology, domains: Sequence[str]) -> str:
     for workload in topology.applications:
         more = min(workload.max_replicas - workload.replicas, slots)
         if more > 0:
-            replicas, unscheduled = workload.replicas + more, workload.unscheduled + more
+            replicas = workload.replicas + more
+            unscheduled = workload.unscheduled + more
             scaled[workload.name] = replace(workload, replicas=replicas, unscheduled=unscheduled)
     if not scaled:
         return ""

@@ -76,7 +76,8 @@ class _Use(NamedTuple):
     def claim(
         self, subject: str, resource: str, limit: float, consequence: str, users: Sequence[str] = ()
     ) -> Claim:
-        unit, who = "cores" if resource == "cores" else "B", tuple(users) or (subject,)
+        unit = "cores" if resource == "cores" else "B"
+        who = tuple(users) or (subject,)
         return Claim(subject, resource, unit, self.used, self.daily, limit, consequence, who, *self[2:])
 
 
@@ -98,7 +99,8 @@ def claims(topology: Topology, worlds: Worlds, sent: Draws) -> Iterator[Claim]:
     """
     from meshlab.model.scheduling import place
 
-    needs, placement = Needs(topology, worlds.day), place(topology)
+    needs = Needs(topology, worlds.day)
+    placement = place(topology)
     runs = {w.name: Runs(w.name, kind_of(w, topology)) for w in topology.all_workloads}
     measured: dict[tuple[str, str], list[Measurement]] = {}
     for found in measurements(topology):
@@ -142,7 +144,8 @@ def _use(kind: Kind, worlds: Worlds, found: Measurement | None = None) -> _Use |
 
     if found and found.trend.fitted:
         return _Use(*sampled(found, worlds), found.source, (found.source,), measured=True)
-    rows, sources = worlds.rows(kind, "growth"), worlds.sources(kind, "growth")
+    rows = worlds.rows(kind, "growth")
+    sources = worlds.sources(kind, "growth")
     if found:
         if found.resource != "storage" or not any(row.origin for _, row in rows):
             return None
@@ -155,7 +158,8 @@ def _use(kind: Kind, worlds: Worlds, found: Measurement | None = None) -> _Use |
 
 
 def _measured(topology: Topology, found: Measurement, worlds: Worlds) -> Iterator[Claim]:
-    limit, component = limit_of(topology, found), component_of(topology, found.subject)
+    limit = limit_of(topology, found)
+    component = component_of(topology, found.subject)
     use = _use(Kind(found.subject), worlds, found) if limit else None
     if use is None:
         return
@@ -230,7 +234,8 @@ def _requests(
     """Yield the CPU or memory that a machine's pods request or need, if a table has growth for any of `runs`."""
     import numpy as np
 
-    quantity, limit = f"{resource}-growth", float(getattr(machine, resource))
+    quantity = f"{resource}-growth"
+    limit = float(getattr(machine, resource))
     grown = [runs[w.name] for w in pods if w.name in runs and worlds.knows(runs[w.name].kind, quantity)]
     if not grown or not limit or not stated(machine, resource):
         return
@@ -245,7 +250,8 @@ def _requests(
     }
     is_chain = any(w.role and not w.group for w in pods)
     effect = chain[resource] if is_chain else "pods move to another node or stay Pending"
-    daily, source = sum(rates, start=np.zeros(worlds.count)), "; ".join(dict.fromkeys([*needed, *sources]))
+    daily = sum(rates, start=np.zeros(worlds.count))
+    source = "; ".join(dict.fromkeys([*needed, *sources]))
     yield _Use(np.full(worlds.count, used), daily, source, sources).claim(
         machine.name, resource, limit, effect, list(taken)
     )

@@ -60,7 +60,9 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
     {True}
     """
     found: list[Fit] = []
-    needs, media, placement = Needs(topology, day), disks(), place_on_ready_nodes(topology)
+    needs = Needs(topology, day)
+    media = disks()
+    placement = place_on_ready_nodes(topology)
     loads = {
         m.name: [(topology.workload(name), count) for name, count in placement.pods_on(m.name).items()]
         for m in topology.machines
@@ -100,7 +102,8 @@ def _pending(topology: Topology, placement: Placement) -> Iterator[Fit]:
         if pending.pinned or scope.reasons(NODES):  # neither proves a shortage
             continue
         workload = topology.workload(pending.workload)
-        wanted, running = len(placement.nodes[workload.name]), placement.running(workload.name)
+        wanted = len(placement.nodes[workload.name])
+        running = placement.running(workload.name)
         for resource in pending.insufficient or ("pods",):
             each = workload.requests[resource]
             yield Fit(
@@ -214,7 +217,8 @@ def _judged(
         for one in scarce
     ]
     if not advice and advised > available:
-        there, wanted = shown(resource, available), amount(resource, advised)
+        there = shown(resource, available)
+        wanted = amount(resource, advised)
         advice = [
             f"{wanted} recommended for {' and '.join(users) if len(users) < 3 else first_few(users)}, {there} available"
         ]
@@ -229,7 +233,8 @@ def _storage(machine: Machine, loads: Loads, needs: Needs) -> Iterator[Fit]:
             max(one.takes, needs.of(pods, "disk").least) - one.asked if pods.volume == "local" else 0.0
         )
         taken.append(Need(pods.name, pods.local_storage(count) + count * unclaimed, 0.0, 0.0))
-    disk, system = disk_of_data(machine), next((d for d in machine.disks if d.system), None)
+    disk = disk_of_data(machine)
+    system = next((d for d in machine.disks if d.system), None)
     least = needs.system(machine, "disk")
     if disk is None:
         yield _unknown(machine.name, "storage", _HOW_MUCH["storage"], "disks")
@@ -245,7 +250,8 @@ def _storage(machine: Machine, loads: Loads, needs: Needs) -> Iterator[Fit]:
         reasons.append(
             f"Talos needs {size(least.least)}, {machine.name}'s {system.name} has {size(system.size)}"
         )
-    given, silent = [], []
+    given = []
+    silent = []
     for (pods, _), one in zip(loads, data, strict=True):
         if 0 < one.asked < one.least:
             given.append(
@@ -268,7 +274,8 @@ def _storage(machine: Machine, loads: Loads, needs: Needs) -> Iterator[Fit]:
 
 def _writes(machine: Machine, loads: Loads, topology: Topology, needs: Needs, media: Media) -> Iterator[Fit]:
     """What is written on each disk against what it does: etcd writes on the system's, workloads on that for data."""
-    system, data = next((d for d in machine.disks if d.system), None), disk_of_data(machine)
+    system = next((d for d in machine.disks if d.system), None)
+    data = disk_of_data(machine)
     members = any(g.engine == "etcd" and machine.name in g.voters for g in topology.raft_groups)
     for disk in dict.fromkeys(d for d in (system, data) if d):
         for resource in ("iops", "throughput"):
@@ -339,7 +346,8 @@ def _nodes(topology: Topology) -> tuple[Fit, ...]:
     if not topology.machines:
         return ()
     networks = 2.0 ** max(0, NODE_MASK - ip_network(topology.networks.pods).prefixlen)
-    count, most = float(len(topology.machines)), min(MOST_NODES, networks)
+    count = float(len(topology.machines))
+    most = min(MOST_NODES, networks)
     what = (
         f"the pod CIDR {topology.networks.pods} has subnets for"
         if networks <= MOST_NODES

@@ -48,7 +48,8 @@ class Needs:
 
     def __init__(self, topology: Topology, day: date | None = None) -> None:
         self.day = day or today()
-        self._table, self._growth = needs(topology), growth(topology)
+        self._table = needs(topology)
+        self._growth = growth(topology)
         self._kinds = {w.name: kind_of(w, topology) for w in topology.all_workloads}
         self._system_pods = system_pods(topology)
         self._measured = {
@@ -72,9 +73,11 @@ class Needs:
             return Need(pods.name, pods.storage, measured.trend.level, disk.advised, (measured.source,))
         kind = self._kinds[pods.name]
         rates = {key.workload: row for key, row in kind.rows(self._growth, "growth")}
-        size, sources = 0.0, []
+        size = 0.0
+        sources = []
         for key, row in kind.rows(self._growth, "size"):
-            level, rate = row.mid * SCALE[row.unit], rates.get(key.workload)
+            level = row.mid * SCALE[row.unit]
+            rate = rates.get(key.workload)
             daily = rate.mid * SCALE[rate.unit] * (level if rate.unit == "/y" else 1.0) if rate else 0.0
             size += level + daily * ((self.day - row.day).days if row.day else 0)
             sources.append(row.source)

@@ -41,7 +41,8 @@ class Node:
 
 def nodes(topology: Topology, day: date | None = None) -> tuple[Node, ...]:
     """Gives every workload with what it needs on that day, by default today."""
-    found, needs = [], Needs(topology, day)
+    found = []
+    needs = Needs(topology, day)
     for workload in topology.workloads:
         runs = " + ".join(program.told() for program in kind_of(workload, topology).programs)
         cores, memory = (needs.of(workload, resource) for resource in ("cores", "memory"))

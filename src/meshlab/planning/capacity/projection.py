@@ -99,7 +99,9 @@ def demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[De
 
     from meshlab.model.scheduling import place
 
-    table, needs, z = tables.growth(topology), Needs(topology, day), score(quantile)
+    table = tables.growth(topology)
+    needs = Needs(topology, day)
+    z = score(quantile)
     measured = {(m.subject, m.resource): m for m in topology.inputs.measurements if m.trend.fitted}
     overall = {}
     for resource in ("cores", "memory"):
@@ -109,7 +111,8 @@ def demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[De
         if total and not any((w.name, resource) in measured for w in topology.all_workloads):
             overall[resource] = sum(line_at(trend, day, z)[1] for trend in trends) / total
     for workload in topology.all_workloads:
-        name, kind = workload.name, kind_of(workload, topology)
+        name = workload.name
+        kind = kind_of(workload, topology)
         scalable = workload.controller in ("deployment", "statefulset") and not workload.role
         for resource in ("cores", "memory", *(("replicas",) if scalable else ())):
             rows = [row for _, row in kind.rows(table, f"{resource}-growth")]
@@ -155,7 +158,8 @@ def _grown(topology: Topology, found: Sequence[Demand], days: float) -> Topology
     changed: dict[str, Workload] = {}
     slots = sum(machine.max_pods for machine in topology.machines)
     for name, resource, level, daily, _ in found:
-        workload, value = changed.get(name) or topology.workload(name), level + max(daily, 0.0) * days
+        workload = changed.get(name) or topology.workload(name)
+        value = level + max(daily, 0.0) * days
         if value <= getattr(workload, resource):
             continue
         fields: dict[str, Any] = {resource: value}
@@ -255,13 +259,15 @@ def _search(
         days = search(tuple(demands(topology, day, quantile)))
         return day + timedelta(days) if days <= last else None
 
-    end, earliest = day + timedelta(last), first(0.95)
+    end = day + timedelta(last)
+    earliest = first(0.95)
     date = first(0.5) if earliest else None
     if date is None:
         risk = f" (until {earliest} if growth is at the top of its range)" if earliest else ""
         return Headroom("holds", f"{holds} through {end}{risk}", earliest=earliest)
     latest = first(0.05)
-    earliest, latest = min(earliest or date, date), latest and max(latest, date)
+    earliest = min(earliest or date, date)
+    latest = latest and max(latest, date)
     domain, pending, why = _cause(projected(topology, date, day=day, growth=growth), domains)
     spread = "" if earliest == latest else f" ({earliest} to {latest or f'after {end}'})"
     summary = f"N+1 capacity ends on {date}{spread}: {why}"

@@ -108,7 +108,8 @@ def _voters(topology: Topology, known: Parameters, samples: int, seed: int) -> I
         sized = [kind for kind in kinds if worlds.knows(kind, "size")]
         if len(group.voters) < 2 or not sized:
             continue
-        leader, voter = group.voters[0], topology.machine(group.voters[-1])
+        leader = group.voters[0]
+        voter = topology.machine(group.voters[-1])
         link = topology.link_between(leader, voter.name)
         rates = [voter.network_rate, link.bandwidth if link else 0.0, WIREGUARD_RATE]
         rng = np.random.default_rng([seed, *f"{group.name}/disk".encode()])

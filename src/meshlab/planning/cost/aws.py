@@ -123,8 +123,10 @@ def _io2_iops(volumes: Sequence[Disk], draws: Draws) -> Iterator[Line]:
     bought = draws.zeros() + sum(disk.iops for disk in volumes)
     rows = ["io2-iops"]
     if silent:
-        bought, rows = bought + silent * draws.price("io2-provisioned"), [*rows, "io2-provisioned"]
-    monthly, sources = bought * draws.price("io2-iops"), draws.sources("price", *rows)
+        bought = bought + silent * draws.price("io2-provisioned")
+        rows = [*rows, "io2-provisioned"]
+    monthly = bought * draws.price("io2-iops")
+    sources = draws.sources("price", *rows)
     yield Line("EBS io2, provisioned IOPS", float(bought.mean()), "IOPS", monthly, sources)
 
 
@@ -137,7 +139,8 @@ def _beyond_gp3(volumes: Sequence[Disk], draws: Draws) -> Iterator[Line]:
         yield Line("EBS gp3, more IOPS", more, "IOPS", draws.price("gp3-iops") * more, source)
     quicker = sum(max(0.0, disk.throughput - included["throughput"]) for disk in volumes) / 2**20
     if quicker:
-        monthly, source = draws.price("gp3-throughput") * quicker, draws.sources("price", "gp3-throughput")
+        monthly = draws.price("gp3-throughput") * quicker
+        source = draws.sources("price", "gp3-throughput")
         yield Line("EBS gp3, more throughput", quicker, "MiB/s", monthly, source)
 
 

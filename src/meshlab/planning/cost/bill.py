@@ -129,7 +129,9 @@ def _claims(topology: Topology, draws: Draws) -> Iterator[Line]:
             for v in w.claims
             if v.type == kind
         )
-        name, item, amount = f"{kind} persistent volumes", f"{kind}-volume", sum(sizes) / GIB
+        name = f"{kind} persistent volumes"
+        item = f"{kind}-volume"
+        amount = sum(sizes) / GIB
         if amount and draws.priced(item):
             yield Line(name, amount, "GiB", draws.price(item) * amount, draws.price_source(item))
         elif amount:

@@ -45,7 +45,8 @@ def borrowed(topology: Topology, known: Iterable[str] = ()) -> tuple[str, ...]:
     known
         Names of prices beside those of the table (live ones).
     """
-    table, draws = {*prices(topology), *known}, Draws(1, 0, topology=topology)
+    table = {*prices(topology), *known}
+    draws = Draws(1, 0, topology=topology)
     found: dict[str, set[str]] = {}
     for machine in topology.machines:
         region = region_of(machine, topology)

@@ -34,7 +34,8 @@ class Draws:
         topology: Topology | None = None,
     ) -> None:
         self._tables = {"price": prices(topology, overrides), "traffic": traffic()}
-        self.count, self.seed = count, seed
+        self.count = count
+        self.seed = seed
         self._drawn: dict[tuple[str, str], NDArray[np.float64]] = {}
 
     def priced(self, item: str, region: str = "") -> bool:

@@ -86,8 +86,10 @@ def _by_size(racked: Sequence[Machine]) -> dict[str, list[Machine]]:
 
 
 def _servers(size: str, machines: Sequence[Machine], draws: Draws) -> Iterator[Line]:
-    name, count = f"servers of {size.replace('-', ' ')}", len(machines)
-    bought, power = f"server-{size}", f"server-power-{size}"
+    name = f"servers of {size.replace('-', ' ')}"
+    count = len(machines)
+    bought = f"server-{size}"
+    power = f"server-power-{size}"
     if not (draws.priced(bought) and draws.priced(power)):
         how = "set the machines' `monthly-cost` in the spec"
         yield unpriced(name, count, "piece", how, draws)

@@ -40,7 +40,8 @@ class Bound:
 
 def bounds(found: Exploration) -> tuple[Bound, ...]:
     """Gives each limit of an exploration with what it does, in the order in which they are asked for."""
-    asked, none = found.limits, float("inf")
+    asked = found.limits
+    none = float("inf")
     words = {"fits": "every workload fits on its machine"}
     if any(miss.constraint == "price" for one in found.designs for miss in one.missed):
         words["price"] = "the design adds no item with an unknown price"

@@ -14,7 +14,8 @@ def masters(topology: Topology, value: str) -> Topology:
 
     New ones are copies of those there are, placed over the same zones in turn. Vault's pods stay where they are.
     """
-    wanted, there = int(value), topology.control_plane
+    wanted = int(value)
+    there = topology.control_plane
     if wanted < len(there):
         return topology.without(*(m.name for m in there[wanted:]))
     changed = topology

@@ -39,7 +39,8 @@ def vault_on(topology: Topology, role: str) -> Topology:
 
 def chain_replicas(topology: Topology, value: str) -> Topology:
     """Gives the topology with this many nodes of each chain, each on a machine of its own like the first one's."""
-    changed, wanted = topology, int(value)
+    changed = topology
+    wanted = int(value)
     for workload in chains(topology):
         placed = list(workload.machines[:wanted])
         for _ in range(wanted - len(placed)):
@@ -82,7 +83,8 @@ def switches(topology: Topology, value: str) -> Topology:
 
 
 def _switch() -> Reliability:
-    row, repair = explored()["switch-fails"], explored()["switch-repair"]
+    row = explored()["switch-fails"]
+    repair = explored()["switch-repair"]
     return Reliability(
         row.mid / YEAR, Distribution.lognormal(repair.mid, 1.5), row.low / YEAR, row.high / YEAR, row.source
     )
@@ -107,7 +109,8 @@ def uplink_today(topology: Topology) -> str | None:
 
 def worker_memory(topology: Topology, value: str) -> Topology:
     """Gives the topology with so many times the memory in the workers that carry chain nodes: 1.5x, 2x."""
-    changed, times = topology, float(value.removesuffix("x"))
+    changed = topology
+    times = float(value.removesuffix("x"))
     busy = {name for workload in chains(topology) for name in workload.machines}
     for machine in topology.workers:
         if machine.name in busy:
@@ -167,7 +170,8 @@ def _moved_or_mended(kind: str, repair: Distribution, resync: Distribution, none
     takeover = rng.triangular(row.low, row.mid, row.high, _SAMPLES)
     moved = np.minimum(mended, takeover + np.asarray(resync.sample(rng, _SAMPLES)))
     times = np.where(rng.random(_SAMPLES) < none_free, mended, moved)
-    mean, spread = float(times.mean()), float(times.std())
+    mean = float(times.mean())
+    spread = float(times.std())
     sigma = math.sqrt(math.log1p((spread / mean) ** 2))
     source = f"{repair.source}; with a spare: {row.source}; {resync.source}".strip("; ")
     return Distribution.lognormal(mean / math.exp(sigma**2 / 2), sigma, source=source)

@@ -248,7 +248,8 @@ def _compare(
     """
     kept = [i for i, them in enumerate(misses) if not them and i >= base]
     points = objectives(measured, services)
-    front, by = [False] * len(chosen), cast("list[str | None]", [None] * len(chosen))
+    front = [False] * len(chosen)
+    by = cast("list[str | None]", [None] * len(chosen))
     for i, over in zip(kept, dominators([points[i] for i in kept]), strict=True):
         front[i] = over is None
         by[i] = None if over is None else chosen[kept[over]].name

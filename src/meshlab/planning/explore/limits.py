@@ -141,7 +141,8 @@ def _overloads(measures: Measures) -> Iterable[tuple[float, Rejected]]:
 
 def _checks(measures: Measures, asked: Limits) -> Iterable[tuple[float, Rejected]]:
     for service, least in asked.availability.items():
-        down, most = measures.downtime[service].point, 1 - least
+        down = measures.downtime[service].point
+        most = 1 - least
         words = (
             f"{service} availability is {1 - down:.5%} ({down * MINUTES_PER_YEAR:,.0f} minutes of downtime per year), "
             f"below the required {least:.5%} ({most * MINUTES_PER_YEAR:,.0f} minutes)"

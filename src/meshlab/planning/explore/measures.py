@@ -119,7 +119,8 @@ class Shift:
     def _once(self, what: str, at: float, of: Callable[[Measures], float]) -> float:
         """None where today's design is never out of anything: there is no difference to never."""
         if (what, at) not in self._kept:
-            own, few = of(self.own), of(self.few)
+            own = of(self.own)
+            few = of(self.few)
             known = own < float("inf") and few < float("inf")
             self._kept[what, at] = own - few if known else 0.0
         return self._kept[what, at]
@@ -127,7 +128,8 @@ class Shift:
 
 def shown_from(shift: Shift, one: Measures) -> Measures:
     """Gives a design as it is shown: its difference to today's in the few worlds, on top of today's own numbers."""
-    own, few = shift.own, shift.few
+    own = shift.own
+    few = shift.few
     latency = {
         kind: _moved(waiting, own.latency[kind], few.latency[kind])
         if kind in own.latency and kind in few.latency
@@ -173,7 +175,9 @@ class Measurer:
         day: date | None = None,
         topology: Topology | None = None,
     ) -> None:
-        self.samples, self.seed, self.load = samples, seed, load
+        self.samples = samples
+        self.seed = seed
+        self.load = load
         self.growth = Worlds(growth(topology), samples, seed, day)
         self.prices = Draws(samples, seed, topology=topology)
         self._compiled: dict[Formula, tuple[tuple[tuple[str, float], ...], Downtime]] = {}
@@ -209,7 +213,8 @@ class Measurer:
         from meshlab.availability.exact.evaluate import probabilities
         from meshlab.availability.exact.exact import service_diagrams
 
-        point, worlds = steady(rates(topology)), sampled(topology, seed=self.seed)
+        point = steady(rates(topology))
+        worlds = sampled(topology, seed=self.seed)
         found = {}
         for name, formula in structure(topology).items():
             diagrams = service_diagrams(formula)

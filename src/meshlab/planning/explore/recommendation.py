@@ -201,7 +201,8 @@ def recommend(
         chosen = min(
             harmless or allowed, key=lambda i: (round(measured[i].cost_mid), -options[i].saved_in_all.mid, i)
         )
-        rule, why = _CHEAPEST, f"the current design misses a requirement: {missed.reason}"
+        rule = _CHEAPEST
+        why = f"the current design misses a requirement: {missed.reason}"
         if not harmless:
             why += (
                 f"; every design that meets the requirements has a regression, in this case: {losses[chosen]}"

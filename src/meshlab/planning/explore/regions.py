@@ -40,7 +40,8 @@ def backbones() -> tuple[Backbone, ...]:
 
 def _backbone_of(row: TableRow) -> Backbone:
     low, mid, high = (float(row[key]) / 1000 for key in ("low", "mid", "high"))
-    fails, repair = float(row["fails-per-year"]), float(row["repair-minutes"]) * 60
+    fails = float(row["fails-per-year"])
+    repair = float(row["repair-minutes"]) * 60
     return Backbone(row["a"], row["b"], low, mid, high, fails, repair, row["source"])
 
 

@@ -227,7 +227,8 @@ def _changes(
 
 def _additions(topology: Topology, domains: Sequence[str], preferred: set[str]) -> tuple[Machine, ...] | None:
     """Return the machines to copy until every loss is survived; None if copies do not help."""
-    grown, added = topology, list[Machine]()
+    grown = topology
+    added = list[Machine]()
     attempts: Counter[tuple[str, str, int]] = Counter()
     while loss := _first_failure(grown, domains):
         short = _short(loss)
@@ -310,7 +311,8 @@ def _priced(topology: Topology, changes: Sequence[WorkerChange], seed: int) -> t
     for change in changes:
         changed = change.apply(topology)
         new_cost, new_unpriced = monthly_worlds(changed, draws)
-        more, hidden = float(np.median(new_cost - cost)), unbilled(topology, changed, draws)
+        more = float(np.median(new_cost - cost))
+        hidden = unbilled(topology, changed, draws)
         known = new_unpriced == unpriced and not hidden
         description = _describe(change, topology, changed)
         if _ON_UNSIZED_HOST in hidden:

@@ -67,7 +67,8 @@ def row(one: Explored, found: Exploration) -> list[str]:
     """One design: what it gives, what it costs, and what became of it."""
     from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 
-    m, kinds = one.measures, found.today.measures.latency
+    m = one.measures
+    kinds = found.today.measures.latency
     verdict = "Pareto-optimal" if one.front else f"dominated by {one.dominated_by}"
     if one.rejected:
         verdict = f"rejected: {one.rejected.constraint}"
@@ -174,7 +175,8 @@ def said_in_full(found: Exploration) -> list[str]:
     """What today's design has more than its spec says, where it is said in full to compare the others with it."""
     from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 
-    base, today = found.base, found.today
+    base = found.base
+    today = found.today
     if not base.design.told:
         return []
     dollars = base.measures.cost_mid - today.measures.cost_mid

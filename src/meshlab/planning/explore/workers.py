@@ -156,7 +156,8 @@ def with_size(topology: Topology, value: str, only: Collection[str] = ()) -> Top
 
 
 def _resized(machine: Machine, value: str) -> Machine:
-    now, new = instance_type(machine.instance_type), instance_type(value)
+    now = instance_type(machine.instance_type)
+    new = instance_type(value)
     fields: dict[str, Any]
     if new is None and now is None:
         cpu, ram = _factors(value)

@@ -37,9 +37,14 @@ def _at_once(delay: Matrix, row: int, via: int, column: int) -> None:
     for a in range(row, row + _TILE):
         best = delay[a, column : column + _TILE]
         for k in range(via, via + _TILE, 4):
-            first, second, third, fourth = delay[a, k], delay[a, k + 1], delay[a, k + 2], delay[a, k + 3]
-            one, two = delay[k, column : column + _TILE], delay[k + 1, column : column + _TILE]
-            three, four = delay[k + 2, column : column + _TILE], delay[k + 3, column : column + _TILE]
+            first = delay[a, k]
+            second = delay[a, k + 1]
+            third = delay[a, k + 2]
+            fourth = delay[a, k + 3]
+            one = delay[k, column : column + _TILE]
+            two = delay[k + 1, column : column + _TILE]
+            three = delay[k + 2, column : column + _TILE]
+            four = delay[k + 3, column : column + _TILE]
             for b in range(_TILE):
                 least = best[b]
                 way = first + one[b]

@@ -89,14 +89,18 @@ def commit_under_load(
 
     import numpy as np
 
-    followers, count = range(len(there)), len(arrivals)
+    followers = range(len(there))
+    count = len(arrivals)
     free = 0.0
     disk_free = [0.0] * len(there)
-    times, writes = arrivals.tolist(), own.tolist()
+    times = arrivals.tolist()
+    writes = own.tolist()
     # A batch's numbers side by side; conditions instead of max(): half the time (benchmarks/whatif.py, load).
     trips = list(zip(*(x.T.tolist() for x in (there, disks, back)), strict=True))
     needed = quorum - 2
-    starts, ends, firsts = [], [], []
+    starts = []
+    ends = []
+    firsts = []
     first = 0
     for write, (way, disk, answer) in zip(writes, trips, strict=True):
         if first == count:
@@ -108,7 +112,8 @@ def commit_under_load(
         free = start + write
         answers = []
         for i in followers:
-            reached, idle = start + way[i], disk_free[i]
+            reached = start + way[i]
+            idle = disk_free[i]
             written = (reached if reached > idle else idle) + disk[i]
             disk_free[i] = written
             answers.append(written + answer[i])

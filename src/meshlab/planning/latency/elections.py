@@ -110,7 +110,8 @@ def _choice(
     false = timers(topology, group, heartbeat, election).false_elections
     if not against and false > MOST_FALSE:
         against = f"up to {false:.2g} spurious elections per day"
-    elected, serving = played.elected[served], played.serving[served]
+    elected = played.elected[served]
+    serving = played.serving[served]
     if not served.any():
         elected = serving = np.full(1, np.inf)
     return Choice(

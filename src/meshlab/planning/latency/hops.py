@@ -87,7 +87,8 @@ def latency_of(
         return Latency(request, load, never, never, never, "", (), failing, saturated, most, method)
     good = total[there]
     slow = good >= np.quantile(good, 0.99)
-    mean, slow_mean = good.mean(), good[slow].mean()
+    mean = good.mean()
+    slow_mean = good[slow].mean()
 
     def share_of(hop: Hop) -> Share:
         own = hop.seconds[there]
@@ -101,7 +102,8 @@ def latency_of(
             hop.source,
         )
 
-    shares, ordered = tuple(map(share_of, hops)), np.sort(good)
+    shares = tuple(map(share_of, hops))
+    ordered = np.sort(good)
     p50, p95, p99 = (_quantile(ordered, p) for p in (0.5, 0.95, 0.99))
     dominant = max(shares, key=lambda share: share.of_mean).name
     return Latency(request, load, p50, p95, p99, dominant, shares, failing, saturated, most, method)
@@ -111,7 +113,8 @@ def _quantile(ordered: NDArray[np.float64], p: float) -> Quantile:
     """The p-quantile and the order statistics between which it lies with 95 % (normal approximation)."""
     n = len(ordered)
     spread = 1.96 * math.sqrt(n * p * (1 - p))
-    low, high = max(0, math.floor(n * p - spread)), min(n - 1, math.ceil(n * p + spread))
+    low = max(0, math.floor(n * p - spread))
+    high = min(n - 1, math.ceil(n * p + spread))
     return Quantile(float(ordered[min(n - 1, int(n * p))]), float(ordered[low]), float(ordered[high]))
 
 

@@ -70,7 +70,8 @@ class Ways:
         if a == b:
             return self.draw(LOOPBACK)
         link = self.topology.link_between(a, b)
-        one, two = self.topology.machine(a), self.topology.machine(b)
+        one = self.topology.machine(a)
+        two = self.topology.machine(b)
         gone = (link is not None and link.name in self.down) or (link is None and one.site != two.site)
         if gone or never_meet(self.topology, one, two):
             over = self._relays(a, b) if self.relayed else ()
@@ -112,9 +113,11 @@ def round_trip(
     """Return the round-trip time of a small packet between two machines while some components are down."""
     import numpy as np
 
-    down, ends = frozenset(without), {topology.machine(a).name, topology.machine(b).name}
+    down = frozenset(without)
+    ends = {topology.machine(a).name, topology.machine(b).name}
     seconds = Ways(topology, down, samples, np.random.default_rng(seed)).round_trip(a, b)
     if any(machine.name in ends for name in down for machine in topology.machines_in(name)):
         seconds = np.full(samples, np.inf)
-    hops, method = [Hop("round trip", "network", seconds)], f"{samples} samples, seed {seed}"
+    hops = [Hop("round trip", "network", seconds)]
+    method = f"{samples} samples, seed {seed}"
     return latency_of(f"{a} to {b}", 0.0, hops, most=math.inf, saturated="", method=method)

@@ -34,7 +34,8 @@ class Queue:
         if load >= 1:
             return 1.0
         offered = rate * self.service
-        term, total = 1.0, 1.0
+        term = 1.0
+        total = 1.0
         for k in range(1, self.servers):
             term *= offered / k
             total += term

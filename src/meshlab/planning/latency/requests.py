@@ -97,7 +97,9 @@ class Walk:
 
 def _variation(spread: Distribution) -> float:
     """The squared coefficient of variation of a triangular distribution."""
-    a, b, c = spread.a, spread.b, spread.c
+    a = spread.a
+    b = spread.b
+    c = spread.c
     variance = (a * a + b * b + c * c - a * b - a * c - b * c) / 18
     return variance / spread.mean**2 if spread.mean else 0.0
 
@@ -245,7 +247,8 @@ def _cores(path: Walk) -> int:
 
 
 def _to_the_api(path: Walk, clients: list[str]) -> None:
-    servers, there = path.up(_api_members(path)), path.up(tuple(clients))
+    servers = path.up(_api_members(path))
+    there = path.up(tuple(clients))
     path.network("to an API server and back", path.between(there, servers, _size(path)))
 
 
@@ -281,7 +284,8 @@ def _commit(path: Walk, group: RaftGroup, writes: Row | None) -> None:
     if len(up) < group.quorum:
         path.hops.append(Hop(f"{group.name} quorum", "quorum", np.full(path.count, np.inf)))
         return
-    wait, commit = np.empty(path.count), np.empty(path.count)
+    wait = np.empty(path.count)
+    commit = np.empty(path.count)
     stretches = np.array_split(np.arange(path.count), len(up))
     for leader, worlds in zip(up, stretches, strict=True):
         wait[worlds], commit[worlds] = _led_by(path, group, leader, up, len(worlds), writes)

@@ -100,7 +100,8 @@ def _failover(followers: int, ticks: int, heartbeat: float) -> float:
 
 def _tries(gap: float, first: float) -> int:
     """The least number of retransmissions that hold a segment back for longer than `gap`."""
-    held, tries = 0.0, 0
+    held = 0.0
+    tries = 0
     while held <= gap and tries < _CUT:
         held += first * 2**tries
         tries += 1

@@ -136,7 +136,8 @@ def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> An
     from meshlab.planning.report.dates import runouts
     from meshlab.review import review
 
-    samples, seed = asked.samples, asked.seed
+    samples = asked.samples
+    seed = asked.seed
     requests = []
     for kind in REQUESTS:
         steps.begin(f"{which}latency of {kind}")

@@ -87,7 +87,8 @@ def drawn(a: Answers, s: Sources) -> Section:
     """What the design is, in one sentence and a picture."""
     t = a.topology
     counted = s.basis("asked", s.stated("components", f"{len(t.components)} components"))
-    masters, workers = len(t.control_plane), len(t.workers)
+    masters = len(t.control_plane)
+    workers = len(t.workers)
     line: Line = (
         Number(formatting.counted(masters, "control-plane node"), counted),
         " and ",

@@ -77,7 +77,8 @@ def span(seconds: float) -> str:
 
 def quantity(low: float, mid: float, high: float, unit: str) -> str:
     """What goes in, with its bounds: ``0.05 ms (0.02 to 0.2)``."""
-    factor, name = 1.0, unit
+    factor = 1.0
+    name = unit
     if unit == "s":
         factor, name = next((f, n) for most, f, n in _TIMES if max(abs(mid), abs(high), abs(low)) < most)
     shown = [_short(value * factor) for value in (low, mid, high)]

@@ -121,14 +121,16 @@ class Matcher:
 
     def match(self, series: Series) -> Match:
         """Return what a series measures, or raise `Unmatched`."""
-        metric, labels = series.name.lower(), series.labels
+        metric = series.name.lower()
+        labels = series.labels
         if metric not in METRICS and _EXPORTED.fullmatch(metric) and "used" not in metric.split("_"):
             raise Unmatched("this metric is not a measure of CPU, memory or storage use")
         naming = [
             value for name, value in labels.items() if name not in _CONTEXT and not is_cluster_label(name)
         ]
         legend = _slug(" ".join([metric, *naming]))
-        stem, claim = _slug(Path(series.file).stem), labels.get("persistentvolumeclaim", "")
+        stem = _slug(Path(series.file).stem)
+        claim = labels.get("persistentvolumeclaim", "")
         component = self._component(series, legend, stem)
         name = component.name if component else "/".join(filter(None, (labels.get("namespace"), claim)))
         words = f"-{legend}-"

@@ -38,7 +38,8 @@ def measure(
             groups.setdefault(match.target, []).append((match, one))
         except Unmatched as reason:
             unused.setdefault((one.file, str(reason)), []).append(one)
-    found, steps = [], Steps(len(groups), progress)
+    found = []
+    steps = Steps(len(groups), progress)
     mounts: dict[tuple[str, str], str] = {}
     for target, group in sorted(groups.items(), key=lambda item: (item[0][:2], len(item[0].part), item[0])):
         steps.begin(target.subject)
@@ -61,7 +62,8 @@ def _preferring_history(group: list[tuple[Match, Series]]) -> list[tuple[Match, 
 
 
 def _note(reason: str, series: Sequence[Series]) -> str:
-    first, more = series[0], f" and {len(series) - 1} more" if len(series) > 1 else ""
+    first = series[0]
+    more = f" and {len(series) - 1} more" if len(series) > 1 else ""
     return f"{first.file}{f':{first.line}' if first.line else ''}: unused series {first}{more}: {reason}"
 
 
@@ -120,7 +122,8 @@ def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match
     if isinstance(component, Workload) and target.resource != "storage" and "" in pods:
         peak /= max(len(component.bound), 1)
     if target.claim and capacity[1][-1] > 2 * stated > 0:
-        target, stated = target._replace(part=SHARED), 0.0
+        target = target._replace(part=SHARED)
+        stated = 0.0
     file = usable[0][1].file
     is_server = "://" in file or ServiceAddress.parse(file)
     starts = np.arange(0, len(times), -(-len(times) // PLOTTED_POINTS))
@@ -150,7 +153,9 @@ def _total(pods: Sequence[Samples]) -> Samples:
 
 def _used(match: Match, series: Series, capacity: Samples) -> Samples:
     """Convert a counter, a share or a free amount to the amount used, against the capacity at each time."""
-    times, values, resource = series.times, series.values, match.target.resource
+    times = series.times
+    values = series.values
+    resource = match.target.resource
     if match.role == "counter":
         rate = np.diff(values) / np.diff(times)
         return times[1:][rate >= 0], rate[rate >= 0]

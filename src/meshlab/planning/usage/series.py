@@ -197,7 +197,8 @@ def _from_table(table: CsvTable) -> list[Series]:
             unsupported = bracketed if _UNSUPPORTED_UNIT.fullmatch(bracketed) else ""
             name = _SPLIT_SIZE.sub(r"\1", name)
             default = _header_unit(name, bracketed)
-            samples, units = [], set()
+            samples = []
+            units = set()
             for row in rows:
                 if row[column].lower() in cells.MISSING:
                     continue
@@ -241,7 +242,8 @@ def _times(table: CsvTable) -> dict[int, float]:
         r["time"] if re.search(r"\d{4}", r["time"]) else f"{r['date']} {r['time']}".strip()
         for r in table.rows
     ]
-    dayfirst, problems = cells.day_first(texts), []
+    dayfirst = cells.day_first(texts)
+    problems = []
     parsed: dict[str, float] = {}
     for row, text in zip(table.rows, texts, strict=True):
         try:

@@ -54,7 +54,8 @@ def usage_rows(topology: Topology) -> tuple[UsageRow, ...]:
     """Return one row per measurement."""
     rows = []
     for found in measurements(topology):
-        component, requested = component_of(topology, found.subject), None
+        component = component_of(topology, found.subject)
+        requested = None
         if isinstance(component, Workload):
             sizes = {volume.name: volume.size for volume in component.claims}
             requested = sizes.get(found.part) if found.part else getattr(component, found.resource)

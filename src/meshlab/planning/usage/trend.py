@@ -37,36 +37,41 @@ def fit_trend(times: Values, values: Values) -> Trend:
     >>> round(trend.level), round(trend.slope, 2)
     (158, 2.0)
     """
-    end, days = float(times[-1]), (times - times[-1]) / _DAY
+    end = float(times[-1])
+    days = (times - times[-1]) / _DAY
     if len(times) == 1:
         return Trend(end, 0.0, float(values[0]), pattern="current")
     span = -float(days[0])
     at, peaks = _peaks(days, values, 1.0)
     if len(peaks) < MIN_PEAKS or span + np.median(np.diff(days)) < MIN_DAYS - 0.01:
         return Trend(end, span, float(values[days > -1].max()), pattern="too-short")
-    pattern, window, steps, noise = "steady", 1.0, 0, 0.0
+    pattern = "steady"
+    window = 1.0
+    steps = 0
+    noise = 0.0
     drops = _prunings(days, values)
     if len(drops):
         cycles = np.diff(days[drops])
         if -days[drops[-1]] > 1.5 * cycles.max() + 1:  # pruning has stopped
             return fit_trend(times[drops[-1] + 1 :], values[drops[-1] + 1 :])
-        pattern, window = "sawtooth", max(1.0, float(np.median(cycles)))
+        pattern = "sawtooth"
+        window = max(1.0, float(np.median(cycles)))
     if window > 1.05:
         at, peaks, noise = _cycle_peaks(days, values, drops)
     elif noise := _weekly_noise(at, peaks):
-        pattern, window = "weekly", 7.0
+        pattern = "weekly"
+        window = 7.0
         at, peaks = _peaks(at, peaks, window, least=1.0)
-    at, peaks = at[-MAX_PEAKS:], peaks[-MAX_PEAKS:]
+    at = at[-MAX_PEAKS:]
+    peaks = peaks[-MAX_PEAKS:]
     spikes = np.zeros(len(peaks))
     if len(peaks) >= MIN_DAYS:
         spikes = _spikes(at, peaks, float(values[-1]))
         peaks, steps = _without_steps(at, peaks - spikes)
     level, slope, level_margin, slope_margin = _local_trend(at, peaks, noise)
     unseen = max(1.0, 28 / span) ** 0.5  # less than four weeks understates how much usage varies
-    level_margin, slope_margin = (
-        unseen * level_margin + float(np.quantile(spikes, 0.95)),
-        unseen * slope_margin,
-    )
+    level_margin = unseen * level_margin + float(np.quantile(spikes, 0.95))
+    slope_margin = unseen * slope_margin
     return Trend(end, span, max(level, 0.0), slope, level_margin, slope_margin, pattern, window, steps)
 
 
@@ -99,7 +104,9 @@ def _prunings(days: Values, values: Values) -> NDArray[np.intp]:
     depth = before - np.maximum(values[last], values[np.minimum(last + 1, len(values) - 1)])
     fall = values[first] - values[last]
     deep = (depth > 0.25 * np.sort(depth)[-2]) & (depth > 0.2 * fall)
-    first, last, fall = first[deep], last[deep], fall[deep]
+    first = first[deep]
+    last = last[deep]
+    fall = fall[deep]
     if len(first) < 2:
         return none
     cycle = days[first[-1]] - days[first[0]]
@@ -164,7 +171,8 @@ def _without_steps(at: Values, peaks: Values) -> tuple[Values, int]:
     runs = np.split(np.flatnonzero(large), np.flatnonzero(np.diff(np.flatnonzero(large)) > 1) + 1)
     if not large.any() or len(runs) > 2 or large.sum() > 4 or max(map(len, runs)) > 2:
         return peaks, 0
-    shifted, steps = peaks.copy(), 0
+    shifted = peaks.copy()
+    steps = 0
     for run in runs:
         lasting = abs(surprise[max(run[0] - 1, 0) : run[-1] + 2].sum()) > 0.7 * np.abs(surprise[run]).max()
         if lasting:
@@ -182,16 +190,20 @@ def _local_trend(at: Values, peaks: Values, noise: float) -> tuple[float, float,
     """
     from scipy.special import softmax, stdtr
 
-    scale, span = float(np.ptp(peaks)), -float(at[0])
+    scale = float(np.ptp(peaks))
+    span = -float(at[0])
     if scale <= 1e-12 * abs(peaks[-1]):
         return float(peaks[-1]), 0.0, 0.0, 0.0
-    y, n = (peaks[:-1] - peaks[-1]) / scale, len(peaks) - 1
+    y = (peaks[:-1] - peaks[-1]) / scale
+    n = len(peaks) - 1
     t = (np.append(at[:-1], [0.0, span]) - at[-1]) / span
-    near, far = np.minimum.outer(abs(t), abs(t)), np.maximum.outer(abs(t), abs(t))
+    near = np.minimum.outer(abs(t), abs(t))
+    far = np.maximum.outer(abs(t), abs(t))
     near = near * (np.outer(t, t) > 0)
     kernels = np.array([near, near**2 * (3 * far - near) / 6, np.outer(t, t)])
     covariance = np.tensordot(_MODELS, kernels, 1) + np.eye(n + 2) + 1
-    past, cross = covariance[:, :n, :n], covariance[:, :n, n:]
+    past = covariance[:, :n, :n]
+    cross = covariance[:, :n, n:]
     solved = np.linalg.solve(past, np.dstack([np.tile(y, (len(past), 1)), cross]))
     freedom = n + (2 if noise else 0)
     squares = solved[:, :, 0] @ y + 2 * (noise / scale) ** 2
@@ -199,7 +211,8 @@ def _local_trend(at: Values, peaks: Values, noise: float) -> tuple[float, float,
     means = np.einsum("mij,mi->jm", cross, solved[:, :, 0])
     left = np.einsum("mjj->jm", covariance[:, n:, n:]) - np.einsum("mij,mij->jm", cross, solved[:, :, 1:])
     spreads = np.sqrt(np.maximum(left, 1.0) * squares / freedom)
-    centres, margins = means @ weights, []
+    centres = means @ weights
+    margins = []
     for centre, mean, spread in zip(centres, means, spreads, strict=True):
         widths = np.geomspace(0.5, 8, 17)[:, None] * (weights @ np.hypot(spread, mean - centre))
         above, below = (stdtr(freedom, (centre + side * widths - mean) / spread) for side in (1, -1))

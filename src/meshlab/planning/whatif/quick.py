@@ -76,7 +76,9 @@ class Quick:
         from meshlab.planning.tables import growth
 
         self.topology = topology
-        self.worlds, self.few, self.seed = worlds, few, seed
+        self.worlds = worlds
+        self.few = few
+        self.seed = seed
         self._growth = Worlds(growth(topology), worlds, seed, day)
         self._prices = Draws(worlds, seed, topology=topology)
         self.design = lru_cache(_KEPT)(self._design)
@@ -111,7 +113,8 @@ class Quick:
         plan = self._walked(Change(), 0.0, self.worlds)
         if change == Change() and not load:
             return tuple(plan.values())
-        before, now = self._walked(Change(), 0.0, self.few), self._walked(change, load, self.few)
+        before = self._walked(Change(), 0.0, self.few)
+        now = self._walked(change, load, self.few)
         return tuple(
             held_against(plan[kind], before[kind], one) if kind in plan else one for kind, one in now.items()
         )
@@ -119,7 +122,8 @@ class Quick:
     def _walk(self, change: Change, load: float, worlds: int) -> Mapping[str, Latency]:
         from meshlab.planning.latency import REQUESTS, NoSuchRequest, latency
 
-        design, found = self.design(change), {}
+        design = self.design(change)
+        found = {}
         for kind in REQUESTS:
             try:
                 found[kind] = latency(design, kind, load=load, samples=worlds, seed=self.seed)

@@ -58,7 +58,9 @@ class Checklist:
     @property
     def summary(self) -> str:
         """The verdict in one line."""
-        failed, unknown, total = len(self.having("fail")), len(self.having("unknown")), len(self.results)
+        failed = len(self.having("fail"))
+        unknown = len(self.having("unknown"))
+        total = len(self.results)
         if failed:
             return f"Not ready: {failed} of {total} checks failed" + (
                 f", {unknown} unknown" if unknown else ""
@@ -91,7 +93,8 @@ def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Chec
             f"meshlab did not create {topology.name}, so there is no bring-up to check: use status or drift"
         )
     with situation_of(topology, target) as situation:
-        draft, context = Draft(topology, target, mode=situation.mode(mode)), situation.context
+        draft = Draft(topology, target, mode=situation.mode(mode))
+        context = situation.context
         try:
             plan = plan_bringup(topology, target, draft.mode, fresh=True, looked=False)
         except (CannotPlan, InputError) as error:

@@ -22,7 +22,9 @@ WAIT_S = 10.0
 
 def rack_checks(context: Context, draft: Draft, machine: Machine) -> Iterator[CheckResult]:
     """Check the reachability, identity, version and disks of a bare-metal machine in direct mode."""
-    check, address, wanted = f"talos.reachable/{machine.name}", machine.address, draft.topology.versions.talos
+    check = f"talos.reachable/{machine.name}"
+    address = machine.address
+    wanted = draft.topology.versions.talos
     try:
         known, fresh = _contact(context, address)
     except StepFailed as error:
@@ -59,7 +61,8 @@ def _contact(context: Context, address: str) -> tuple[Answer, Answer]:
 
 
 def _fingerprint(context: Context, machine: Machine) -> Iterator[CheckResult]:
-    check, expected = f"talos.fingerprint/{machine.name}", context.target.fingerprints.get(machine.address)
+    check = f"talos.fingerprint/{machine.name}"
+    expected = context.target.fingerprints.get(machine.address)
     fix = "copy the fingerprint on the machine's console (new at each boot) to `fingerprints` in the target file"
     if not expected:
         if context.target.real:
@@ -79,7 +82,8 @@ def _fingerprint(context: Context, machine: Machine) -> Iterator[CheckResult]:
 
 
 def _boot_version(machine: Machine, booted: str, wanted: str, *, installed: bool) -> CheckResult:
-    check, fix = f"talos.version/{machine.name}", f"boot Talos {wanted}, or change `versions.talos`"
+    check = f"talos.version/{machine.name}"
+    fix = f"boot Talos {wanted}, or change `versions.talos`"
     if numbers(booted)[:2] < numbers(wanted)[:2]:
         return CheckResult(
             check, "fail", f"Talos {booted} cannot load a machine config written for {wanted}", fix

@@ -175,7 +175,9 @@ def _rule(rule: Mapping[str, Any], peer: str) -> tuple[str, Attributes]:
     """Gives what a rule for one peer is called, and its attributes but for group and peer."""
     if rule == EVERYTHING:
         return "everywhere", {"ip_protocol": "-1"}
-    first, last, why = rule["first"], rule["last"], rule_description(rule["why"])
+    first = rule["first"]
+    last = rule["last"]
+    why = rule_description(rule["why"])
     ports = {"ip_protocol": rule["protocol"], "from_port": first, "to_port": last}
     name = f"{rule['protocol']}-{first}{f'-{last}' * (last != first)}-{peer}"
     return name, ports | ({"description": why} if why else {})
@@ -291,7 +293,8 @@ def _address(step: Step, plan: Plan) -> Written:
 
 
 def _endpoint(step: Step, plan: Plan) -> Written:
-    name, comment = step.settings["name"], zone_comment(plan.cluster, step.settings["region"])
+    name = step.settings["name"]
+    comment = zone_comment(plan.cluster, step.settings["region"])
     zone = {"name": name, "comment": comment, "vpc": {"vpc_id": _id("aws_vpc", "vpc")}}
     record = {
         "zone_id": _id("aws_route53_zone", "endpoint", "zone_id"),
@@ -315,7 +318,8 @@ def _key(name: str, describes: str, step: Step, plan: Plan) -> Written:
 
 
 def _seal_role(step: Step, plan: Plan) -> Written:
-    name, tags = step.settings["name"], _tags(step, plan)
+    name = step.settings["name"]
+    tags = _tags(step, plan)
     role = _id("aws_iam_role", "vault", "name")
     policy = json.dumps(unseal_policy(_id("aws_kms_key", "vault", "arn")))
     return [

@@ -17,7 +17,9 @@ from meshlab.provision.systems.omni import rendering
 from meshlab.provision.systems.talos.configuration import cluster_settings, node_settings
 from meshlab.review.versions.compatibility import numbers
 
-AWS, OMNI, KUBERNETES = "aws.tf.json", "omni-template.yaml", "kubernetes.yaml"
+AWS = "aws.tf.json"
+OMNI = "omni-template.yaml"
+KUBERNETES = "kubernetes.yaml"
 _APPLY = "# Before the template: omnictl apply -f FILE. It replaces the labels that these machines have.\n"
 _UUIDS = "# Omni knows machines by their UUIDs: put each in place of its name (omnictl get machines).\n"
 
@@ -58,7 +60,8 @@ def _machines(plan: Plan, omni_version: str) -> dict[str, str]:
                     resources = list(install_disks.as_resources(resources))
                 files[CLASSES] = _UUIDS + _APPLY + labelled.as_yaml(resources)
         elif step.operation == "talos.config":
-            cluster, node = cluster_settings(step.settings), node_settings(step.settings)
+            cluster = cluster_settings(step.settings)
+            node = node_settings(step.settings)
             own = rendering.of_machine(node)
             own[0]["machine"]["install"] = {"disk": node.install_disk}
             files |= {

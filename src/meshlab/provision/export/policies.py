@@ -16,7 +16,9 @@ from meshlab.provision.systems.aws.steps import policy as iam
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.permissions import Right, on_kubernetes
 
-IAM, RBAC, VAULT = "iam.json", "rbac.yaml", "vault.hcl"
+IAM = "iam.json"
+RBAC = "rbac.yaml"
+VAULT = "vault.hcl"
 NAME = "meshlab"
 """Of the roles and their bindings, and of whom they bind: a service account in kube-system, and a group."""
 _GROUP = "rbac.authorization.k8s.io"
@@ -26,7 +28,8 @@ _PLANNING = on_kubernetes("list", "nodes") | on_kubernetes("list", "persistentvo
 
 def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
     """Return the policies that a plan needs, by file name. A long IAM policy continues in ``iam-2.json``."""
-    needed, document = rights(plan, topology), iam(plan, region)
+    needed = rights(plan, topology)
+    document = iam(plan, region)
     if lease_backends.asks_the_account(plan, topology):
         document["Statement"].append(lease_statement(plan.cluster, region).to_dict())
     objects = rbac(needed)

@@ -127,7 +127,8 @@ class Course:
 
         That is what other steps take away, unless they come later, without what steps before it bring back.
         """
-        before, later = self._plan.ancestors(step.id), self._plan.descendants(step.id)
+        before = self._plan.ancestors(step.id)
+        later = self._plan.descendants(step.id)
         down = set(self._at_first)
         for other in self._acting:
             if other.id != step.id and other.id not in later:
@@ -181,7 +182,8 @@ class Course:
 
 
 def _count(case: Case) -> str:
-    left, members = len(case.left), case.members
+    left = len(case.left)
+    members = case.members
     lost = ", loses quorum" if left < members.quorum else ""
     alarm = f", active alarms: {', '.join(members.alarms)}" if members.alarms else ""
     return f"{case.group.name} keeps {left} of {members.size} voters, needs {members.quorum}{lost}{alarm}"

@@ -121,7 +121,8 @@ class Observed:
         """Where the Kubernetes API cannot be asked where the pods are, only the machines count."""
         from meshlab.provision.manifests.vault import SET
 
-        planned, listed = Members.as_planned(group), self._pods()
+        planned = Members.as_planned(group)
+        listed = self._pods()
         if listed is None:
             return planned
         pods = {pod.name: pod.node for pod in listed if pod.name.startswith(f"{SET}-")}

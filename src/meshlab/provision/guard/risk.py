@@ -33,7 +33,8 @@ class Margin:
     risk: float
 
     def __str__(self) -> str:
-        before, meanwhile = max(0, self.before), max(0, self.meanwhile)
+        before = max(0, self.before)
+        meanwhile = max(0, self.meanwhile)
         margin = (
             f"without losing quorum, {self.group} can lose {before} more voters now, {meanwhile} mid-step"
         )

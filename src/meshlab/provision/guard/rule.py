@@ -64,7 +64,9 @@ def refusal(case: Case) -> Refusal | None:
 
 
 def _danger(case: Case) -> str:
-    members, left, lost = case.members, len(case.left), case.before - case.left
+    members = case.members
+    left = len(case.left)
+    lost = case.before - case.left
     if lost and left < members.enough:
         if left >= members.quorum:
             return _narrow(case, lost)
@@ -81,7 +83,8 @@ def _danger(case: Case) -> str:
 
 
 def _no_quorum(case: Case, lost: Collection[str]) -> str:
-    members, left = case.members, len(case.left)
+    members = case.members
+    left = len(case.left)
     had = "" if len(case.before) >= members.quorum else " has already lost quorum and"
     return (
         f"{_said(case, lost)}: {case.group.name}{had} would have {left} of {members.size} voters and needs"
@@ -97,7 +100,8 @@ def _narrow(case: Case, lost: Collection[str]) -> str:
 
 def _said(case: Case, lost: Collection[str]) -> str:
     """Says who goes down while who is away already."""
-    group, members = case.group.name, case.members
+    group = case.group.name
+    members = case.members
     dark = sorted(members.voters - case.holders)
     waits = sorted(case.holders & members.idle)
     others = sorted(set(case.group.voters) - members.voters)

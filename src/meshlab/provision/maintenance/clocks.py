@@ -36,7 +36,8 @@ def mends_clocks(plan: Plan) -> bool:
 
 
 def _write(draft: Draft, situation: Situation) -> None:
-    told, ends = situation.troubles, list[str]()
+    told = situation.troubles
+    ends = list[str]()
     for machine in draft.topology.machines:
         if machine.name in told and told[machine.name].clock_is_off:
             recorded = record_workloads(draft, [machine], *ends, repair=True)

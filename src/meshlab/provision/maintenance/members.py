@@ -64,7 +64,8 @@ def _write(draft: Draft, situation: Situation) -> None:
         ends = [machine_ready(draft, master, _joined(draft, roll, master, ends))]
     if not voteless:
         why = "Confirms that the remaining etcd members agree on the member list."
-        title, group = f"Wait for {len(roll.voters)} etcd voters", {"control_plane": draft.control_plane}
+        title = f"Wait for {len(roll.voters)} etcd voters"
+        group = {"control_plane": draft.control_plane}
         draft.add("talos/etcd-voters", "talos.etcd-voters", title, why, VOTERS, last, settings=group)
     for master in voteless:
         ends = pods_back(draft, master, control_plane_back(draft, master, ends[0]))

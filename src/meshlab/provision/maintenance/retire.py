@@ -123,7 +123,8 @@ def _leave(
     rolling: bool = False,
 ) -> str:
     """Adds one machine's steps and gives the last of them; `masters` are those in etcd now."""
-    name, last = machine.name, list(before)
+    name = machine.name
+    last = list(before)
     others = [address for address in masters if address != machine.address]
     if machine.role == "control-plane" and draft.cloud and own_name(draft):
         last = [leaves_name_step(draft, machine, others, *last)]
@@ -229,7 +230,8 @@ def _drained(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
 
 
 def _wiped(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
-    name, last = machine.name, list(before)
+    name = machine.name
+    last = list(before)
     if machine.role == "control-plane":
         last = [
             draft.add(

@@ -145,7 +145,8 @@ def _talos(
     draft: Draft, machine: Machine, installation: Installation | None, explicit: str, before: Sequence[str]
 ) -> list[str]:
     """Adds one machine's steps and gives those after which the next machine may go."""
-    name, wanted = machine.name, draft.topology.versions.talos
+    name = machine.name
+    wanted = draft.topology.versions.talos
     settings = {"address": machine.address, "version": wanted}
     if explicit:
         settings["image"] = explicit

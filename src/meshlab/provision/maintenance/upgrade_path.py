@@ -25,7 +25,8 @@ def refuse_path(software: str, runs: Mapping[str, str], wanted: str) -> None:
         Names the machine, why, and what to write into the spec.
     """
     for machine, version in runs.items():
-        there, goal = numbers(version), numbers(wanted)
+        there = numbers(version)
+        goal = numbers(wanted)
         if there > goal:
             raise CannotPlan(
                 f"{machine} runs {software} {version}, but the spec has {wanted}: downgrades are not supported, as"

@@ -386,7 +386,8 @@ class Attached:
         timeout_s
             Raise `TimeoutError` after this many seconds. The run is not affected.
         """
-        replaced, started = False, time.monotonic()
+        replaced = False
+        started = time.monotonic()
         while True:
             # The order matters: who looks for the end first misses no row written before it, and a lease that runs out
             # after this look is seen at the next one.
@@ -410,7 +411,8 @@ class Attached:
     def _at_rest(self, stop_on_hold: bool) -> bool:
         """Return whether nothing more will happen in this run although the cluster has a runner."""
         with self._journal() as journal:
-            runs, held = journal.runs(), journal.held
+            runs = journal.runs()
+            held = journal.held
         closed = {run.run for run in runs if run.outcome in (Outcome.DONE, Outcome.SUPERSEDED)}
         if self.plan.run in closed:
             return len(closed) < len(runs)  # the runner belongs to another run

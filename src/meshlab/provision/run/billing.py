@@ -84,7 +84,8 @@ def billing_of(
     """Return what is billed after the journal `records` of all runs; `plan_of` loads the plan of a run."""
     history = _history(records)
     steps = {step.id.removeprefix("remove/"): step for step in plan}
-    charges, failed_launch = {}, _failed_launch(history.get("aws/running", []))
+    charges = {}
+    failed_launch = _failed_launch(history.get("aws/running", []))
     for name in dict.fromkeys([*steps, *history]):
         rows = history.get(name, [])
         last = next((row for row in reversed(rows) if row.kind in SETTLED), None)

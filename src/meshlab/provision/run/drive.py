@@ -114,7 +114,9 @@ def start_if_new(
     With `replace_paused`, a paused run of another plan is ended once this one has passed the guard and is approved.
     The other parameters are those of `drive`.
     """
-    plan, topology, target = attached.plan, attached.topology, attached.target
+    plan = attached.plan
+    topology = attached.topology
+    target = attached.target
     approval = overriding = None
     with Workspace.locate(target, plan.cluster).open_journal() as journal:
         if override is not None:
@@ -168,7 +170,8 @@ def watch(
     TimeoutError
         It is still running after `timeout_s` seconds.
     """
-    plan, records = attached.plan, attached.records()
+    plan = attached.plan
+    records = attached.records()
     settled = [s for s, word in stands(plan, records).items() if word in SETTLED_WORDS]
     quiet = PhaseTelling(plan, settled, say, status, phases(plan, attached.topology)) if status else None
     telling = quiet or Telling(plan, settled, say)

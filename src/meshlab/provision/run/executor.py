@@ -227,7 +227,8 @@ class Executor:
         """Starts nothing more."""
         self._halted = True
         if self._outcome is Outcome.DONE:
-            self._outcome, self._text = outcome, text
+            self._outcome = outcome
+            self._text = text
 
 
 def _in_place(plan: Plan, step: Step) -> bool:

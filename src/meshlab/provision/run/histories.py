@@ -55,7 +55,8 @@ def executed(plan: Plan, topology: Topology, records: Iterable[Record]) -> Timel
     rows = [record for record in records if record.run == plan.run]
     if not rows:
         return Timeline("executed", 0.0)
-    epoch, horizon = rows[0].time, rows[-1].time - rows[0].time
+    epoch = rows[0].time
+    horizon = rows[-1].time - rows[0].time
     starts: dict[str, float] = {}
     spans: list[Span] = []
     away: dict[str, tuple[float, float]] = {}

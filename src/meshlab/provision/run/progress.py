@@ -115,7 +115,8 @@ class PhaseTelling(Telling):
         phases: Mapping[str, str],
     ) -> None:
         super().__init__(plan, settled, say)
-        self._status, self._phases = status, phases
+        self._status = status
+        self._phases = phases
         self._due: dict[str, float] = {}
         self._reasons: dict[str, str] = {}
         self._failed: set[str] = set()

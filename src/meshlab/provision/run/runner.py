@@ -168,7 +168,8 @@ def _account_problem(plan: Plan, context: Context, journal: Journal) -> str:
     """
     if not (works_on_aws(plan) and reaches_a_cloud(context.target)):
         return ""
-    checked, moved = journal.settled(plan.run).get(PREFLIGHT, {}), False
+    checked = journal.settled(plan.run).get(PREFLIGHT, {})
+    moved = False
     try:
         require_same_account(context)
         if "account" in checked and not recorded_locations(journal):
@@ -209,7 +210,8 @@ def _turns(
     no_api |= plan.aws_only and plan.mode == "omni"  # the Kubernetes API is behind Omni
     keepers: list[Keeper] = [] if no_api else [InCluster(lambda: connections.kubernetes)]
     if asks_the_account(plan, topology) and reaches_a_cloud(connections.target):
-        needed, last = works_on_aws(plan), plan.purpose == "destroy"
+        needed = works_on_aws(plan)
+        last = plan.purpose == "destroy"
         keepers.insert(0, InAccount(lambda: connections.aws, plan.cluster, needed, last))
     return [Turn(keeper, workspace, doing) for keeper in keepers]
 

@@ -66,9 +66,12 @@ class Standing:
     def read(cls, workspace: Workspace, plan: Plan) -> Standing:
         """Read the current state of a plan's run."""
         # The outcome is read last, so that a stale "held" or "running" is never paired with newer facts.
-        directory, alive = workspace.run(plan.run), runner_alive(workspace)
+        directory = workspace.run(plan.run)
+        alive = runner_alive(workspace)
         with workspace.open_journal() as journal:
-            held, held_by, stops = journal.held, journal.held_by, Stops.load(directory, plan)
+            held = journal.held
+            held_by = journal.held_by
+            stops = Stops.load(directory, plan)
             steps, run = _progress(plan, journal)
         outcome, text = (run.outcome, run.text) if run else (Outcome.PENDING, "")
         return cls(
@@ -115,7 +118,8 @@ class Standing:
     @cached_property
     def billing(self) -> Billing | None:
         """What AWS bills while a bring-up or destroy is unfinished and not running; None for any other run."""
-        plan, workspace = self.plan, self.workspace
+        plan = self.plan
+        workspace = self.workspace
         on_aws = plan.purpose in ("bring-up", "destroy") and any(step.system == "aws" for step in plan)
         if workspace is None or not on_aws or not self.open or self.state == "running":
             return None
@@ -161,7 +165,8 @@ class Standing:
 
     def sentence(self) -> str:
         """Gives how it stands, as a person reads it."""
-        run, by = f"run {self.plan.run}", f" by {self.held_by}" if self.held_by else ""
+        run = f"run {self.plan.run}"
+        by = f" by {self.held_by}" if self.held_by else ""
         if not self.open:
             return f"{run} is {self.outcome}: {self.place} steps"
         if self.held:

@@ -55,7 +55,9 @@ def followed(
     LiveError
         Who was at work is not heard of any more, or nobody can be asked: how the run has ended is not known.
     """
-    said, heard, since = "", None, clock()
+    said = ""
+    heard = None
+    since = clock()
     while True:
         leases = list(_answers(keepers))
         held = next(filter(_holder, leases), None)
@@ -65,7 +67,8 @@ def followed(
                 yield f"no run is active; last status: {_doing(last) or 'none'}"
             return
         if held is not None and held["spec"]["renewTime"] != heard:
-            heard, since = held["spec"]["renewTime"], clock()
+            heard = held["spec"]["renewTime"]
+            since = clock()
             if _at_work(held) != said:
                 yield (said := _at_work(held))
         elif clock() - since > LEASE_S:
@@ -123,7 +126,10 @@ class Turn:
         lease_s: float = LEASE_S,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._keeper, self._doing, self._lease_s, self._clock = keeper, doing, lease_s, clock
+        self._keeper = keeper
+        self._doing = doing
+        self._lease_s = lease_s
+        self._clock = clock
         self._identity = _identity(workspace)
         self._seen: tuple[Any, float] = (None, 0.0)
         self._held = False

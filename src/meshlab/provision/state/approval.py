@@ -96,6 +96,7 @@ def consume(approval: Approval | None, plan: Plan, journal: Journal, run: str) -
             f"the approval has expired or was already used: type `{phrase(plan, approval.purpose)}` again"
         )
     for number, disk in enumerate(approval.wipes):
-        nonce, purpose = f"{approval.nonce}-{number}", f"wipe {disk}"
+        nonce = f"{approval.nonce}-{number}"
+        purpose = f"wipe {disk}"
         journal.enter_approval(nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
         journal.use_approval(nonce, plan.hash, purpose, run)

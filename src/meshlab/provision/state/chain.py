@@ -60,13 +60,15 @@ def _breaks(db: sqlite3.Connection, sealed: str) -> Iterator[tuple[int, str]]:
     """Gives everything that does not fit, with the link where it begins."""
     latest: dict[tuple[str, str], tuple[int, str]] = {}
     links = {0: ""}
-    previous, expected = "", 1
+    previous = ""
+    expected = 1
     for seq, part, name, digest, link in db.execute("SELECT * FROM chain ORDER BY seq"):
         if seq != expected:
             yield expected, f"entry {expected} is missing"
         elif link != _hash(previous, part, name, digest):
             yield seq, f"entry {seq} ({_called(part, name)}) was modified or reordered"
-        previous, expected = link, int(seq) + 1
+        previous = link
+        expected = int(seq) + 1
         links[int(seq)] = str(link)
         latest[str(part), str(name)] = int(seq), str(digest)
     written = db.execute("SELECT seq FROM sqlite_sequence WHERE name = 'chain'").fetchone()

@@ -83,7 +83,8 @@ class Connections:
     @property
     def systems(self) -> tuple[str, ...]:
         """The systems that there are credentials for: from the user, the target, or this cluster's secret store."""
-        target, stored = self.target, self.strongbox.names()
+        target = self.target
+        stored = self.strongbox.names()
         available = {
             "aws": target.clients is None and (target.real or bool(target.aws_endpoint)),
             "omni": target.clients is None and bool(target.omni_endpoint),
@@ -409,7 +410,8 @@ class Connections:
                 )
             return secured(api, NAMESPACE, pod, PORT, (kept.reveal_text().partition("\0")[0], host(pod)))
 
-        url, patience = f"https://{host(pod)}:{PORT}", self.target.patience.call
+        url = f"https://{host(pod)}:{PORT}"
+        patience = self.target.patience.call
         try:
             with VaultClient(url, name=pod, token=token, timeout_s=patience, dial=dial) as client:
                 yield client

@@ -16,7 +16,8 @@ from meshlab.provision.state.workspace import Workspace
 _MAGIC = b"meshlab copy 1\n"
 _KEY = "copies/key"
 _SALT = 16
-_MORE, _END = b"more", b"end"
+_MORE = b"more"
+_END = b"end"
 
 
 class CopyDamaged(LiveError):
@@ -41,7 +42,9 @@ class Copies:
     def keep(self, name: str, pieces: Iterable[bytes]) -> int:
         """Writes a copy, whole or not at all, and gives how many bytes it holds; on disk when this returns."""
         make_folder(self._folder)
-        salt, scratch, size = os.urandom(_SALT), self._folder / f"{name}.part", 0
+        salt = os.urandom(_SALT)
+        scratch = self._folder / f"{name}.part"
+        size = 0
         cipher = self._cipher(salt)
         try:
             with os.fdopen(

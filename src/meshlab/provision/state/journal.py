@@ -424,7 +424,8 @@ class Journal:
         if verdict != [("ok",)]:
             raise JournalDamaged(f"the journal {self.path.name} is damaged: {verdict[0][0]}")
         with self._transaction() as db:  # nobody writes meanwhile
-            broken, head = chain.first_break(db, sealed), chain.head(db)
+            broken = chain.first_break(db, sealed)
+            head = chain.head(db)
         if broken:
             raise JournalDamaged(f"the journal {self.path.name}: {broken}")
         self.records()

@@ -216,7 +216,9 @@ class Strongbox:
         if not raw.startswith(_MAGIC):
             raise StrongboxError(f"{self._path.name} is not a secret store in a supported format")
         head = len(_MAGIC) + 16
-        salt, nonce, sealed = raw[len(_MAGIC) : head], raw[head : head + _NONCE], raw[head + _NONCE :]
+        salt = raw[len(_MAGIC) : head]
+        nonce = raw[head : head + _NONCE]
+        sealed = raw[head + _NONCE :]
         if len(sealed) < _TAG:
             raise StrongboxError(f"the secret store {self._path.name} is truncated: restore it from a backup")
         try:
@@ -235,7 +237,8 @@ class Strongbox:
     def _write(self, content: dict[str, bytes]) -> None:
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-        salt, nonce = os.urandom(16), os.urandom(_NONCE)
+        salt = os.urandom(16)
+        nonce = os.urandom(_NONCE)
         text = json.dumps(
             {name: base64.b64encode(value).decode() for name, value in content.items()}
         ).encode()

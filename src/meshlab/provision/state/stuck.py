@@ -18,7 +18,8 @@ from pathlib import Path
 
 _WRITE_LOCK = 120
 """The byte of the -shm file that a writer locks (sqlite.org/walformat.html 2.3.2: WAL_WRITE_LOCK)."""
-_SAMPLES, _PAUSE_S = 100, 0.01
+_SAMPLES = 100
+_PAUSE_S = 0.01
 _protected: set[Path] = set()
 
 

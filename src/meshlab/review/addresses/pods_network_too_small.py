@@ -14,7 +14,8 @@ SOURCES = ("https://kubernetes.io/docs/reference/command-line-tools-reference/ku
 def look(topology: Topology) -> Iterator[Finding]:
     pods = ipaddress.ip_network(topology.networks.pods)
     each = 24 if pods.version == 4 else 64
-    room, count = 2 ** max(0, each - pods.prefixlen), len(topology.machines)
+    room = 2 ** max(0, each - pods.prefixlen)
+    count = len(topology.machines)
     if room < count:
         yield Finding(
             "pods-network-too-small",

@@ -17,7 +17,8 @@ SOURCES = (
 def look(topology: Topology) -> Iterator[Finding]:
     masters = topology.control_plane
     at = host(topology)
-    balancer, machine = balancer_at(topology, at), machine_at(topology, at)
+    balancer = balancer_at(topology, at)
+    machine = machine_at(topology, at)
     if balancer is not None:
         behind = [m for m in masters if m.name in balancer.targets]
         machine = behind[0] if len(behind) == 1 and len(balancer.targets) == 1 else None

@@ -14,7 +14,8 @@ SOURCES = ("https://docs.siderolabs.com/talos/v1.13/getting-started/prodnotes",)
 
 
 def look(topology: Topology) -> Iterator[Finding]:
-    endpoint, at = topology.networks.endpoint, host(topology)
+    endpoint = topology.networks.endpoint
+    at = host(topology)
     if not endpoint or machine_at(topology, at) or balancer_at(topology, at):
         wrong = None
     elif at == "localhost":

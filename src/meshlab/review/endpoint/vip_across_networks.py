@@ -52,5 +52,6 @@ def _is_far(address: str, machine: Machine) -> bool:
     """Whether a machine cannot be on the wire of an address: nobody has one of more than 65,536 addresses."""
     if not address or not machine.address or not stated(machine, "address"):
         return False
-    one, other = ipaddress.ip_address(address), ipaddress.ip_address(machine.address)
+    one = ipaddress.ip_address(address)
+    other = ipaddress.ip_address(machine.address)
     return one.version == other.version == 4 and int(one) >> 16 != int(other) >> 16

@@ -30,7 +30,8 @@ class Service:
         return f"{self.name} ({self.protocol.upper()} {first if first == last else f'{first}-{last}'})"
 
 
-_MASTERS, _ALL = ("control-plane",), ("control-plane", "worker")
+_MASTERS = ("control-plane",)
+_ALL = ("control-plane", "worker")
 VXLAN = {"flannel": 4789, "calico": 4789, "cilium": 8472}
 SERVICES = (
     Service("etcd", "tcp", (2379, 2380), _MASTERS, _MASTERS),

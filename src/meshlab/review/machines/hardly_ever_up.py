@@ -17,7 +17,8 @@ def look(topology: Topology) -> Iterator[Finding]:
     for component in topology:
         if component.reliability is None:
             continue
-        down, repair = component.reliability.unavailability, component.reliability.repair.mean
+        down = component.reliability.unavailability
+        repair = component.reliability.repair.mean
         if down <= DOWN and repair <= REPAIR_S:
             continue
         yield Finding(

@@ -13,7 +13,8 @@ SOURCES = (
 
 
 def look(topology: Topology) -> Iterator[Finding]:
-    discovery, overlay = topology.discovery, topology.overlay
+    discovery = topology.discovery
+    overlay = topology.overlay
     if overlay is not None and discovery is None:
         yield Finding(
             "discovery-down-reboot",

@@ -19,7 +19,8 @@ def look(topology: Topology) -> Iterator[Finding]:
         pods = place(topology).pods_on(machine.name)
         here = [w for w in map(topology.workload, pods) if w.local_storage()]
         disks = data_disks(machine)
-        need, have = sum(w.local_storage(pods[w.name]) for w in here), sum(disk.size for disk in disks)
+        need = sum(w.local_storage(pods[w.name]) for w in here)
+        have = sum(disk.size for disk in disks)
         if have and need > 0.85 * have:
             yield Finding(
                 "disk-too-small",

@@ -24,7 +24,8 @@ def _before(least: Version) -> Callable[[Topology], Concern | None]:
     """Gives what finds an etcd that must have another patch before it can go to the next minor."""
 
     def look(topology: Topology) -> Concern | None:
-        now, talos = etcd_of(topology), numbers(topology.versions.talos)
+        now = etcd_of(topology)
+        talos = numbers(topology.versions.talos)
         if not now or now >= least[: len(now)]:
             return None
         own = bool(topology.versions.etcd)

@@ -92,7 +92,8 @@ def _time_from_the_default(topology: Topology) -> Concern | None:
 
 
 def _old_omni(topology: Topology) -> Concern | None:
-    omni, version = topology.orchestrator, numbers(topology.versions.omni)
+    omni = topology.orchestrator
+    version = numbers(topology.versions.omni)
     if omni is None or omni.hosted != "self" or not version or version >= (1, 11):
         return None
     return Concern((omni.name,), f"versions: omni {topology.versions.omni}")

@@ -88,7 +88,8 @@ def way(topology: Topology, wanted: Mapping[str, Version]) -> Iterator[tuple[Ste
         fitting = [step for step in ahead if _together(standing | {step.software: step.after})]
         step = (fitting or ahead)[0]
         if step.software == "talos" and not topology.versions.etcd:
-            before, after = own_etcd(step.before), own_etcd(step.after)
+            before = own_etcd(step.before)
+            after = own_etcd(step.after)
             if before and after and before != after:
                 step = replace(step, brings=(Step("etcd", before, after),))
         yield step, topology
@@ -118,7 +119,8 @@ def _next(software: Software, now: Version, wanted: Version) -> Version:
 def _together(standing: Mapping[str, Version]) -> bool:
     """Whether the versions of all go together, as far as the table knows."""
     for what, needs in (("talos", "kubernetes"), ("talos", "omni"), ("omni", "talos"), ("talos", "etcd")):
-        has, needed = standing[what], standing[needs]
+        has = standing[what]
+        needed = standing[needs]
         rows = [row for row in spans() if (row.what, row.needs) == (what, needs) and row.version <= has[:2]]
         if has and needed and rows and not max(rows, key=lambda row: row.version).has(needed):
             return False

@@ -17,7 +17,8 @@ SOURCES = (
 
 
 def look(topology: Topology) -> Iterator[Finding]:
-    given, talos = numbers(topology.versions.etcd), numbers(topology.versions.talos)
+    given = numbers(topology.versions.etcd)
+    talos = numbers(topology.versions.talos)
     rows = [row for row in spans() if row.needs == "etcd" and row.version <= talos and not row.has(given)]
     if not given or not rows:
         return

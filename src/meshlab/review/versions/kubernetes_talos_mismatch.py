@@ -17,7 +17,8 @@ SOURCES = (
 
 def look(topology: Topology) -> Iterator[Finding]:
     given = topology.versions
-    talos, kubernetes = numbers(given.talos)[:2], numbers(given.kubernetes)[:2]
+    talos = numbers(given.talos)[:2]
+    kubernetes = numbers(given.kubernetes)[:2]
     rows = {row.version: row for row in spans() if (row.what, row.needs) == ("talos", "kubernetes")}
     machines = tuple(machine.name for machine in topology.machines)
     why = "Talos checks the Kubernetes version before starting or upgrading it, and supports only tested releases."

@@ -16,7 +16,8 @@ ITSELF = (1, 7)
 
 
 def look(topology: Topology) -> Iterator[Finding]:
-    omni, version = topology.orchestrator, topology.versions.omni
+    omni = topology.orchestrator
+    version = topology.versions.omni
     given = numbers(version)
     if omni is None or not given or given >= ITSELF:
         return

@@ -12,11 +12,9 @@ SOURCES = ("https://kubernetes.io/docs/tasks/run-application/configure-pdb/",)
 
 def look(topology: Topology) -> Iterator[Finding]:
     for workload in topology.all_workloads:
-        budget, replicas, needed = (
-            workload.disruption_budget,
-            len(workload.bound),
-            topology.pods_needed(workload),
-        )
+        budget = workload.disruption_budget
+        replicas = len(workload.bound)
+        needed = topology.pods_needed(workload)
         if budget and replicas - budget.allowed(replicas) < needed < replicas:
             yield Finding(
                 "budget-allows-outage",

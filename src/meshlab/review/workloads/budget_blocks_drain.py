@@ -17,7 +17,8 @@ def look(topology: Topology) -> Iterator[Finding]:
         budget = workload.disruption_budget
         if not budget or workload.controller in ("daemonset", "static"):
             continue
-        replicas, running = len(workload.bound), place(topology).running(workload.name)
+        replicas = len(workload.bound)
+        running = place(topology).running(workload.name)
         if running and not budget.allowed(replicas, running):
             yield Finding(
                 "budget-blocks-drain",

@@ -129,11 +129,15 @@ def waits(queue: Agenda, leaf: int) -> bool:
 @inlined
 def _play(queue: Agenda, node: np.uint64) -> None:
     """Plays from a leaf's node up to the root. The sign of the difference, as a mask, picks the sooner."""
-    bits, leaves, keys = queue.bits, queue.leaf, queue.keys
-    time, leaf = bits[node], leaves[node]
+    bits = queue.bits
+    leaves = queue.leaf
+    keys = queue.keys
+    time = bits[node]
+    leaf = leaves[node]
     while node > _ONE:
         sibling = node ^ _ONE
-        its_time, its_leaf = bits[sibling], leaves[sibling]
+        its_time = bits[sibling]
+        its_leaf = leaves[sibling]
         later = its_time - time
         if later == 0:
             later = keys[np.uint64(its_leaf)] - keys[np.uint64(leaf)]
@@ -157,8 +161,11 @@ def _seated(queue: Agenda, leaf: int, time: float, key: int) -> np.uint64:
 @inlined
 def _rise(queue: Agenda, node: np.uint64) -> None:
     """Plays from the node of a leaf that was empty up to the first match lost: an event just made is mostly late."""
-    bits, leaves, keys = queue.bits, queue.leaf, queue.keys
-    time, leaf = bits[node], leaves[node]
+    bits = queue.bits
+    leaves = queue.leaf
+    keys = queue.keys
+    time = bits[node]
+    leaf = leaves[node]
     key = keys[np.uint64(leaf)]
     node >>= _ONE
     while node >= _ONE:
@@ -175,9 +182,12 @@ def _rise(queue: Agenda, node: np.uint64) -> None:
 @part
 def play_all(queue: Agenda) -> None:
     """Plays every match anew, after times in leaves have changed."""
-    bits, leaves, keys = queue.bits, queue.leaf, queue.keys
+    bits = queue.bits
+    leaves = queue.leaf
+    keys = queue.keys
     for node in range(queue.size[LEAVES] - 1, 0, -1):
-        one, other = 2 * node, 2 * node + 1
+        one = 2 * node
+        other = 2 * node + 1
         later = bits[other] - bits[one]
         if later == 0:
             later = keys[leaves[other]] - keys[leaves[one]]
@@ -226,7 +236,8 @@ def timers(
     ended = 0
     total = 0.0
     while settle(queue) > 0 and soonest(queue) < until:
-        now, timer = soonest(queue), soonest_key(queue)
+        now = soonest(queue)
+        timer = soonest_key(queue)
         leave(queue)
         ended += 1
         total += now
@@ -236,7 +247,8 @@ def timers(
     return ended, total
 
 
-ARRIVAL, DEPARTURE = 0, 1
+ARRIVAL = 0
+DEPARTURE = 1
 
 
 @compiled
@@ -258,7 +270,8 @@ def queue_of_one_server(
     now = 0.0
     push(queue, between[0], ARRIVAL)
     while settle(queue) > 0:
-        now, kind = soonest(queue), soonest_key(queue)
+        now = soonest(queue)
+        kind = soonest_key(queue)
         leave(queue)
         if kind == ARRIVAL:
             came[arrived] = now

@@ -119,7 +119,9 @@ def strike(g: Group, s: Settings, number: int, now: float) -> None:
         g.tally[x.PIVOT] = max(leader_now(g), 0)
     g.tally[x.NEXT_FAULT] = number + 1
     g.outcome[x.RESTLESS] = now
-    what, i, j = g.fault[number, 0], g.fault[number, 1], g.fault[number, 2]
+    what = g.fault[number, 0]
+    i = g.fault[number, 1]
+    j = g.fault[number, 2]
     if i < 0:
         i = (g.tally[x.PIVOT] - 1 - i) % n
     if j < 0:
@@ -200,7 +202,8 @@ def flush(g: Group, s: Settings, i: int, now: float) -> None:
     m = g.member[i]
     if m[x.BUSY]:
         return
-    dirty, leads = m[x.DIRTY], m[x.ROLE] == x.LEADER
+    dirty = m[x.DIRTY]
+    leads = m[x.ROLE] == x.LEADER
     if leads and m[x.COMMIT] > m[x.APPLIED]:
         released(g, s, i, now)
     waiting = m[x.OUT]
@@ -251,7 +254,8 @@ def calm(g: Group, s: Settings, i: int) -> bool:
         return False
     active = 1
     for j in range(n):
-        f, p = g.member[j], g.progress[i, j]
+        f = g.member[j]
+        p = g.progress[i, j]
         if j == i:
             continue
         if not f[x.ALIVE] or f[x.PAUSED] >= 0:
@@ -334,9 +338,15 @@ def play(g: Group, s: Settings, key: np.uint64) -> None:
         slot = soonest_key(g.queue) & ((1 << x.KEY_BITS) - 1)
         leave(g.queue)
         row = g.slots[slot]
-        kind, i = row[x.KIND], row[x.AT]
-        source, term = row[x.FROM], row[x.MSG_TERM]
-        a, b, c, d, e = row[x.A], row[x.B], row[x.C], row[x.D], row[x.E]
+        kind = row[x.KIND]
+        i = row[x.AT]
+        source = row[x.FROM]
+        term = row[x.MSG_TERM]
+        a = row[x.A]
+        b = row[x.B]
+        c = row[x.C]
+        d = row[x.D]
+        e = row[x.E]
         g.free[g.tally[x.FREE]] = slot
         g.tally[x.FREE] += 1
         g.tally[x.EVENTS] += 1

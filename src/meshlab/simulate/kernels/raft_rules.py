@@ -118,10 +118,12 @@ def say(
 @part
 def append(g: Group, i: int, j: int, even_if_empty: bool) -> bool:
     """Sends follower j what it lacks (maybeSendAppend); gives whether something was sent."""
-    m, p = g.member[i], g.progress[i, j]
+    m = g.member[i]
+    p = g.progress[i, j]
     if not p[x.REPLICATING] and p[x.PROBED]:
         return False
-    last, before = m[x.LAST], p[x.NEXT] - 1
+    last = m[x.LAST]
+    before = p[x.NEXT] - 1
     full = before < last
     if not full and not even_if_empty:
         return False
@@ -342,7 +344,8 @@ def answer(
     m = g.member[i]
     kind = x.PREVOTE_REPLY if pre else x.VOTE_REPLY
     may = m[x.VOTE] == j or (m[x.VOTE] < 0 and m[x.LEAD] < 0) or (pre and term > m[x.TERM])
-    theirs, ours = g.leaderships[log, x.LEAD_TERM], g.leaderships[m[x.LOG], x.LEAD_TERM]
+    theirs = g.leaderships[log, x.LEAD_TERM]
+    ours = g.leaderships[m[x.LOG], x.LEAD_TERM]
     if may and (theirs > ours or (theirs == ours and last >= m[x.LAST])):
         if not pre:
             m[x.BASE] = tick_of(g.phase[i], s.tick, now)
@@ -419,7 +422,8 @@ def append_replied(
     g: Group, s: Settings, i: int, j: int, index: int, refused: bool, hint: int, hint_log: int, now: float
 ) -> None:
     """A follower's answer to an append, at its leader (stepLeader, MsgAppResp)."""
-    m, p = g.member[i], g.progress[i, j]
+    m = g.member[i]
+    p = g.progress[i, j]
     p[x.ACTIVE] = 1
     if refused:
         best = last_not_after(

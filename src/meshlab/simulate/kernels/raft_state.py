@@ -14,10 +14,31 @@ if TYPE_CHECKING:
 FOLLOWER, PRECANDIDATE, CANDIDATE, LEADER = 0, 1, 2, 3
 """Roles."""
 
-ROLE, TERM, VOTE, LEAD, BASE, TIMEOUT, LAST, LOG, COMMIT = 0, 1, 2, 3, 4, 5, 6, 7, 8
-ALIVE, PAUSED, LIFE, GRANTED, REFUSED, ELAPSED, TIMER, TICK = 9, 10, 11, 12, 13, 14, 15, 16
-BUSY, DIRTY, CAPTURED, OUT, HELD = 17, 18, 19, 20, 21
-ON_DISK, IN_FLIGHT, APPLIED = 22, 26, 30
+ROLE = 0
+TERM = 1
+VOTE = 2
+LEAD = 3
+BASE = 4
+TIMEOUT = 5
+LAST = 6
+LOG = 7
+COMMIT = 8
+ALIVE = 9
+PAUSED = 10
+LIFE = 11
+GRANTED = 12
+REFUSED = 13
+ELAPSED = 14
+TIMER = 15
+TICK = 16
+BUSY = 17
+DIRTY = 18
+CAPTURED = 19
+OUT = 20
+HELD = 21
+ON_DISK = 22
+IN_FLIGHT = 26
+APPLIED = 30
 MEMBER_COLUMNS = 31
 """Columns of `Group.member`.
 
@@ -40,18 +61,46 @@ Entries of one term come from one leader, so (last index, leadership) names a wh
 matching property, and it saves keeping the entries.
 """
 
-KIND, AT, FROM, MSG_TERM, A, B, C, D, E = 0, 1, 2, 3, 4, 5, 6, 7, 8
+KIND = 0
+AT = 1
+FROM = 2
+MSG_TERM = 3
+A = 4
+B = 5
+C = 6
+D = 7
+E = 8
 SLOT_COLUMNS = 10
-FAULT, TIMER_DUE, TICK_DUE, DISK_DONE, REQUEST, REPLY = 0, 1, 2, 3, 4, 5
-HEARTBEAT, HEARTBEAT_REPLY, APPEND, APPEND_REPLY = 8, 9, 10, 11
+FAULT = 0
+TIMER_DUE = 1
+TICK_DUE = 2
+DISK_DONE = 3
+REQUEST = 4
+REPLY = 5
+HEARTBEAT = 8
+HEARTBEAT_REPLY = 9
+APPEND = 10
+APPEND_REPLY = 11
 PREVOTE, PREVOTE_REPLY, ASK_VOTE, VOTE_REPLY = 12, 13, 14, 15
 """Columns of a waiting event or message, and its kinds; messages begin at HEARTBEAT."""
 
 KILL, RESTART, PAUSE, RESUME, CUT, HEAL = 0, 1, 2, 3, 4, 5
 """What a fault does; CUT and HEAL concern what one member sends to another."""
 
-SEQUENCE, FREE, LEADERSHIPS, MESSAGES, EVENTS, PIVOT = 0, 1, 2, 3, 4, 5
-SPLITS, CAMPAIGNS, NEW_LEADER, NEW_TERM, TROUBLE, SAMPLES, TOLD, LIVELY = 6, 7, 8, 9, 10, 11, 12, 13
+SEQUENCE = 0
+FREE = 1
+LEADERSHIPS = 2
+MESSAGES = 3
+EVENTS = 4
+PIVOT = 5
+SPLITS = 6
+CAMPAIGNS = 7
+NEW_LEADER = 8
+NEW_TERM = 9
+TROUBLE = 10
+SAMPLES = 11
+TOLD = 12
+LIVELY = 13
 SKIPPED, NEXT_FAULT = 14, 15
 """Columns of `Group.tally`. TROUBLE: an array was too small. LIVELY: messages on their way that are no heartbeats."""
 

@@ -143,7 +143,8 @@ def _etcd(
             endpoint = group.spec.voters[int(rng.integers(len(group.spec.voters)))]
             notices = lost + float(parameters.distribution("apiserver.etcd-dead-connection").sample(rng))
             if _silent(faults, endpoint, lost) and notices > end:
-                end, why = notices, f"{door} still uses the unresponsive etcd on {endpoint} ({cause})"
+                end = notices
+                why = f"{door} still uses the unresponsive etcd on {endpoint} ({cause})"
         yield NoAnswer(service, "write", lost, min(end, horizon), why)
         if doors is None:
             yield NoAnswer(service, "linearizable read", lost, min(back, horizon), cause)
@@ -203,7 +204,8 @@ def _connections(
                     why = f"the API server on {machine} accepts connections but does not respond ({cause})"
                     yield NoAnswer(service, "open connection", start, min(over, end, horizon), why)
                 continue
-            speaks, heard = float(rng.uniform(0, 10)), float(rng.uniform(0, 10))
+            speaks = float(rng.uniform(0, 10))
+            heard = float(rng.uniform(0, 10))
             given_up = start + parameters.value("kubeprism.user-timeout") + speaks
             pinged = start - heard + parameters.value("client-go.dead-connection")
             power = faults.power_of(machine).next_at(start, State.UP)
@@ -245,7 +247,8 @@ def as_series(outages: Iterable[NoAnswer]) -> tuple[Series, ...]:
         by_kind.setdefault((outage.service, outage.kind), []).append(outage)
     found = []
     for (service, kind), given in sorted(by_kind.items()):
-        times, values = [0.0], [0.0]
+        times = [0.0]
+        values = [0.0]
         until = 0.0
         for outage in sorted(given, key=lambda o: (o.start, o.end)):
             if outage.start > until or len(times) == 1:

@@ -96,7 +96,8 @@ def run_control_plane(
     found.runs = {m: unless(Track(True), either(away[m], faults.broken_of(api.name))) for m in api.members}
     own = etcd.spec.name if etcd else ""
     listed = {m: _listed(m, api.name, own, servers[m], faults, parameters, streams) for m in api.members}
-    found.servers, found.listed = servers, listed
+    found.servers = servers
+    found.listed = listed
     _states(api, found, servers, listed, parameters, faults, etcd, horizon)
     full = faults.full_of(own)
     writers = {m: unless(server, full) for m, server in servers.items()}
@@ -207,17 +208,17 @@ def _server(
 ) -> Track[bool]:
     """Gives when one API server answers."""
     stream = f"{machine}/apiserver"
-    start, resume = (
-        parameters.distribution("apiserver.start"),
-        parameters.distribution("apiserver.etcd-return"),
-    )
-    power, broken = faults.power_of(machine), faults.broken_of(api.name)
+    start = parameters.distribution("apiserver.start")
+    resume = parameters.distribution("apiserver.etcd-return")
+    power = faults.power_of(machine)
+    broken = faults.broken_of(api.name)
     frozen = either(faults.frozen_of(machine), away)
     track: Track[bool] = Track(True)
     times = {*moments([power]), *moments([frozen, broken]), *(etcd.times() if etcd else ())}
     transfers = {one.time for one in etcd.log if one.kind == "transfer"} if etcd else set()
     able_from = 0.0
-    before, handed_over = True, False
+    before = True
+    handed_over = False
     for now in sorted(t for t in times if t < horizon):
         if power.at(now) is not State.UP or broken.at(now):
             cause = power.cause_at(now) if power.at(now) is not State.UP else broken.cause_at(now)
@@ -300,20 +301,21 @@ def _states(
             why = next(iter(server.cause_at(now) for server in servers.values() if not server.at(now)), "")
             why = _because_of_etcd(etcd, now) or why
         elif full.at(now):
-            state, why = State.DOWN, f"reads succeed, writes are rejected: {full.cause_at(now)}"
+            state = State.DOWN
+            why = f"reads succeed, writes are rejected: {full.cause_at(now)}"
         elif faults.no_pods.at(now):
-            state, why = State.DEGRADED, faults.no_pods.cause_at(now)
+            state = State.DEGRADED
+            why = faults.no_pods.cause_at(now)
         elif silent:
             state = State.DEGRADED
             last = max(silent, key=lambda m: servers[m].next_at(now, True))
             why = f"KubePrism still lists unresponsive {last}: {servers[last].cause_at(now)}"
         elif any(end <= now < end + waits for end in stuck):
-            state, why = (
-                State.DEGRADED,
-                "requests in flight to the lost etcd leader wait for their 7 s timeout",
-            )
+            state = State.DEGRADED
+            why = "requests in flight to the lost etcd leader wait for their 7 s timeout"
         else:
-            state, why = State.UP, f"served by {', '.join(working)}"
+            state = State.UP
+            why = f"served by {', '.join(working)}"
         if lane is None:
             lane = Lane(api.name, state, why if state is not State.UP else "")
         else:
@@ -332,7 +334,8 @@ def _because_of_etcd(etcd: Group | None, now: float) -> str:
 def reached(machine: str, members: tuple[str, ...], faults: Faults, overlay: Overlay) -> Track[bool]:
     """Gives whether a node and some control-plane machine hear each other."""
     others = [m for m in members if m != machine]
-    power, frozen = faults.power_of(machine), faults.frozen_of(machine)
+    power = faults.power_of(machine)
+    frozen = faults.frozen_of(machine)
     flows = [(overlay.flow(machine, m), overlay.flow(m, machine)) for m in others]
     if machine in members or not others:
         times = sorted({*moments([power]), *moments([frozen])})

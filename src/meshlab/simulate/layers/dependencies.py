@@ -63,7 +63,9 @@ def with_dependencies(
     @cache
     def unmet(client: str, server: str) -> Track[bool]:
         state = states.get(server, Track(State.DOWN, "it has no replicas"))
-        near, far, track = nodes(client), nodes(server), Track(False)
+        near = nodes(client)
+        far = nodes(server)
+        track = Track(False)
         for now in sorted(
             {*state.times, *moments([near, far]), *overlay.underlay.times, *overlay.closed.times}
         ):
@@ -76,7 +78,9 @@ def with_dependencies(
 
     found = [one for one in intervals if one.component not in dependents]
     for name, edges in dependents.items():
-        own, blocked, lane = states[name], either(Track(False), *(unmet(*edge) for edge in edges)), Lane(name)
+        own = states[name]
+        blocked = either(Track(False), *(unmet(*edge) for edge in edges))
+        lane = Lane(name)
         for now in sorted({*own.times, *blocked.times}):
             if own.at(now).serving and blocked.at(now):
                 lane.at(now, State.DOWN, blocked.cause_at(now))

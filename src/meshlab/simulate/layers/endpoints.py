@@ -78,7 +78,8 @@ def _health_checked(target: Track[bool], parameters: Parameters, rng: Generator)
 
 def _eligible(machine: str, faults: Faults, etcd: Group | None) -> Track[bool]:
     """Return when a machine is running and, if `etcd` is given, can renew a lease there."""
-    power, frozen = faults.power_of(machine), faults.frozen_of(machine)
+    power = faults.power_of(machine)
+    frozen = faults.frozen_of(machine)
     track = Track(True)
     for now in sorted({*power.times, *frozen.times, *(etcd.times() if etcd else ())}):
         if power.at(now) is not State.UP:
@@ -95,7 +96,8 @@ def _holders(
 ) -> dict[str, Track[bool]]:
     """Return when each machine holds the virtual IP. The order of succession is random."""
     eligible = {machines[i]: _eligible(machines[i], faults, etcd) for i in rng.permutation(len(machines))}
-    holder, now = max(eligible, key=lambda name: eligible[name].at(0.0)), 0.0
+    holder = max(eligible, key=lambda name: eligible[name].at(0.0))
+    now = 0.0
     holds = {name: Track(name == holder) for name in machines}
     while now < FOREVER and (lost := eligible[holder].next_at(now, False)) < FOREVER:
         graceful = lost in faults.clean_stops.get(holder, ())

@@ -121,7 +121,8 @@ def apply_faults(topology: Topology, scenario: Scenario, parameters: Parameters,
     found.held = {process: windows_track(parts) for process, parts in done.held.items()}
     found.kubelets = _kubelets(done, parameters, streams)
     found.no_disk = _without_disks(done, topology, parameters, streams)
-    discovery, orchestrator = topology.discovery, topology.orchestrator
+    discovery = topology.discovery
+    orchestrator = topology.orchestrator
     if discovery and discovery.within and discovery.within in found.broken:
         found.broken.setdefault(discovery.name, found.broken[discovery.within])
     locked = found.broken.get(orchestrator.name) if orchestrator and orchestrator.disk_encryption else None

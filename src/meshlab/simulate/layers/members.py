@@ -32,7 +32,8 @@ def with_dead_voters(world: World, group: str, faults: Faults) -> World:
     dead = {f"dead voter {n}": window for n, window in enumerate(faults.dead_voters.get(group, ()), 1)}
     if not dead:
         return world
-    members, never = (*world.members, *dead), Track(False)
+    members = (*world.members, *dead)
+    never = Track(False)
     return replace(
         world,
         members=members,

@@ -167,7 +167,8 @@ def first_common(time: float, *tracks: Track[bool]) -> float:
 
 def _taint(spells: list[Spell], sizes: dict[str, int], parameters: Parameters, events: list[Event]) -> None:
     """Sweeps over all changes and gives the nodes their taints, as fast as the state of their zone allows."""
-    large, normal = parameters.value("node.large-cluster"), parameters.value("node.eviction-rate")
+    large = parameters.value("node.large-cluster")
+    normal = parameters.value("node.eviction-rate")
     slow = parameters.value("node.secondary-eviction-rate")
     threshold = parameters.value("node.unhealthy-zone")
     waiting = {t for s in spells for t in (s.unknown, s.end) if t < FOREVER}
@@ -186,7 +187,8 @@ def _taint(spells: list[Spell], sizes: dict[str, int], parameters: Parameters, e
         for spell in sorted(gone, key=lambda s: (s.unknown, s.machine)):
             if spell.tainted < FOREVER:
                 continue
-            bad, size = lost[spell.zone], sizes[spell.zone]
+            bad = lost[spell.zone]
+            size = sizes[spell.zone]
             partial = 2 < bad < size and bad / size >= threshold
             rate = normal if not partial else slow if size > large else 0.0
             if rate <= 0:

@@ -113,9 +113,11 @@ def machine_lanes(topology: Topology, faults: Faults, overlay: Overlay, horizon:
         for now in sorted({*moments([power]), *moments([contact])}):
             if now >= horizon:
                 break
-            state, why = power.at(now), power.cause_at(now)
+            state = power.at(now)
+            why = power.cause_at(now)
             if state is State.UP and not contact.at(now):
-                state, why = State.UNREACHABLE, contact.cause_at(now)
+                state = State.UNREACHABLE
+                why = contact.cause_at(now)
             if lane is None:
                 lane = Lane(machine.name, state, why)
             else:
@@ -150,7 +152,9 @@ def process_lanes(
     for process in sorted(
         running.keys() & {*faults.ended, *faults.held, *faults.removed, *faults.sealed, *stuck}
     ):
-        runs, held, locked = running[process], faults.held_of(*process), sealed.get(process, Track(False))
+        runs = running[process]
+        held = faults.held_of(*process)
+        locked = sealed.get(process, Track(False))
         lane = Lane(process_name(*process))
         for now in moments([runs, held, locked]):
             if now < horizon:

@@ -98,7 +98,8 @@ class Overlay:
             return False
         if self._holes and self._hole(a, b):
             return False
-        x, y = self.underlay.class_of[a], self.underlay.class_of[b]
+        x = self.underlay.class_of[a]
+        y = self.underlay.class_of[b]
         return self.underlay.always_open[x][y] and not self._never(a, b)
 
     def _never(self, a: str, b: str) -> bool:
@@ -248,8 +249,11 @@ class _Tunnel:
                 continue
             if not ready:
                 if session:
-                    key, lost_at = self._last_key(key, now) if whole else key, now
-                session, whole, established = False, False, FOREVER
+                    key = self._last_key(key, now) if whole else key
+                    lost_at = now
+                session = False
+                whole = False
+                established = FOREVER
                 _both(out, now, False, cause)
                 self._mark_down(key, now, until)
                 if self.bypass and not off and all(ways) and self._marked(key) < until:
@@ -262,7 +266,9 @@ class _Tunnel:
                 continue
             if session and not all(ways):
                 if whole:
-                    key, lost_at, whole = self._last_key(key, now), now, False
+                    key = self._last_key(key, now)
+                    lost_at = now
+                    whole = False
                 for track, way in zip(out, ways, strict=True):
                     track.set(now, way, cause)
                 dies = key + self.constants.reject
@@ -271,7 +277,8 @@ class _Tunnel:
                     _both(out, max(dies, now), False, f"WireGuard session keys expired ({cause})")
             elif session:
                 if not whole:
-                    key, whole = now, True
+                    key = now
+                    whole = True
                 _both(out, now, True, cause)
             elif all(ways):
                 if established == FOREVER:
@@ -299,7 +306,8 @@ class _Tunnel:
         ``begins``: a machine that booted has just learnt of its peers. It tries at once; who tried in vain tries again.
         ``deaf``: neither heard the other, so both try, and the first of two attempts counts (docs/validation.md).
         """
-        c, rng = self.constants, self.rng
+        c = self.constants
+        rng = self.rng
         attempts = [float(rng.random()) for _ in range(2 if deaf else 1)]
         retry = min(attempts) * c.retry * (not begins)
         wrong = c.endpoint + float(rng.random()) * c.tick

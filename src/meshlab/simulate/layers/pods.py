@@ -57,8 +57,11 @@ class Pods:
         streams: Streams,
         horizon: float,
     ) -> None:
-        self._parameters, self._faults, self._control = parameters, faults, control
-        self._streams, self._horizon = streams, horizon
+        self._parameters = parameters
+        self._faults = faults
+        self._control = control
+        self._streams = streams
+        self._horizon = horizon
         self._initial = initial_placement(topology)
         self._state = self._initial.scheduler()
         self._cluster, self._joined = self._state.cluster, self._state.open.copy()
@@ -146,7 +149,8 @@ class Pods:
 
     def _stop(self, pod: Pod, time: float, cause: str) -> None:
         last = self._bindings.setdefault(pod, self._history(pod))[-1]
-        last.stopped, last.cause = time, f"a pod was {cause}"
+        last.stopped = time
+        last.cause = f"a pod was {cause}"
 
     def _schedule_from(self, time: float) -> None:
         creating = unless(self._control.answers, self._control.no_pods)
@@ -161,7 +165,8 @@ class Pods:
         self._cycles.remove(now)
         if not self._pending:
             return
-        state, cluster = self._state, self._cluster
+        state = self._state
+        cluster = self._cluster
         state.open[:] = self._joined
         state.open[[cluster.node_index[m] for start, end, m in self._closed if start <= now < end]] = False
         tried = state.run(sorted(self._pending))
@@ -169,7 +174,8 @@ class Pods:
             if pod not in self._pending:
                 self._stop(pod, now, "preempted by a pod of higher priority")
             if pod not in state.homes:
-                workload, machine = cluster.workloads[pod[0]], cluster.names[state.where[pod[0]][pod[1]]]
+                workload = cluster.workloads[pod[0]]
+                machine = cluster.names[state.where[pod[0]][pod[1]]]
                 starts = self._control.pods_known(machine, max(now, self._detached.pop(pod, now)))
                 self._bindings[pod].append(_Binding(machine, starts + self._startup(workload)))
         self._pending = tried.keys() & state.homes.keys()
@@ -200,7 +206,8 @@ class Pods:
 
     def intervals(self, workload: Workload) -> list[Interval]:
         """Return a workload's states, without regard to its dependencies."""
-        w, homes = self._cluster.workload_index[workload.name], self._initial.nodes[workload.name]
+        w = self._cluster.workload_index[workload.name]
+        homes = self._initial.nodes[workload.name]
         failed = workload.name in self._faults.broken
         complete = all(homes) and len(homes) >= workload.min_ready
         if complete and not failed and w not in self._moved and self._disturbed.isdisjoint(homes):
@@ -211,7 +218,8 @@ class Pods:
                 for start, end, cause in self._ready_periods(workload, binding):
                     started = f"a pod is ready on {binding.machine}" if start else ""
                     changes += [(start, 1, replica, started), (end, -1, replica, cause)]
-        lane, needed = Lane(workload.name), required_pods(workload, len(homes))
+        lane = Lane(workload.name)
+        needed = required_pods(workload, len(homes))
         ready: Counter[int] = Counter()
         for now, group in groupby(sorted(changes), key=lambda change: change[0]):
             first = ""
@@ -233,14 +241,16 @@ class Pods:
             since = max(since, end)
 
     def _outages(self, workload: Workload, machine: str) -> Iterator[Window]:
-        faults, name = self._faults, workload.name
+        faults = self._faults
+        name = workload.name
         crashes = [(s, e, cause) for s, e, broken, cause in faults.broken_of(name).spans(FOREVER) if broken]
         for start, end, cause in (*crashes, *faults.ended_of(name, machine)):
             attempt = faults.with_kubelet(machine, next_attempt(start, end, self._parameters))
             yield start, attempt + self._startup(workload), cause
         if machine not in self._disturbed:
             return
-        power, stays = faults.power_of(machine), obstacle(workload)
+        power = faults.power_of(machine)
+        stays = obstacle(workload)
         for start, end, state, cause in power.spans(FOREVER):
             if state is not State.UP:
                 if power.at(end) is State.UP:

@@ -27,7 +27,8 @@ def next_attempt(crashed: float, mended: float, parameters: Parameters) -> float
     """
     if mended == FOREVER:
         return FOREVER
-    wait, most = parameters.value("pod.backoff"), parameters.value("pod.backoff-most")
+    wait = parameters.value("pod.backoff")
+    most = parameters.value("pod.backoff-most")
     attempt = crashed
     while attempt < mended:
         attempt += wait
@@ -56,7 +57,8 @@ def api_server_away(
 
     The kubelet ends one that hangs for longer than its liveness probe allows, and starts it anew.
     """
-    ended, held = faults.ended_of(service, machine), faults.held_of(service, machine)
+    ended = faults.ended_of(service, machine)
+    held = faults.held_of(service, machine)
     if not ended and held.constant and not held.values[0]:
         return held
     rng = streams.of(f"{machine}/apiserver-process")

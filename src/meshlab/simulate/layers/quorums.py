@@ -103,7 +103,8 @@ def run_group(
         leaving=faults.clean_stops,
         stalled=stalled,
     )
-    world, value = with_dead_voters(world, group.name, faults), parameters.value
+    world = with_dead_voters(world, group.name, faults)
+    value = parameters.value
     engine: EtcdGroup | HashicorpGroup
     if group.engine == "etcd":
         engine = EtcdGroup(
@@ -206,9 +207,11 @@ def _intervals(group: Group, horizon: float, sealed: Sealed) -> list[Interval]:
             else:
                 why = why or "all voters follow the leader again"
             if group.full.at(now):
-                state, why = State.DOWN, f"reads succeed, writes are rejected: {group.full.cause_at(now)}"
+                state = State.DOWN
+                why = f"reads succeed, writes are rejected: {group.full.cause_at(now)}"
             elif reign.leader in group.mute and (mute := group.mute[reign.leader]).at(now):
-                state, why = State.DOWN, f"the leader {reign.leader} serves no requests: {mute.cause_at(now)}"
+                state = State.DOWN
+                why = f"the leader {reign.leader} serves no requests: {mute.cause_at(now)}"
             elif lane is not None and lane.state is State.DOWN:
                 why = "writes are accepted again" + f"; {why}" * bool(missing)
             if lane is None and not missing:
@@ -218,9 +221,11 @@ def _intervals(group: Group, horizon: float, sealed: Sealed) -> list[Interval]:
                 lost = (now, _why_lost(group, was, now))
             waiting = group.waiting_at(now)
             if waiting is not None:
-                state, why = State.DOWN, _why_nothing_is_written(world, waiting.leader, now)
+                state = State.DOWN
+                why = _why_nothing_is_written(world, waiting.leader, now)
             elif world.has_quorum(now):
-                state, why = State.NO_LEADER, lost[1]
+                state = State.NO_LEADER
+                why = lost[1]
                 if lane is not None and lane.state in (State.NO_QUORUM, State.SEALED):
                     lost = (now, "quorum is restored")
                     why = lost[1]
@@ -241,7 +246,8 @@ def _intervals(group: Group, horizon: float, sealed: Sealed) -> list[Interval]:
 def _why_lost(group: Group, was: Reign | None, now: float) -> str:
     if was is None:
         return "no leader at the start"
-    running, frozen = group.world.running[was.leader], group.world.frozen[was.leader]
+    running = group.world.running[was.leader]
+    frozen = group.world.frozen[was.leader]
     if not running.at(now):
         return f"the leader {was.leader} is lost: {running.cause_at(now)}"
     if frozen.at(now):

@@ -189,15 +189,14 @@ def _unsealed(
             continue
         if by_kms:
             draw = parameters.distribution("vault.unseal-by-kms").sample(streams.of(f"{member}/kms"))
-            at, why = begins + float(draw), f"the KMS unsealed the pod on {member}"
+            at = begins + float(draw)
+            why = f"the KMS unsealed the pod on {member}"
         else:
             if begins > visit:
                 wait = parameters.distribution("vault.unseal-by-people").sample(streams.of("vault/people"))
                 visit = begins + float(wait)
-            at, why = (
-                visit,
-                f"operators unsealed the pod on {member} {duration(visit - begins)} after it started",
-            )
+            at = visit
+            why = f"operators unsealed the pod on {member} {duration(visit - begins)} after it started"
         when[begins, member] = (at, why)
         if at < horizon:
             found.events.append(Event(at, "vault", why, "unseal"))

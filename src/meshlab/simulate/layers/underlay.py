@@ -57,7 +57,8 @@ class Underlay:
 
     def path(self, a: str, b: str) -> Track[bool]:
         """Gives whether packets from machine a would reach machine b, over time (both powered)."""
-        x, y = self.class_of[a], self.class_of[b]
+        x = self.class_of[a]
+        y = self.class_of[b]
         return self.class_path(x, y)
 
     def class_path(self, x: int, y: int) -> Track[bool]:
@@ -74,7 +75,9 @@ class Underlay:
 
     def quality(self, a: str, b: str, time: float) -> tuple[int, float, float]:
         """Gives (link index, added latency, loss) of the way from a to b at an instant."""
-        e, x, y = self.epoch(time), self.class_of[a], self.class_of[b]
+        e = self.epoch(time)
+        x = self.class_of[a]
+        y = self.class_of[b]
         return int(self.link[x, y]), float(self.latency[e, x, y]), float(self.loss[e, x, y])
 
 
@@ -89,7 +92,8 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
     sites = {machine.name: machine.site for machine in topology.machines}
     for x in range(n):
         for y in range(n):
-            a, b = members[x][0], members[y][0]
+            a = members[x][0]
+            b = members[y][0]
             if x == y and len(members[x]) == 1:
                 continue
             between = topology.link_between(a, b if b != a else members[y][1])

@@ -62,7 +62,8 @@ def _halted(workload: Workload, intervals: list[Interval], faults: Faults, horiz
     cuts = sorted({0.0, *(i.start for i in intervals), *(t for t in halted.times if t < horizon)})
     for now in cuts:
         own = next(i for i in intervals if i.start <= now < i.end)
-        state, why = own.state, own.cause
+        state = own.state
+        why = own.cause
         if state is State.UP and halted.at(now):
             state = State.DEGRADED
             why = f"{halted.cause_at(now)}; the pod is healthy but receives no new blocks"

@@ -101,7 +101,8 @@ def _obey(member: MemberState, message: Message) -> None:
 
 def _append(member: MemberState, message: Message) -> None:
     """Appends if the entry before matches; otherwise says up to where the logs may match."""
-    log, leader = member.log, message.sender
+    log = member.log
+    leader = message.sender
     if message.index < log.committed:
         member.send(Message(Kind.APP_RESP, to=leader, index=log.committed))
         return
@@ -133,7 +134,8 @@ def _take_snapshot(member: MemberState, message: Message) -> None:
 
 def _restore(member: MemberState, snapshot: Snapshot) -> bool:
     """Puts a snapshot in place of the log, unless it is old or only tells what the log already has."""
-    log, members = member.log, snapshot.members
+    log = member.log
+    members = snapshot.members
     if snapshot.index <= log.committed:
         return False
     if member.id not in (*members.voters, *members.learners, *members.outgoing):

@@ -236,7 +236,8 @@ def _append_answered(leader: MemberState, message: Message, progress: Progress) 
     if message.reject:
         _append_refused(leader, message, progress)
         return
-    index, log = message.index, leader.log
+    index = message.index
+    log = leader.log
     probed = progress.match == index and progress.flow is Flow.PROBE
     if not progress.acknowledged(index) and not probed:
         return
@@ -326,7 +327,8 @@ def _unreachable(leader: MemberState, message: Message, progress: Progress) -> N
 
 def _transfer(leader: MemberState, message: Message, progress: Progress) -> None:
     """Hands over: at once to a follower that has everything, otherwise as soon as it has."""
-    heir, head = message.sender, f"{leader.id:x} [term {leader.term}]"
+    heir = message.sender
+    head = f"{leader.id:x} [term {leader.term}]"
     if progress.learner:
         leader.say(f"{leader.id:x} is learner. Ignored transferring leadership", "DEBUG")
         return

@@ -106,7 +106,8 @@ class Member(MemberState):
 
     def _lesser_term(self, message: Message) -> bool:
         """Answers a message of an older term where silence would leave somebody stuck; it never counts."""
-        kind, settings = message.kind, self.settings
+        kind = message.kind
+        settings = self.settings
         answers = settings.check_quorum or settings.prevote or settings.answers_stale
         if answers and kind in (Kind.HEARTBEAT, Kind.APP):
             self.send(Message(Kind.APP_RESP, to=message.sender))
@@ -131,7 +132,8 @@ class Member(MemberState):
 
     def _answer_vote(self, message: Message) -> None:
         """Grants or refuses a (pre-)vote. Learners grant too: they may have been promoted without knowing it."""
-        kind, asker = message.kind, message.sender
+        kind = message.kind
+        asker = message.sender
         free = (
             self.vote == asker
             or (self.vote == NOBODY and self.lead == NOBODY)

@@ -127,8 +127,10 @@ class _Draft:
     def __init__(self, changer: Changer) -> None:
         old = changer.configuration
         self.changer = changer
-        self.incoming, self.outgoing = set(old.voters.incoming), set(old.voters.outgoing)
-        self.learners, self.learners_next = set(old.learners), set(old.learners_next)
+        self.incoming = set(old.voters.incoming)
+        self.outgoing = set(old.voters.outgoing)
+        self.learners = set(old.learners)
+        self.learners_next = set(old.learners_next)
         self.auto_leave = old.auto_leave
         self.followers = {member: progress.copy() for member, progress in changer.followers.items()}
 

@@ -52,6 +52,7 @@ class PendingReads:
         count = confirmed - self._confirmed
         if count <= 0:
             return []
-        released, self._waiting = self._waiting[:count], self._waiting[count:]
+        released = self._waiting[:count]
+        self._waiting = self._waiting[count:]
         self._confirmed = confirmed
         return released

@@ -75,7 +75,9 @@ class Node:
 
     @property
     def has_ready(self) -> bool:
-        member, hard, soft = self.member, self._hard, self._soft
+        member = self.member
+        hard = self._hard
+        soft = self._soft
         if member.outbox or member.outbox_after_write or member.read_states:
             return True
         log = member.log
@@ -93,10 +95,12 @@ class Node:
 
     def ready(self) -> Ready:
         """Gives the next batch, which has then to be carried out."""
-        member, log = self.member, self.member.log
+        member = self.member
+        log = self.member.log
         entries = log.unstable.next_entries()
         committed = log.next_committed(not self._asynchronous)
-        soft, hard = self._soft_now(), member.hard_state
+        soft = self._soft_now()
+        hard = member.hard_state
         snapshot = log.unstable.next_snapshot()
         must_sync = bool(entries) or hard[:2] != self._hard[:2]
         news = hard if hard not in (self._hard, HardState()) else None

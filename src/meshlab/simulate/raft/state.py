@@ -107,7 +107,9 @@ class MemberState:
         if hard != HardState():
             if not self.log.committed <= hard.commit <= self.log.last_index:
                 raise ValueError(f"stored commit index {hard.commit} is not within the stored log")
-            self.term, self.vote, self.log.committed = hard.term, hard.vote, hard.commit
+            self.term = hard.term
+            self.vote = hard.vote
+            self.log.committed = hard.commit
         if applied:
             self.log.applied_to(applied, 0)
         self.become_follower(self.term, NOBODY)
@@ -164,7 +166,8 @@ class MemberState:
 
     def _reset(self, term: int) -> None:
         if self.term != term:
-            self.term, self.vote = term, NOBODY
+            self.term = term
+            self.vote = NOBODY
         self.lead = NOBODY
         self.election_elapsed = self.heartbeat_elapsed = 0
         self.timeout = self.draw()
@@ -266,10 +269,12 @@ class MemberState:
         """Asks everyone for a vote; its own is counted once it is on disk."""
         if why is Campaign.PRE_ELECTION:
             self.become_pre_candidate()
-            kind, term = Kind.PRE_VOTE, self.term + 1
+            kind = Kind.PRE_VOTE
+            term = self.term + 1
         else:
             self.become_candidate()
-            kind, term = Kind.VOTE, self.term
+            kind = Kind.VOTE
+            term = self.term
         last_term, last = self.log.last()
         for voter in sorted(self.configuration.voters.everyone):
             if voter == self.id:
@@ -316,7 +321,9 @@ class MemberState:
 
     def restore_members(self, members: Membership) -> None:
         """Takes the configuration of a snapshot, in place of its own."""
-        self.configuration, self.followers, self.votes = Configuration(), {}, {}
+        self.configuration = Configuration()
+        self.followers = {}
+        self.votes = {}
         self.switch(*restore(self.changer(), members))
 
     def changer(self) -> Changer:
@@ -331,7 +338,8 @@ class MemberState:
         )
 
     def switch(self, configuration: Configuration, followers: Followers) -> Membership:
-        self.configuration, self.followers = configuration, followers
+        self.configuration = configuration
+        self.followers = followers
         if self.tell:
             self.say(f"{self.id:x} switched to configuration {configuration}")
         state = configuration.state()

@@ -128,7 +128,9 @@ class CommitPath:
         self._deliver(now)
         if leader.known == leader.written:
             return
-        size, batch, leader.busy = leader.known - leader.written, leader.known, True
+        size = leader.known - leader.written
+        batch = leader.known
+        leader.busy = True
 
         def begun(time: float) -> None:
             for i in range(1, len(self.logs)):
@@ -136,7 +138,9 @@ class CommitPath:
             self._at(time + self.costs.fsync(), written)
 
         def written(time: float) -> None:
-            leader.busy, leader.written, self.match[0] = False, batch, batch
+            leader.busy = False
+            leader.written = batch
+            self.match[0] = batch
             self._leader_batch(time)
 
         self._use.log(now, size, len(self.logs) - 1, 0, begun)
@@ -156,10 +160,13 @@ class CommitPath:
         log = self.logs[i]
         if log.busy or log.known == log.written:
             return
-        size, batch, log.busy = log.known - log.written, log.known, True
+        size = log.known - log.written
+        batch = log.known
+        log.busy = True
 
         def written(time: float) -> None:
-            log.busy, log.written = False, batch
+            log.busy = False
+            log.written = batch
             self._use.state(time, size)
             self._send(time, (i, 0), answered)
             self._follower_batch(i, time)

@@ -149,7 +149,8 @@ def failovers(
     def fresh(room: int) -> Group:
         return _group(arrays, plan, room=room)
 
-    times, counts = np.empty((n, 2)), np.empty((n, 8), np.int64)
+    times = np.empty((n, 2))
+    counts = np.empty((n, 8), np.int64)
     for start, block_times, block_counts in _blocks(fresh, settings, n, seed, workers):
         times[start : start + len(block_times)] = block_times
         counts[start : start + len(block_times)] = block_counts
@@ -212,7 +213,8 @@ def _arrays(
 
     n = group.members
     tables = [_table(group.delay), _table(group.fsync)]
-    delay_of, fsync_of = np.zeros((n, n), np.int64), np.ones(n, np.int64)
+    delay_of = np.zeros((n, n), np.int64)
+    fsync_of = np.ones(n, np.int64)
     for pair, spread in group.delays.items():
         delay_of[pair] = len(tables)
         tables.append(_table(spread))
@@ -338,8 +340,10 @@ def _play(
 
     from meshlab.simulate.kernels.raft import replicates
 
-    times, counts = np.empty((len(keys), 2)), np.empty((len(keys), 8), np.int64)
-    done, room = 0, 1
+    times = np.empty((len(keys), 2))
+    counts = np.empty((len(keys), 8), np.int64)
+    done = 0
+    room = 1
     while done < len(keys):
         stuck = replicates(fresh(room), settings, keys[done:], times[done:], counts[done:])
         if not stuck:

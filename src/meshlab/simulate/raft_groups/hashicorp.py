@@ -91,7 +91,9 @@ class HashicorpGroup:
         commit_interval: Distribution | None = None,
     ) -> None:
         self.world = world
-        self.heartbeat, self.election, self.lease = heartbeat, election, lease
+        self.heartbeat = heartbeat
+        self.election = election
+        self.lease = lease
         self.rng = rng
         self.prevote = prevote
         self.startup = startup
@@ -154,19 +156,25 @@ class HashicorpGroup:
             member.log = (member.term, now)
             if now in self.world.leaving.get(member.name, ()):
                 self._hand_over(member, now)
-        member.role, member.lead, member.heard, member.asleep = "follower", "", False, False
+        member.role = "follower"
+        member.lead = ""
+        member.heard = False
+        member.asleep = False
 
     def _hand_over(self, member: Member, now: float) -> None:
         """An active node that stops cleanly transfers the leadership when it gives up its lock."""
         heirs = [m for m in self.members.values() if m.heard and m.lead == member.name and m.alive]
         heirs = [m for m in heirs if self.world.voting[m.name].at(now)]
         if heirs:
-            heir, term = heirs[0], member.term
+            heir = heirs[0]
+            term = member.term
             self._say(now, member, "transfer", f"{member.name} transfers leadership to {heir.name}")
 
             def stand(time: float) -> None:
                 if heir.alive and heir.term == term and self.world.acts(heir.name, time):
-                    heir.role, heir.lead, heir.heard = "candidate", "", False
+                    heir.role = "candidate"
+                    heir.lead = ""
+                    heir.heard = False
                     self._elect(heir, time, force=True)
 
             self.agenda.add(now + self.world.delay(member.name, heir.name, now), stand)
@@ -226,7 +234,8 @@ class HashicorpGroup:
     def _set_timer(self, member: Member, now: float, *, running: bool = False) -> None:
         """Starts the follower's timer, or, for one that has long been running, draws what is left of it."""
         member.timer += 1
-        timer, base = member.timer, self._scaled(member, self.heartbeat)
+        timer = member.timer
+        base = self._scaled(member, self.heartbeat)
         if running and member.due > now:  # the long timer of its start still runs
             due = member.due
         elif running:  # stationary renewal process of U(T, 2T): a length-biased life, cut at a uniform place
@@ -264,7 +273,8 @@ class HashicorpGroup:
             return
         if not self.world.acts(member.name, now):
             return
-        member.role, member.lead = "candidate", ""
+        member.role = "candidate"
+        member.lead = ""
         member.round += 1
         if not self._has_a_chance(member, now):
             member.asleep = True
@@ -315,7 +325,9 @@ class HashicorpGroup:
     def _ask(self, asker: Member, voter: Member, sent: float, *, pre: bool, force: bool = False) -> None:
         if not self.world.arrives(asker.name, voter.name, sent):
             return
-        term, log, round_ = asker.term + (1 if pre else 0), asker.log, asker.round
+        term = asker.term + (1 if pre else 0)
+        log = asker.log
+        round_ = asker.round
 
         def receive(now: float) -> None:
             if not voter.alive or not self.world.acts(voter.name, now):
@@ -351,7 +363,8 @@ class HashicorpGroup:
             self._follow(voter, term, now)
         if voter.vote not in ("", asker.name):
             return False, now
-        voter.vote, voter.contact = asker.name, now
+        voter.vote = asker.name
+        voter.contact = now
         return True, now + self.world.fsync(voter.name)
 
     def _count(
@@ -381,11 +394,14 @@ class HashicorpGroup:
         if term > member.term:
             member.vote = ""
         changed = member.role != "follower" or not member.alive
-        member.term, member.role, member.lead = term, "follower", lead
+        member.term = term
+        member.role = "follower"
+        member.lead = lead
         member.asleep = False
         member.round += 1
         if lead:
-            member.heard, member.fresh = True, False
+            member.heard = True
+            member.fresh = False
             member.timer += 1
         elif changed or member.heard:
             member.heard = False

@@ -122,7 +122,8 @@ def _first(*cases: tuple[Track[Any], object, State]) -> tuple[list[float], Calla
 
 
 def _members(layers: Layers) -> _Told:
-    faults, etcd = layers.faults, layers.etcd
+    faults = layers.faults
+    etcd = layers.etcd
     if etcd is not None:
         times = etcd.times()
         for name in etcd.spec.voters:
@@ -153,7 +154,8 @@ def _etcd_at(etcd: Group, faults: Faults, name: str, time: float) -> State:
 
 
 def _machines(layers: Layers) -> _Told:
-    faults, control = layers.faults, layers.control
+    faults = layers.faults
+    control = layers.control
     for name in (machine.name for machine in layers.topology.machines):
         yield Part.of("kubelet", name), *_first((faults.kubelet_away(name), True, State.DOWN))
         if name in control.no_node:

@@ -80,7 +80,8 @@ def simulate(
             "simulate", f"replicates ({replicates}) and worker processes ({workers}) must be >= 1"
         )
     check_scenario(scenario, topology)
-    scope, assumptions = scope_of(topology), failover_assumptions(topology)
+    scope = scope_of(topology)
+    assumptions = failover_assumptions(topology)
     if fail_not_ready:
         scenario = with_not_ready_nodes(scenario, topology)
         assumptions = (*scope.not_ready_notes(), *assumptions)

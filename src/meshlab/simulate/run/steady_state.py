@@ -142,7 +142,8 @@ def workload_states(
     [('solana', 'local-volume')]
     """
     given = _Failures(topology, down, [], stopped)
-    available, workloads = services_available(given), _workloads(topology)
+    available = services_available(given)
+    workloads = _workloads(topology)
     lapsed = {
         w.name
         for w in workloads
@@ -153,7 +154,8 @@ def workload_states(
     }
     found = []
     for workload in workloads:
-        name, ready = workload.name, given.ready(workload)
+        name = workload.name
+        ready = given.ready(workload)
         needs = [need for _, need in dependencies(topology, workload)]
         found.append(
             WorkloadState(

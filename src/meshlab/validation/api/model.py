@@ -32,7 +32,8 @@ if TYPE_CHECKING:
 
 LEADER = "master-1"
 AT = 30.0
-ETCD, API = "etcd", "kubernetes-api"
+ETCD = "etcd"
+API = "kubernetes-api"
 
 
 class ApiModel:
@@ -73,7 +74,9 @@ class ApiModel:
         rng = streams.of("validation")
         at = AT + float(rng.random())  # any phase of the ticks
         scenario = Scenario("x", at + 90.0, (Fault.fail(LEADER, at=at),), {ETCD: LEADER})
-        topology, parameters, horizon = self.topology, self.parameters, scenario.horizon
+        topology = self.topology
+        parameters = self.parameters
+        horizon = scenario.horizon
         underlay = build_underlay(topology, scenario)
         faults = apply_faults(topology, scenario, parameters, streams)
         overlay = build_overlay(topology, parameters, underlay, faults, streams)

@@ -41,7 +41,9 @@ async def real(setting: Setting, folder: Path) -> tuple[Machine, Latencies]:
     """Measures the inputs and the group's puts in turn; no fault. The one that is not measured is idle meanwhile."""
     alone = EtcdProcesses(probes.one_member(setting), folder / "alone")
     group = EtcdProcesses(setting, folder / "group")
-    inputs, used, found = Machine([], [], []), [], Latencies([])
+    inputs = Machine([], [], [])
+    used = []
+    found = Latencies([])
     try:
         await alone.start()
         await group.start()
@@ -70,7 +72,8 @@ async def _measure(alone: EtcdProcesses, inputs: Machine, setting: Setting, fold
 
 ALONE_WAITS_FOR_DISK = (3, 5, 5)
 """Before, a group of one member answered a put without waiting for its own write (etcd#14370)."""
-MATCHED_PUTS, MATCHING_STEPS = 2000, 7
+MATCHED_PUTS = 2000
+MATCHING_STEPS = 7
 
 
 def simulated(setting: Setting, machine: Machine, count: int, etcd: str) -> Latencies:
@@ -87,8 +90,10 @@ def _matched(setting: Setting, machine: Machine, etcd: tuple[int, ...]) -> float
     The processors are not always busy when there is work: that is in the real group's rate, not in what its work takes.
     """
     assert machine.use is not None
-    alone, clients = replace(setting, members=1), setting.clients
-    low, high = 0.25, 2.0
+    alone = replace(setting, members=1)
+    clients = setting.clients
+    low = 0.25
+    high = 2.0
     for _ in range(MATCHING_STEPS):
         pace = math.sqrt(low * high)
         found = put_latencies(1, clients, _costs(alone, machine, etcd, pace), MATCHED_PUTS)
@@ -110,7 +115,8 @@ def _costs(setting: Setting, machine: Machine, etcd: tuple[int, ...], pace: floa
     import numpy as np
 
     rng = np.random.default_rng(setting.seed)
-    fsync, put = sorted(machine.fsync), sorted(machine.put)
+    fsync = sorted(machine.fsync)
+    put = sorted(machine.put)
     waits = etcd >= ALONE_WAITS_FOR_DISK
     rest = [max(0.0, p - f) for p, f in zip(put, fsync, strict=True)] if waits else put
 

@@ -21,11 +21,19 @@ import sys
 
 SYSTEM_CALLS = {"x86_64": (0xC000003E, 317, 74, 75), "aarch64": (0xC00000B7, 277, 82, 83)}
 """Of each machine: the kernel's name for it (AUDIT_ARCH), and the numbers of seccomp, fsync and fdatasync."""
-_ALLOW, _NOTIFY = 0x7FFF0000, 0x7FC00000
-_RECEIVE, _SEND = 0xC0502100, 0xC0182101
-_DIE_WITH_PARENT, _NO_NEW_PRIVILEGES, _SET_FILTER, _NEW_LISTENER = 1, 38, 1, 1 << 3
+_ALLOW = 0x7FFF0000
+_NOTIFY = 0x7FC00000
+_RECEIVE = 0xC0502100
+_SEND = 0xC0182101
+_DIE_WITH_PARENT = 1
+_NO_NEW_PRIVILEGES = 38
+_SET_FILTER = 1
+_NEW_LISTENER = 1 << 3
 _CONTINUE = 1
-_NOTICE_BYTES, _LOAD, _EQUAL, _RETURN = 80, 0x20, 0x15, 0x06
+_NOTICE_BYTES = 80
+_LOAD = 0x20
+_EQUAL = 0x15
+_RETURN = 0x06
 
 
 def possible() -> bool:

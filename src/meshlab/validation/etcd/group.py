@@ -22,7 +22,8 @@ from meshlab.validation.etcd.calls import EtcdCaller, Standing
 from meshlab.validation.experiment import Setting
 
 NETWORK = "10.154"
-CLIENT_PORT, PEER_PORT = 2379, 2380
+CLIENT_PORT = 2379
+PEER_PORT = 2380
 
 
 _given: set[int] = set()

@@ -167,7 +167,8 @@ async def puts(
     group: EtcdProcesses, member: int, clients: int, count: int, folder: Path
 ) -> list[writers.Put]:
     """Has closed-loop writers put to one member; gives those that were done once all programs were warm."""
-    each, warm = -(-count // clients), -(-max(count // 10, _warm_puts(group.setting, clients)) // clients)
+    each = -(-count // clients)
+    warm = -(-max(count // 10, _warm_puts(group.setting, clients)) // clients)
     path = folder / WRITTEN
     targets = [group.client_address(member)] * clients
     orders = writers.Orders(targets, str(path), 30.0, 0.0, warm + each)

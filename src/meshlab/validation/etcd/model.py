@@ -90,7 +90,9 @@ class EtcdModel:
 
     def _world(self, rng: np.random.Generator) -> World:
         names = self.names
-        setting, fsync, ask = self.setting, self.machine.fsync, self.machine.ask
+        setting = self.setting
+        fsync = self.machine.fsync
+        ask = self.machine.ask
 
         def delay(a: str, b: str, time: float) -> float:
             jitter = setting.jitter * (2 * float(rng.random()) - 1) if setting.jitter else 0.0
@@ -158,7 +160,8 @@ class EtcdModel:
         self, member: str, log: list[Election], won: Election | None, at: float, rng: np.random.Generator
     ) -> float:
         """From the fault to the first success of a put begun after it, for the writer at one survivor."""
-        timeout, hop = self.setting.client_timeout, self.setting.link_delay
+        timeout = self.setting.client_timeout
+        hop = self.setting.link_delay
         latency = float(rng.choice(self.machine.put)) + 2 * hop + (2 * hop if member != LEADER else 0.0)
         if self.setting.fault == "kill-follower" or won is None:
             return (

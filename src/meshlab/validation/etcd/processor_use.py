@@ -46,10 +46,12 @@ def typical(found: list[ProcessorUse]) -> ProcessorUse:
 
 async def measured(alone: EtcdProcesses, setting: Setting, folder: Path) -> ProcessorUse:
     """Measures a group of one member that is running."""
-    before, kernel = _ran(alone), _softirq()
+    before = _ran(alone)
+    kernel = _softirq()
     several = setting.clients > 1
     done = await probes.puts(alone, 0, setting.clients, MANY_CALLS if several else CALLS, folder)
-    member, kernel = _ran(alone) - before, _softirq() - kernel
+    member = _ran(alone) - before
+    kernel = _softirq() - kernel
     client, puts = writers.processor_time(folder / probes.WRITTEN)
     return ProcessorUse(
         put=member.seconds / puts,
@@ -122,7 +124,8 @@ def _ran(alone: EtcdProcesses) -> _Ran:
         import psutil
 
         process = psutil.Process(pid)
-        times, switches = process.cpu_times(), process.num_ctx_switches()
+        times = process.cpu_times()
+        switches = process.num_ctx_switches()
         return _Ran(times.user + times.system, switches.voluntary + switches.involuntary)
     total = _Ran(0.0, 0)
     for thread in threads.iterdir():

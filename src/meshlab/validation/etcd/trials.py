@@ -204,7 +204,8 @@ async def _outages(
     under_way: dict[int, bool] = {}
     while time.monotonic() < end and len(first) < len(survivors):
         await asyncio.sleep(0.1)
-        first, under_way = {}, dict.fromkeys(survivors, False)
+        first = {}
+        under_way = dict.fromkeys(survivors, False)
         for put in writers.read(folder / "puts", on_file):
             if put.writer in survivors and put.start < at < put.end:
                 under_way[put.writer] = True

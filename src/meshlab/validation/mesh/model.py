@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 
     from meshlab.simulate.tracks import Track
 
-A, B = "worker-1", "worker-2"
+A = "worker-1"
+B = "worker-2"
 AT = 1000.0
 """Long after the start: the age of the keys is whatever it is."""
 
@@ -97,7 +98,8 @@ class _Seen:
 
         The peer of one that restarts has keys, for which nobody listens: its packets do not wait, they are lost.
         """
-        hop, poll = self.setting.link_delay, self.setting.poll
+        hop = self.setting.link_delay
+        poll = self.setting.poll
         if self.setting.fault == "restart":
             return float(rng.random()) * poll + 4 * hop
         if shaken:

@@ -79,12 +79,14 @@ class Happening:
 async def trials(setting: Setting, folder: Path, *, progress: bool = True) -> AsyncIterator[MeshTrial]:
     """Gives the trials of all pairs, ``PAIRS`` at a time, and ends the program however the loop is left."""
     rng = random.Random(setting.seed)
-    left, batch = setting.repeats, 0
+    left = setting.repeats
+    batch = 0
     while left > 0:
         plans = planned(setting, min(left, PAIRS), rng)
         for trial in await _batch(setting, plans, folder / f"batch-{batch}", rng, progress):
             yield trial
-        left, batch = left - len(plans), batch + 1
+        left = left - len(plans)
+        batch = batch + 1
 
 
 def planned(setting: Setting, pairs: int, rng: random.Random) -> list[Plan]:

@@ -23,8 +23,10 @@ from meshlab.validation.experiment import Setting
 if TYPE_CHECKING:
     import aiohttp
 
-API, CLUSTER = 8200, 8201
-ACTIVE, STANDBY = 200, 429
+API = 8200
+CLUSTER = 8201
+ACTIVE = 200
+STANDBY = 429
 _LED = re.compile(r"^(\S+) .*entering leader state")
 
 _CONFIG = """
@@ -96,7 +98,8 @@ class VaultProcesses:
             await self._until(self._all_vote, 90, "the other Vault pods were not promoted to voters")
 
     async def start_member(self, i: int) -> None:
-        host, name = self.hosts[i], self.names[i]
+        host = self.hosts[i]
+        name = self.names[i]
         data = self.folder / name
         data.mkdir(exist_ok=True)
         joins = "\n".join(

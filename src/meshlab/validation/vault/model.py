@@ -73,7 +73,9 @@ class VaultModel:
         return VaultTrial(won.time - at, won.time - at + mount + polled)
 
     def _world(self, rng: np.random.Generator) -> World:
-        names, fsync, ask = self.names, self.machine.fsync, self.machine.ask
+        names = self.names
+        fsync = self.machine.fsync
+        ask = self.machine.ask
         return World(
             members=names,
             running={m: Track(True) for m in names},

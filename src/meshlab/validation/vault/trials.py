@@ -86,7 +86,8 @@ async def _trial(group: VaultProcesses, setting: Setting, rng: random.Random) ->
     if setting.fault == "full-restart":
         group.strike(everyone)
         await asyncio.gather(*(group.table.kill(name) for name in group.names))
-        at, wall = time.monotonic(), time.time()
+        at = time.monotonic()
+        wall = time.time()
         await asyncio.gather(*(group.start_member(i) for i in everyone))
         return await _seen(group, list(everyone), at, wall)
     if setting.fault == "seal-after-restart":

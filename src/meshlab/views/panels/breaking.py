@@ -56,12 +56,16 @@ class BreakPanel(Panel):
                 f"{target.name} is a real cluster; faults can only be injected into the emulator"
             )
         super().__init__()
-        self.topology, self.target, self.victim = topology, target, victim
+        self.topology = topology
+        self.target = target
+        self.victim = victim
         self.blows: tuple[Blow, ...] = blows(topology, victim)
         self.blow = self.blows[0]
-        self.seconds, self.calm = seconds, calm
+        self.seconds = seconds
+        self.calm = calm
         self._first = Path(folder)
-        self._now, self._dealt = 0.0, False
+        self._now = 0.0
+        self._dealt = False
         self._silent = self._said = self._error = ""
         self._worker: threading.Thread | None = None
 
@@ -82,7 +86,8 @@ class BreakPanel(Panel):
 
     def _folders(self) -> list[Path]:
         """The folders that incidents were begun in, oldest first."""
-        found, path = [], self._first
+        found = []
+        path = self._first
         while path.exists():
             found.append(path)
             path = self._first.with_name(f"{self._first.name}-{len(found) + 1}")
@@ -98,7 +103,8 @@ class BreakPanel(Panel):
         if self.watching:
             return
         self._error = self._said = ""
-        self._now, self._dealt = 0.0, False
+        self._now = 0.0
+        self._dealt = False
         work = threading.Thread(
             target=self._watch, args=(self._next(), self.blow), name="meshlab-break-panel", daemon=True
         )
@@ -114,7 +120,8 @@ class BreakPanel(Panel):
             if self.watching:
                 raise MeshlabError("a recording is already in progress: wait for it to finish")
             self._error = self._said = ""
-            self._now, self._dealt = 0.0, False
+            self._now = 0.0
+            self._dealt = False
             self._worker, folder = threading.current_thread(), self._next()
         try:
             self._watch(folder, self.blow, progress)
@@ -166,7 +173,8 @@ class BreakPanel(Panel):
         from meshlab.incident.watch import watch
 
         def progress(now: float, end: float, silent: str) -> None:
-            self._now, self._silent = now, silent
+            self._now = now
+            self._silent = silent
             if now >= self.calm and not self._dealt:
                 self._dealt = True
                 self._fault(dict(blow.body))

@@ -465,7 +465,8 @@ class BringUpPanel(Panel):
         if self._state == "needs-you" and self.plan.purpose == "bring-up":
             self._typed.disabled = False  # for a phrase that names a disk to wipe
         elif self.run is not None or not self.plan.changes:
-            self._typed.value, self._typed.disabled = "", True
+            self._typed.value = ""
+            self._typed.disabled = True
         self._enable_buttons()
         self._show_status()
         self._pulse.advice = self.advice()

@@ -22,7 +22,8 @@ class EpisodePanel(Panel):
 
     def __init__(self, summary: Summary, on_select: Callable[[Summary], None]) -> None:
         super().__init__()
-        self._summary, self._on_select = summary, on_select
+        self._summary = summary
+        self._on_select = on_select
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""

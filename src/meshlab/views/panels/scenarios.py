@@ -74,7 +74,8 @@ class ScenarioPanel(Panel):
             if isinstance(scenarios, Mapping)
             else {path.stem: path for path in sorted(scenarios)}
         )
-        self._parameters, self._prepare = parameters, prepare
+        self._parameters = parameters
+        self._prepare = prepare
         self.seed = seed
         self.asked = Question(chosen or next(iter(self.scenarios)), replicates)
         self.answer = self._play(self.asked)

@@ -107,7 +107,8 @@ class ValidationPanel(Panel):
         return self._figure(self.shown, ax)
 
     def _figure(self, curves: Curves, ax: Axes | None = None) -> Figure:
-        document, quantity = self.documents[curves.question.cell], curves.question.quantity
+        document = self.documents[curves.question.cell]
+        quantity = curves.question.quantity
         setting = document["setting"]
         title = (
             f"{SYSTEMS[setting['system']]}: {TITLES[quantity]}, measured and simulated\n{cell_name(setting)}"

@@ -149,7 +149,8 @@ class WhatIfPanel(Panel):
 
         self.folder.mkdir(parents=True, exist_ok=True)
         with self._turn:
-            change, horizon = self.change, self.horizon
+            change = self.change
+            horizon = self.horizon
         found = answers(
             changed(self.topology, change),
             horizon=horizon,
@@ -177,7 +178,8 @@ class WhatIfPanel(Panel):
         import ipywidgets as widgets
 
         box = widgets.Layout
-        style, wide = {"description_width": "190px"}, box(width="460px")
+        style = {"description_width": "190px"}
+        wide = box(width="460px")
         common: dict[str, Any] = {"style": style, "layout": wide, "continuous_update": True}
         self._near = round(1000 * farthest(self.topology), 3)
         growth = widgets.FloatSlider(

@@ -50,7 +50,8 @@ def plot_curves(
 
 def _window(real: Sequence[float], simulated: Sequence[float]) -> tuple[float, float]:
     """Both samples whole, with some room; a sample that is one value has room too."""
-    low, high = min(*real, *simulated), max(*real, *simulated)
+    low = min(*real, *simulated)
+    high = max(*real, *simulated)
     room = max(0.04 * (high - low), 0.01 * high)
     return max(0.0, low - room), high + room
 

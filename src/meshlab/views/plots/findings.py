@@ -20,7 +20,9 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-MAX_FINDINGS, MAX_COMPONENTS, MAX_LABEL = 20, 10, 66
+MAX_FINDINGS = 20
+MAX_COMPONENTS = 10
+MAX_LABEL = 66
 _LEVELS = (("other log records", FAINT, 0.12), ("warnings", "#e69f00", 0.24), ("errors", "#a3200f", 0.4))
 """Label, colour and half height of the marks of each severity."""
 _TICK_SPACING = 0.11
@@ -60,11 +62,13 @@ def plot_findings(
         axes.set_axis_off()
         return figure
     moments = [seconds(one[end]) for one in shown.values() for end in ("began", "ended") if one[end]]
-    first, last = max(activity["from"], within[0]), min(activity["to"], within[1])
+    first = max(activity["from"], within[0])
+    last = min(activity["to"], within[1])
     bins = activity["grains"]
     times = [activity["from"] + (at + 0.5) * bins["width"] for at in bins["at"]]
     # Between the first finding and the last, only periods without any log record are compressed.
-    start, end = min(moments, default=first), max(moments, default=last)
+    start = min(moments, default=first)
+    end = max(moments, default=last)
     scale = Axis([*moments, *(time for time in times if start <= time <= end)], (first, last))
     for row, one in enumerate(shown.values()):
         _draw_finding(axes, row, one, scale, last)
@@ -120,7 +124,9 @@ def _draw_finding(axes: Axes, row: int, finding: Mapping[str, Any], scale: Axis,
 def _draw_activity(axes: Axes, first_row: int, bins: Mapping[str, Any], positions: list[float]) -> None:
     import numpy as np
 
-    x, part, rank = np.array(positions), np.array(bins["part"]), np.array(bins["rank"])
+    x = np.array(positions)
+    part = np.array(bins["part"])
+    rank = np.array(bins["rank"])
     for severity, (label, colour, half) in enumerate(_LEVELS):
         chosen = (rank == severity) & (part < MAX_COMPONENTS) & (x > 0) & (x < 1)
         if chosen.any():
@@ -143,7 +149,8 @@ def _draw_time_axis(axes: Axes, scale: Axis) -> str:
             if scale(time) - max(ticks, default=-1.0) >= _TICK_SPACING:
                 ticks[scale(time)] = datetime.fromtimestamp(time, UTC).strftime(pattern)
         if number:
-            left, length = scale(start) - scale.GAP, duration(start - scale.stretches[number - 1][1])
+            left = scale(start) - scale.GAP
+            length = duration(start - scale.stretches[number - 1][1])
             axes.axvspan(left, left + scale.GAP, color="#eef1f4", zorder=0, label="time compressed")
             axes.text(
                 left + 0.003, 0.99, length, rotation=90, va="top", fontsize=7.5, transform=axes.transAxes

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
 
 _LOOKS = {"rejected": ("x", "none"), "dominated": ("o", style.FAINT), "Pareto-optimal": ("o", "#4c7ba6")}
 """Marker and fill of a design, by what became of it."""
-_BEST, _TODAY = "#f0b95a", "today"
+_BEST = "#f0b95a"
+_TODAY = "today"
 
 
 def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:

@@ -28,7 +28,8 @@ def lanes_drawn(lanes: Sequence[Lane]) -> str:
         (time for lane in lanes for mark in lane.marks for time in (mark.start, mark.end)),
         (time for lane in lanes if lane.heard for time in lane.heard),
     )
-    parts, top = [], HEAD
+    parts = []
+    top = HEAD
     for lane in lanes:
         drawn, high = _lane(lane, axis, top)
         parts += drawn
@@ -46,7 +47,8 @@ def _lane(lane: Lane, axis: Axis, top: int) -> tuple[list[str], int]:
     parts = [f'<text class="name" x="0" y="{top + NAME - 5}">{_text(lane.name)}</text>']
     marks = []
     for mark in sorted(lane.marks, key=lambda mark: mark.start):
-        start, end = axis(mark.start), axis(mark.end)
+        start = axis(mark.start)
+        end = axis(mark.end)
         row = next((n for n, taken in enumerate(rows) if taken <= start), len(rows))
         if row == MOST_ROWS:
             marks.append(_tick(mark, start, first + (MOST_ROWS - 1) * ROW))
@@ -97,13 +99,15 @@ def _linked(mark: Mark, drawn: str) -> str:
 def _axis(axis: Axis, high: int) -> Iterator[str]:
     """Gives the times above the lanes, with a line down from each, and the gaps with what they leave out."""
     days = {_at(time).date() for stretch in axis.stretches for time in stretch}
-    shown, free = sum(end - start for start, end in axis.stretches), 0.0
+    shown = sum(end - start for start, end in axis.stretches)
+    free = 0.0
     step = next((step for step in STEPS if step >= 10 * LETTER * shown), STEPS[-1])
     for number, (start, end) in enumerate(axis.stretches):
         first = -(-start // step) * step
         times = [first + n * step for n in range(int((end - first) // step) + 1)] or [(start + end) / 2]
         for time in times:
-            x, at = axis(time), _at(time)
+            x = axis(time)
+            at = _at(time)
             said = f"{at:%H:%M:%S}" if step < 60 or time % 60 else f"{at:%H:%M}"
             said = f"{at:%m-%d} {said}" if len(days) > 1 else said
             wide = LETTER * (len(said) + 2)

@@ -25,7 +25,8 @@ def render_log_report(
     links: bool = True,
 ) -> tuple[str, str]:
     """Return the report as self-contained HTML, and as Markdown with links relative to the folder `at`."""
-    incident, records = Incident.load(folder), lines(folder)
+    incident = Incident.load(folder)
+    records = lines(folder)
     page = log_report(incident, known, played)
     figures: dict[str, bytes | str] = {
         "lanes": lanes_drawn(page.lanes),

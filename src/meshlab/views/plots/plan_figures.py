@@ -206,7 +206,8 @@ def plot_runouts(runouts: Sequence[Runout], seconds: float, ax: Axes | None = No
     never = len(runouts) - len(found)
     figure, ax = _canvas(ax, max(1, len(found)), left=2.0, right=2.4)
     for y, out in enumerate(found):
-        low, high = out.p10 / DAYS, min(out.p90 / DAYS, most)
+        low = out.p10 / DAYS
+        high = min(out.p90 / DAYS, most)
         ax.plot([low, high], [y, y], color=_FILL, lw=9, solid_capstyle="butt", zorder=2)
         if out.p90 / DAYS > most:
             ax.plot([most], [y], ">", color=_BAR, ms=7, zorder=2, clip_on=False)

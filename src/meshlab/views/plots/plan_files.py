@@ -93,7 +93,8 @@ def write_plans(
     for path in paths:
         check_output(path)
     report = capacity_plan(a, design=design, note=note, exploration=exploration, signed=signed)
-    todo, pictures = drawings(a), {}
+    todo = drawings(a)
+    pictures = {}
     steps = Steps(len(todo) + len(paths), progress)
     for name, drawn in todo.items():
         steps.begin(f"drawing the {name} figure")

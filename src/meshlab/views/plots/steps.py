@@ -47,10 +47,12 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
     width = max(8.0, STEP_INCHES * len(place) + WORDS_INCHES)
     figure, axes = canvas(ax, (width, 1.0 + ROW_INCHES * len(place)))
     for name, at in place.items():
-        step, colour = plan[name], INK if name in longest else MUTED
+        step = plan[name]
+        colour = INK if name in longest else MUTED
         irreversible = is_irreversible(plan, step)
         axes.plot(at, at, "^" if irreversible else "o", color=colour, markersize=6 if irreversible else 4)
-        words, weight = f"{step.title} · {duration(step)}", "bold" if name in longest else "normal"
+        words = f"{step.title} · {duration(step)}"
+        weight = "bold" if name in longest else "normal"
         axes.text(at + 1.2, at, words, va="center", fontsize=7, color=colour, weight=weight, parse_math=False)
         for need in _nearest(plan, name, working):
             line = _DECIDES if (need, name) in pairwise(longest) else _WAITS

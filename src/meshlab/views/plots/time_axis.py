@@ -57,7 +57,8 @@ def busy_span(timelines: Sequence[Timeline], lanes: Sequence[str]) -> tuple[floa
     inside = [time for time in changes if 0 <= time <= end]
     if not inside:
         return 0.0, end
-    first, last = min(inside), max(inside)
+    first = min(inside)
+    last = max(inside)
     apart = last - first > INSTANT * end
     room = max(1.0, MARGIN * (last - first)) if apart else AROUND * end
     found = max(0.0, first - room), min(end, last + room)
@@ -100,7 +101,8 @@ def time_axis(axes: Axes, start: float, end: float, label: str = "", *, of: floa
 
 
 def _tick(time: float, shown: float) -> str:
-    sign, t = ("-" if time < -1e-9 else ""), abs(time)
+    sign = "-" if time < -1e-9 else ""
+    t = abs(time)
     if shown < 120:
         return f"{sign}{t:g}"
     if shown < 7200:

@@ -159,13 +159,15 @@ def _lane(axes: Axes, timeline: Timeline, component: str, y: float, span: tuple[
         )
     )
     for interval in known:
-        left, right = max(interval.start, start), min(interval.end, end)
+        left = max(interval.start, start)
+        right = min(interval.end, end)
         if right <= left:
             continue
         if _absent(interval):
             _write(axes, interval, left, right - left, y, end - start)
             continue
-        style, troubled = look(interval.state), interval.state is not State.UP
+        style = look(interval.state)
+        troubled = interval.state is not State.UP
         width = max(right - left, (end - start) * 0.0022)  # a second's outage must still be seen in an hour
         axes.add_patch(
             Rectangle(

@@ -25,7 +25,8 @@ def plot_usage(
 
     shown = sorted(rows, key=lambda row: (_days_left(row, growth), not row.limit))[: 1 if ax else MAX_PANELS]
     if ax is not None:
-        figure, axes = cast("Figure", ax.figure), [ax]
+        figure = cast("Figure", ax.figure)
+        axes = [ax]
     else:
         columns = min(len(shown), 2)
         lines = -(-len(shown) // columns)
@@ -54,7 +55,9 @@ def _draw(ax: Axes, row: UsageRow, horizon: float, growth: float) -> None:
     import numpy as np
     from matplotlib import dates
 
-    found, trend, left = row.measurement, row.measurement.trend, _days_left(row, growth)
+    found = row.measurement
+    trend = row.measurement.trend
+    left = _days_left(row, growth)
     top = max(row.limit or 0.0, *found.values)
     sizes = ("TiB", 2**40) if top >= 2**41 else ("GiB", 2**30) if top >= 2**30 else ("MiB", 2**20)
     unit, scale = ("cores", 1) if found.resource == "cores" else sizes

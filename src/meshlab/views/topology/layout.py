@@ -118,7 +118,9 @@ def lay_out(
     """
     card_height = sizes.card_head + badge_rows * (BADGE_HEIGHT + 0.05) + 0.06
     homes = _homes(topology)
-    x, sites, placed_in = sizes.pad + indent, [], {}
+    x = sizes.pad + indent
+    sites = []
+    placed_in = {}
     tallest = 0.0
     for site in topology.sites:
         layout, placed = _site(topology, site.name, x, card_height, homes, sizes)
@@ -132,7 +134,8 @@ def lay_out(
         layout.box = Box(layout.box.x, layout.box.y, layout.box.width, tallest)
         for step, group in enumerate(reversed([g for g, home in homes.items() if home == layout.name])):
             layout.rails[group] = layout.box.bottom - 0.22 - step * RAIL_STEP
-    width, needed = x - sizes.wan_gap + sizes.pad, _least_width(topology, sizes)
+    width = x - sizes.wan_gap + sizes.pad
+    needed = _least_width(topology, sizes)
     if not indent and width < needed:
         return lay_out(topology, badge_rows, services, sizes, (needed - width) / 2)
     width = max(width, needed)
@@ -187,7 +190,8 @@ def _site(
     step = lanes + sizes.card_width + GUTTER / 2
     width = max(2 * sizes.pad + columns * step, sizes.min_site_width)
     layout.columns = [x + (width - columns * step) / 2 + lanes + i * step for i in range(columns)]
-    y, cards = layout.bus + 0.16, {}
+    y = layout.bus + 0.16
+    cards = {}
     for place in places:
         top = y + (ZONE_HEAD if zones else 0.0)
         placed = _stack(here[place], layout.columns, top, sizes.card_width, card_height)

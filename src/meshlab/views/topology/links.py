@@ -37,7 +37,8 @@ def draw_mesh_inside(sheet: Sheet, site: SiteLayout) -> None:
 def draw_between_sites(sheet: Sheet) -> None:
     """The links between sites and the tunnels over them: neighbours side by side, the others by a line below."""
     for left, right in zip(sheet.layout.sites, sheet.layout.sites[1:], strict=False):
-        x0, x1 = left.box.right, right.box.x
+        x0 = left.box.right
+        x1 = right.box.x
         link = sheet.topology.link_between(left.name, right.name)
         if sheet.topology.overlay is not None:
             _bundle(sheet, left, right)
@@ -48,7 +49,8 @@ def draw_between_sites(sheet: Sheet) -> None:
         if link is None:
             continue
         boxes = {site.name: site.box for site in sheet.layout.sites}
-        x0, x1 = boxes[a].middle, boxes[b].middle
+        x0 = boxes[a].middle
+        x1 = boxes[b].middle
         colour, dash = _link_look(sheet, link)
         sheet.line(
             [(x0, boxes[a].bottom), (x0, y), (x1, y), (x1, boxes[b].bottom)],
@@ -78,9 +80,11 @@ def _bundle(sheet: Sheet, left: SiteLayout, right: SiteLayout) -> None:
     sheet.line(ends, style.MESH, 6.5, alpha=0.30, z=1.6)
     sheet.line(ends, style.MESH, 1.3, alpha=0.9, z=1.7, dash="--" if broken else "-")
     middle = (left.box.right + right.box.x) / 2
-    name, tunnels = "KubeSpan", f"{ours * theirs} tunnels"
+    name = "KubeSpan"
+    tunnels = f"{ours * theirs} tunnels"
     if not sheet.layout.compact:
-        name, tunnels = f"{name} (WireGuard)", f"{ours} × {theirs} = {tunnels}"
+        name = f"{name} (WireGuard)"
+        tunnels = f"{ours} × {theirs} = {tunnels}"
     sheet.text(middle, y - 0.33, name, 7.5, ha="center", colour="#2c7a72", bold=True)
     sheet.text(middle, y - 0.15, tunnels, 7, ha="center", colour="#2c7a72")
     if state is not None and state is not State.UP:
@@ -116,7 +120,8 @@ def _link_look(sheet: Sheet, link: Link) -> tuple[str, LineStyle]:
 
 
 def _link_text(link: Link) -> list[str]:
-    median, late = link.latency.quantile(0.5) * 1000, link.latency.quantile(0.99) * 1000
+    median = link.latency.quantile(0.5) * 1000
+    late = link.latency.quantile(0.99) * 1000
     texts = [f"{median:.3g} ms one way", f"p99 {late:.3g} ms"]
     if link.loss:
         texts.append(

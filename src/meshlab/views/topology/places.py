@@ -10,7 +10,8 @@ from meshlab.views.topology.sheet import Sheet, short, text_width, tint
 
 def draw_title(sheet: Sheet) -> None:
     """The name of the topology and how large it is."""
-    count, sites = len(sheet.topology.machines), len(sheet.topology.sites)
+    count = len(sheet.topology.machines)
+    sites = len(sheet.topology.sites)
     title = f"{sheet.topology.name}: {count} machines in {sites} site{'s' if sites != 1 else ''}"
     sheet.text(0.24, 0.24, title, 12, bold=True)
 
@@ -56,7 +57,8 @@ def _site_note(sheet: Sheet, name: str) -> str:
         link.latency.quantile(0.5) * 1000 for link in sheet.topology.links if {link.a, link.b} <= places
     ]
     if inside:
-        low, high = f"{min(inside):.3g}", f"{max(inside):.3g}"
+        low = f"{min(inside):.3g}"
+        high = f"{max(inside):.3g}"
         notes.append(f"{low if low == high else f'{low}-{high}'} ms one way")
     return " · ".join(notes)
 
@@ -79,7 +81,8 @@ def _zone(sheet: Sheet, name: str, box: Box, edge: str) -> None:
 
 def draw_above(sheet: Sheet) -> None:
     """Omni and the discovery service, and their faint threads to the sites."""
-    omni, discovery = sheet.topology.orchestrator, sheet.topology.discovery
+    omni = sheet.topology.orchestrator
+    discovery = sheet.topology.discovery
     parts = []
     if omni:
         hosted = "SaaS" if omni.hosted == "saas" else "self-hosted"
@@ -87,7 +90,9 @@ def draw_above(sheet: Sheet) -> None:
     if discovery:
         within = f"runs in {discovery.within}" if discovery.within else "KubeSpan peer discovery"
         parts.append((discovery.name, "Discovery service", within))
-    width, height, y = sheet.layout.sizes.provider_width, sheet.layout.sizes.provider_height, 0.50
+    width = sheet.layout.sizes.provider_width
+    height = sheet.layout.sizes.provider_height
+    y = 0.50
     gap = 0.5
     x = (sheet.layout.width - len(parts) * width - (len(parts) - 1) * gap) / 2
     for k, (name, title, about) in enumerate(parts):

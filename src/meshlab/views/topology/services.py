@@ -25,10 +25,8 @@ def draw_rails(sheet: Sheet) -> None:
             if voter not in sheet.layout.cards:
                 continue
             box = sheet.layout.cards[voter]
-            lane, height = (
-                box.x - 0.085 - 0.10 * (k % 2),
-                box.y + 0.38 + 0.28 * k % max(0.3, box.height - 0.5),
-            )
+            lane = box.x - 0.085 - 0.10 * (k % 2)
+            height = box.y + 0.38 + 0.28 * k % max(0.3, box.height - 0.5)
             lanes.append(lane)
             gone = sheet.states.get(voter)
             lost = gone is not None and not gone.serving
@@ -61,7 +59,8 @@ def draw_rails(sheet: Sheet) -> None:
 
 def _quorum(sheet: Sheet, group: RaftGroup) -> str:
     """What a raft group needs and, where the state of all its voters is known, what it has."""
-    count, known = len(group.voters), [sheet.states[v] for v in group.voters if v in sheet.states]
+    count = len(group.voters)
+    known = [sheet.states[v] for v in group.voters if v in sheet.states]
     if len(known) < count:
         return f"{group.name}: quorum {group.quorum} of {count}"
     return f"{group.name}: {sum(s.serving for s in known)} of {count}, needs {group.quorum}"
@@ -92,7 +91,8 @@ def draw_services(sheet: Sheet) -> None:
         sheet.text(0.24, y, "Services", 8, bold=True)
     for i in range(len(known) + bool(rest)):
         row, column = divmod(i, sheet.layout.services_per_row)
-        x, line = sizes.service_indent + column * sizes.service_width, y + row * 0.27
+        x = sizes.service_indent + column * sizes.service_width
+        line = y + row * 0.27
         if i == len(known):
             text = f"{len(rest)} more ({sum(not state.serving for state in rest)} down)"
             sheet.text(x, line, text, 7.5, colour=style.MUTED)

@@ -33,5 +33,6 @@ def zip_of(files: Mapping[str, bytes], method: int = zipfile.ZIP_DEFLATED) -> by
 def other(name: str, kind: bytes, leads_to: str = "") -> tarfile.TarInfo:
     """Gives a member of a tar archive that is no file."""
     member = tarfile.TarInfo(name)
-    member.type, member.linkname = kind, leads_to
+    member.type = kind
+    member.linkname = leads_to
     return member

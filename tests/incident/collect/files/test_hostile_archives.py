@@ -63,7 +63,8 @@ def test_a_link_that_was_put_into_an_earlier_incident_is_not_written_through(
     (case / "a").mkdir()
     (case / "a" / "x.log").write_text("x")
     read(case)
-    copies, outside = case.parent / "incident" / "sources", case.parent / "outside"
+    copies = case.parent / "incident" / "sources"
+    outside = case.parent / "outside"
     outside.mkdir()
     shutil.rmtree(copies / "a")
     (copies / "a").symlink_to(outside)

@@ -149,9 +149,11 @@ LINES += [*NO_SECRETS, "2026-01-12T16:40:33Z etcd: slow fdatasync\n", "x" * 700,
 )
 def test_it_does_not_matter_how_a_stream_is_cut(texts: list[str], sizes: list[int], short: int) -> None:
     data = "".join(texts).encode()
-    whole_found, found = Counter[str](), Counter[str]()
+    whole_found = Counter[str]()
+    found = Counter[str]()
     whole = b"".join(masked([data], whole_found))
-    parts, at = [], 0
+    parts = []
+    at = 0
     while at < len(data):
         size = sizes[len(parts) % len(sizes)]
         parts.append(data[at : at + size])

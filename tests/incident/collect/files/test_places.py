@@ -94,7 +94,8 @@ kubelet-worker-3 (1).log.2
 kubespanpeerstatuses-master-1.yaml
     machine=master-1, talosctl get kubespanpeerstatuses
 """
-NAMES, SAYS = TRIED.split("\n")[1:-1:2], TRIED.split("\n")[2::2]
+NAMES = TRIED.split("\n")[1:-1:2]
+SAYS = TRIED.split("\n")[2::2]
 
 
 @pytest.mark.parametrize(("name", "says"), list(zip(NAMES, SAYS, strict=True)))

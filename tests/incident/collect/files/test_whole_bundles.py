@@ -106,7 +106,8 @@ def test_both_layouts_give_node_state_and_history(
         f"{resources}/etcfilespecs.files.talos.dev.yaml": "spec:\n  contents:\n  - 104\n",
     }
     result = read(tmp_path, {f"{node}/{name}": text for name, text in files.items()})
-    noted, every = list(rows(result.folder)), list(rows(result.folder, of_note=False))
+    noted = list(rows(result.folder))
+    every = list(rows(result.folder, of_note=False))
     assert {row.component for row in every} == {"oak"}
     assert [row.actor for row in every if row.source.endswith("cri.log")] == ["containerd"]
     state = {row.keys["name"]: row.keys["healthy"] for row in noted if "capture" in row.keys}

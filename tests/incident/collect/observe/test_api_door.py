@@ -29,7 +29,8 @@ from support.addresses import dialled, network
 from support.clock import PATIENCE_S, until
 
 Answer = Callable[[str, str, bytes], "tuple[int, bytes] | None"]
-GOOD, OTHER = f"{dialled(network(4))}.0.1", f"{dialled(network(4))}.0.2"
+GOOD = f"{dialled(network(4))}.0.1"
+OTHER = f"{dialled(network(4))}.0.2"
 
 
 @pytest.fixture(scope="module")

@@ -50,7 +50,8 @@ def test_a_little_lateness_does_not_hide_a_talos_that_stays_silent(cluster: Topo
 def test_an_outage_comes_first_and_is_said_not_to_explain_it(cluster: Topology) -> None:
     lost: Changes = {**without_talos("master-2"), ("vault", "master-2"): SILENT}
     incident = from_samples(situation({**without_talos("worker-1"), **lost}), cluster, "night")
-    found, fact = explained(incident), "the Talos API of worker-1 is unresponsive, but its pods respond"
+    found = explained(incident)
+    fact = "the Talos API of worker-1 is unresponsive, but its pods respond"
     first = document(found, incident.timeline, cluster)["causes"][0]
     assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
     assert first["against"][0]["text"] == fact and f"unexplained: {fact}" in answer_line(found)

@@ -95,7 +95,8 @@ async def watched(
 def test_the_leaders_power_loss_is_seen_dated_and_survived(tmp_path: Path, cluster: Topology) -> None:
     async def story() -> None:
         async with watched(tmp_path, cluster, 117) as watch:
-            observer, leader = watch.observer, leader_of(watch.seen)
+            observer = watch.observer
+            leader = leader_of(watch.seen)
             struck_at = observer.now
             await next(m for m in watch.masters if m.name == leader).power_off()
             gone_at = observer.now

@@ -11,7 +11,8 @@ from found_in import found, mentions
 from meshlab.incident.detect.machines import instances
 from meshlab.model.states import State
 
-OLD, NEW = "i-0123456789abcdef0", "i-0fedcba9876543210"
+OLD = "i-0123456789abcdef0"
+NEW = "i-0fedcba9876543210"
 TABLE = f"InstanceId            PrivateIpAddress  Name\n{OLD}   10.7.0.9          north\n"
 BALANCE = "instances were launched to balance instances in zones a b with other zones resulting in more than desired."
 STOPPED = "an instance was taken out of service in response to an EC2 health check: it has been terminated or stopped."

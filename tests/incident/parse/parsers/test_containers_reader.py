@@ -66,7 +66,8 @@ def test_the_layers_of_layers_are_all_taken_off():
 
 
 def test_a_line_in_parts_is_put_together_per_stream():
-    first, last = LINE[:30], LINE[30:]
+    first = LINE[:30]
+    last = LINE[30:]
     pieces = read(f"{NANO} stderr P {first}\n{NANO} stdout F {LINE}\n{NANO} stderr F {last}\n{NANO} stderr F")
     assert [(piece.line, piece.lines, piece.said.kind) for piece in pieces] == [
         (2, 1, "election"),

@@ -15,7 +15,8 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import Pieces
 
-ONE, OTHER = "5be1f0c2a7d94c31", "c21d07e5a8439b6f"
+ONE = "5be1f0c2a7d94c31"
+OTHER = "c21d07e5a8439b6f"
 STORED = (
     f"{{ID:{OTHER} RaftAttributes:{{PeerURLs:[https://192.0.2.7:2380] IsLearner:false}} "
     "Attributes:{Name:gone ClientURLs:[]}}"

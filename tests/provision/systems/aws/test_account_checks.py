@@ -67,7 +67,8 @@ def test_the_plans_own_policy_and_exact_quotas_pass(
 def test_missing_permissions_are_named_even_if_the_simulator_rejects_batches(
     instant: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster, caller = grouped(whole(cluster)), instant.cloud.caller
+    cluster = grouped(whole(cluster))
+    caller = instant.cloud.caller
     missing = {"ec2:CreateRoute", "kms:CreateGrant", "ssm:PutParameter", "autoscaling:AttachInstances"}
     missing |= {"iam:PassRole", "route53:ChangeResourceRecordSets"}
     caller.policy = least_privilege(instant, cluster)
@@ -104,7 +105,8 @@ def test_a_denial_fails_only_the_skippable_check(instant: Account, cluster: Topo
 
 @pytest.mark.parametrize("case", ["linked role", "required tag"])
 def test_a_policy_that_may_suffice_does_not_fail(instant: Account, cluster: Topology, case: str) -> None:
-    cluster, caller = grouped(cluster), instant.cloud.caller
+    cluster = grouped(cluster)
+    caller = instant.cloud.caller
     caller.policy = least_privilege(instant, cluster)
     if case == "linked role":
         caller.policy = without(caller.policy, "ScalingRole")

@@ -58,7 +58,8 @@ def test_a_second_state_touches_no_kind_of_resource_until_it_adopts(
     instant: Account, design: Topology
 ) -> None:
     assert instant.carry(instant.plan(design)) is Outcome.DONE, instant.said
-    second, before = other_state(instant, "second"), writes(instant)
+    second = other_state(instant, "second")
+    before = writes(instant)
     draft = Draft(design, second.target, [*second.plan(design), *second.plan(design, "destroy")])
     access_steps(draft)
     addresses.leaves_name_step(draft, design.control_plane[0], [])
@@ -109,7 +110,9 @@ def test_an_untagged_resource_of_the_same_name_is_refused(
 ) -> None:
     step = "aws/vault-key" if kind == "key" else "aws/vault-role"
     with instant.at_work() as (journal, context):
-        aws, tags, id = context.connections.aws, {"team": "payments"}, "hybrid-vault"
+        aws = context.connections.aws
+        tags = {"team": "payments"}
+        id = "hybrid-vault"
         if kind == "key":
             id = keys.create_key(aws, "theirs", tags).id
             keys.create_alias(aws, "alias/hybrid-vault", id)
@@ -160,7 +163,8 @@ def test_untagged_security_and_scaling_groups_of_the_same_name_are_left_alone(
     [step, *_] = [step for step in plan if step.operation == "aws.scaling-group"]
     instant.target = replace(instant.target, patience=replace(instant.target.patience, retries=0.0))
     with instant.looking() as aws:
-        ec2, scaling = aws.client("ec2"), aws.client("autoscaling")
+        ec2 = aws.client("ec2")
+        scaling = aws.client("autoscaling")
         vpc = create_vpc(aws, "10.50.0.0/16", {"team": "payments"}).id
         subnet = ec2.create_subnet(VpcId=vpc, CidrBlock="10.50.1.0/24")["Subnet"]["SubnetId"]
         group = ec2.create_security_group(GroupName=name, Description="theirs", VpcId=vpc)["GroupId"]

@@ -45,7 +45,8 @@ def interfere(account: Account, chance: Random) -> None:
 def test_whatever_comes_between_there_is_one_of_each_in_the_end_and_then_nothing(
     seed: int, patient: Account, cluster: Topology
 ) -> None:
-    chance, cluster = Random(seed), grouped(whole(cluster))
+    chance = Random(seed)
+    cluster = grouped(whole(cluster))
     serial = 0
     purposes: tuple[tuple[Purpose, dict[str, int]], ...] = (("bring-up", WHOLE), ("destroy", {}))
     for purpose, wanted in purposes:

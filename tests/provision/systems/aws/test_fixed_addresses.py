@@ -174,7 +174,8 @@ def test_an_address_that_a_failed_attempt_has_made_is_not_made_again_for_one_sta
     account: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The look after the failure had seen it, so nobody waited; the next attempt's own look did not."""
-    make, find_all = ElasticAddress.make, ElasticAddress.find_all
+    make = ElasticAddress.make
+    find_all = ElasticAddress.find_all
     stale: set[str] = set()
 
     def made(self: ElasticAddress, context: Context, aws: AwsSession) -> Result:

@@ -59,7 +59,8 @@ def test_every_resource_is_created_once_although_it_is_first_not_found(
                 outcome = Executor(plan, context, journal, stops=lambda step=step: Stops(step.id)).run()
             assert outcome is (Outcome.DONE if step is plan.steps[-1] else Outcome.HELD), account.said
         with account.at_work() as (journal, context):
-            aws, key = context.connections.aws, journal.settled(plan.run)["aws/disk-key"]["id"]
+            aws = context.connections.aws
+            key = journal.settled(plan.run)["aws/disk-key"]["id"]
             keys.create_alias(aws, "alias/another", key)
             assert keys.key(aws, "alias/another") is not None
             assert parameters.write(aws, "/lease", "held", 0)

@@ -52,7 +52,8 @@ def under_their_policies(
     caller = account.cloud.caller
     for serial, purpose in enumerate(("bring-up", "destroy")):
         plan = account.plan(grouped(whole(cluster)), purpose, serial=serial)
-        caller.policy, caller.judged = policy(plan, REGION), []
+        caller.policy = policy(plan, REGION)
+        caller.judged = []
         assert account.carry(plan) is Outcome.DONE, account.said
         account.ours("instance")
         assert account.compared(plan).empty
@@ -146,7 +147,8 @@ def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
     account: Account, cluster: Topology
 ) -> None:
     """It knows from AWS' own reference which resources and condition keys each action has, and drops any other key."""
-    folder, node = os.environ.get("MESHLAB_IAM_SIMULATE"), shutil.which("node")
+    folder = os.environ.get("MESHLAB_IAM_SIMULATE")
+    node = shutil.which("node")
     if not folder or not node:
         needs.skip("iam-simulate")
     for document, judged in under_their_policies(account, cluster):

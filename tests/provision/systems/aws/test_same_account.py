@@ -26,7 +26,8 @@ OLD_PREFLIGHT = {"account": OTHER, "image": "ami-1", "image_name": "talos-v1.13.
 
 def test_a_destroy_elsewhere_is_neither_planned_nor_run(instant: Account, cluster: Topology) -> None:
     assert instant.carry(instant.plan(cluster, only="aws/vpc")) is Outcome.DONE
-    before, identity = len(list(instant.cloud.log)), instant.cloud.caller.identity()
+    before = len(list(instant.cloud.log))
+    identity = instant.cloud.caller.identity()
     with pytest.raises(CannotPlan, match="eu-west-1"):
         destroy(cluster, replace(instant.target, region="eu-west-1"), aws_only=True)
     instant.cloud.caller.identity = lambda: identity | {"Account": OTHER}

@@ -30,7 +30,8 @@ from support.provision.aws_designs import grouped
 from support.provision.aws_scaling_groups import applied, instances, members
 
 __all__ = ["instant"]
-GROUP, STEP = "hybrid/master-1", "aws/group/master-1"
+GROUP = "hybrid/master-1"
+STEP = "aws/group/master-1"
 
 
 def terminate(account: Account, instance: str) -> None:
@@ -130,7 +131,8 @@ def test_groups_are_added_repaired_and_removed_without_losing_an_instance(
     instant: Account, cluster: Topology
 ) -> None:
     assert instant.carry(instant.plan(cluster)) is Outcome.DONE
-    before, steps = instances(instant), {f"aws/group/master-{n}" for n in (1, 2, 3)}
+    before = instances(instant)
+    steps = {f"aws/group/master-{n}" for n in (1, 2, 3)}
     assert applied(instant, grouped(cluster), 1) == {"aws/launch-template", *steps}
     assert members(instant) == before and verified(instant, cluster)
 
@@ -175,7 +177,8 @@ def test_a_resumed_group_replaces_a_stopped_voter_and_destroy_names_the_stray(
 def test_a_runner_killed_before_any_request_of_a_group_step_loses_and_duplicates_nothing(
     instant: Account, cluster: Topology
 ) -> None:
-    base, serials = instant.plan(grouped(cluster), only=STEP), count(1)
+    base = instant.plan(grouped(cluster), only=STEP)
+    serials = count(1)
     assert instant.carry(replace(base, steps=base.steps[:-1])) is Outcome.DONE
     with instant.at_work() as (journal, _):
         results = dict(journal.settled(journal.runs()[0].run))

@@ -292,10 +292,8 @@ def test_what_something_still_holds_is_waited_for_longer_than_a_failed_call(
     """As a load balancer's network interfaces do, for minutes after it is gone."""
     assert account.carry(replace(account.plan(cluster), steps=_first(account, cluster))) is Outcome.DONE
     removal = replace(account.plan(cluster, "destroy")["remove/aws/vpc"], needs=())
-    plan, vpc = (
-        replace(account.plan(cluster, "destroy", serial=1), steps=(removal,)),
-        account.ours("vpc")[0].id,
-    )
+    plan = replace(account.plan(cluster, "destroy", serial=1), steps=(removal,))
+    vpc = account.ours("vpc")[0].id
     with account.connections() as c:
         held = c.aws.call("ec2", "create_subnet", VpcId=vpc, CidrBlock="10.20.9.0/24")["Subnet"]["SubnetId"]
         account.target = replace(account.target, patience=replace(account.target.patience, deletion=0.01))
@@ -316,7 +314,8 @@ def test_what_the_run_before_has_just_made_is_not_made_again_for_one_stale_read(
     plan = replace(account.plan(cluster), steps=_first(account, cluster))
     assert account.carry(plan) is Outcome.DONE
     account.ours("vpc")
-    stale, find_all = [[], []], Vpc.find_all
+    stale = [[], []]
+    find_all = Vpc.find_all
     monkeypatch.setattr(Vpc, "find_all", lambda *given: stale.pop() if stale else find_all(*given))
     monkeypatch.setattr(Vpc, "_wait", lambda *_: stale.clear())
     account.target = replace(account.target, patience=replace(account.target.patience, read_lag=PATIENCE_S))

@@ -28,7 +28,8 @@ from support.provision.aws_scaling_groups import applied, instances, members
 __all__ = ["account", "instant"]
 pytestmark = [pytest.mark.vendor, needs_tofu, needs_provider]
 
-GIB, MIB = 2**30, 2**20
+GIB = 2**30
+MIB = 2**20
 JOIN = "apiVersion: v1alpha1\nkind: SideroLinkConfig\napiUrl: https://omni.example?jointoken=canary\n"
 
 
@@ -79,8 +80,11 @@ def written(folder: Path, cluster: Topology, mode: Mode) -> None:
 def held(lab: Lab) -> dict[str, Any]:
     """Gives all that the account holds of the cluster, attribute by attribute, with names in the place of ids."""
     ours = {"Filters": [{"Name": "tag:meshlab:cluster", "Values": ["hybrid"]}]}
-    ec2, iam, kms = lab.ec2, lab.client("iam"), lab.client("kms")
-    found, names = {}, {}
+    ec2 = lab.ec2
+    iam = lab.client("iam")
+    kms = lab.client("kms")
+    found = {}
+    names = {}
     for kind in (
         *("Vpc", "Subnet", "InternetGateway", "RouteTable"),
         *("SecurityGroup", "LaunchTemplate", "Instance", "Volume"),
@@ -180,7 +184,8 @@ def planned(cluster: Topology) -> list[Any]:
 def test_terraform_makes_what_a_run_makes_and_leaves_nothing(
     design: str, account: Account, loop: Loop, cluster: Topology, tmp_path: Path
 ) -> None:
-    cluster, lab = DESIGNS[design](cluster), Lab(account.cloud, loop.run)
+    cluster = DESIGNS[design](cluster)
+    lab = Lab(account.cloud, loop.run)
     tofu = Tofu(tmp_path / "terraform", account.cloud)
     written(tofu.folder, cluster, "direct")
 
@@ -231,7 +236,8 @@ def test_plan_and_state_of_the_export_are_read_back_as_the_same_design(
 
 def test_apply_fills_exported_groups_and_terraform_sees_no_drift(instant, cluster, tmp_path):
     """Without emulated read lag: the provider does not retry calls on a new group."""
-    cluster, tofu = grouped(cluster), Tofu(tmp_path / "terraform", instant.cloud)
+    cluster = grouped(cluster)
+    tofu = Tofu(tmp_path / "terraform", instant.cloud)
     written(tofu.folder, cluster, "direct")
     tofu("apply", "-auto-approve")
     before = instances(instant)

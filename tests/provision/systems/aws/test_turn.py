@@ -195,7 +195,8 @@ def test_a_second_bring_up_makes_nothing_while_the_first_has_no_cluster_yet(
 
 
 def test_who_comes_second_is_told_who_works_on_what(at: At, keeper: Keeper, tmp_path: Path) -> None:
-    first, second = at("ana", "Upgrade Talos of hybrid"), at("ben")
+    first = at("ana", "Upgrade Talos of hybrid")
+    second = at("ben")
     assert first.look() == "ours"
     assert second.look() == "another's"
     assert first.look() == "ours"
@@ -211,7 +212,8 @@ def test_who_comes_second_is_told_who_works_on_what(at: At, keeper: Keeper, tmp_
 def test_who_is_gone_is_followed_after_a_while_and_does_nothing_more_if_he_comes_back(
     at: At, now: list[float]
 ) -> None:
-    first, second = at("ana"), at("ben")
+    first = at("ana")
+    second = at("ben")
     assert first.look() == "ours"
     assert second.look() == "another's"
     now[0] = 14.0

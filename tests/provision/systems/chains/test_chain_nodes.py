@@ -36,7 +36,10 @@ class Api:
     """A Kubernetes API with one Tron node, whose head moves by a fixed pace between two looks."""
 
     def __init__(self, *, started: bool = True, behind: float = 0.0, gains: float = 0.0) -> None:
-        self.started, self.behind, self.gains, self.powered = started, behind, gains, True
+        self.started = started
+        self.behind = behind
+        self.gains = gains
+        self.powered = True
         self.metadata = {"name": "tron-0"}
         self.waiting = {"reason": "CrashLoopBackOff", "message": "back-off 10s restarting failed container"}
 

@@ -105,7 +105,8 @@ def test_a_crash_loop_blocks_neither_planning_nor_other_waits(cluster: Topology,
 
 
 def test_a_crashing_api_server_is_read_through_talos(cluster: Topology, target: Target) -> None:
-    name, restarts = "kube-system/kube-apiserver-master-1", count(1)
+    name = "kube-system/kube-apiserver-master-1"
+    restarts = count(1)
     crashing = SimpleNamespace(
         list=lambda _: [SimpleNamespace(id=name, data=pod("", "CrashLoopBackOff", next(restarts))["status"])],
         pod_containers=lambda: [SimpleNamespace(id=f"{name}:main:0a1b", status="CONTAINER_EXITED")],
@@ -123,7 +124,8 @@ def test_a_crashing_api_server_is_read_through_talos(cluster: Topology, target: 
     assert "decisive line" not in timed_out and "CERTIFICATE_VERIFY_FAILED" in timed_out
 
 
-CRASH, PULL = "CrashLoopBackOff", "ImagePullBackOff"
+CRASH = "CrashLoopBackOff"
+PULL = "ImagePullBackOff"
 HISTORIES = {
     "crash loop": ([(0, "", 0), (10, CRASH, 1), (40, "", 2), (100, CRASH, 3), (130, CRASH, 4)], 130),
     "recovers": ([(0, CRASH, 1), (30, CRASH, 2), (60, "", 3), (900, "", 3)], None),
@@ -151,6 +153,7 @@ def test_a_container_that_recovered_gets_a_new_grace_period() -> None:
 
     ready = pod("p", "", 1)
     ready["status"]["containerStatuses"][0]["ready"] = True
-    crashed, watch = pod("p", CRASH, 2), FailureWatch(120)
+    crashed = pod("p", CRASH, 2)
+    watch = FailureWatch(120)
     seen = {0: pod("p", "", 0), 5: pod("p", CRASH, 1), 20: ready, 3000: ready, 3600: crashed, 3720: crashed}
     assert [now for now, state in seen.items() if watch.stuck([state], now)] == [3720]

@@ -76,7 +76,8 @@ def test_every_object_of_a_bring_up_is_refused_if_someone_else_created_it(
 
 
 def test_an_edited_object_stays_owned_and_a_recreated_one_does_not(context: Context, plan: Plan) -> None:
-    step, api = plan["kubernetes/vault-config"], context.connections.kubernetes
+    step = plan["kubernetes/vault-config"]
+    api = context.connections.kubernetes
     settle(plan["kubernetes/vault-namespace"], context)
     settle(step, context)
     edited = manifest_of(step) | {"data": {"other": "value"}}
@@ -95,7 +96,8 @@ def test_an_edited_object_stays_owned_and_a_recreated_one_does_not(context: Cont
 def test_objects_of_a_release_are_known_by_field_manager_or_creation_time(
     context: Context, plan: Plan, tmp_path: Path, age_s: int, owned: bool
 ) -> None:
-    namespace, account = plan["kubernetes/vault-namespace"], plan["kubernetes/vault-serviceaccount-vault"]
+    namespace = plan["kubernetes/vault-namespace"]
+    account = plan["kubernetes/vault-serviceaccount-vault"]
     context.connections.kubernetes.apply(manifest_of(namespace))
     plant(context, manifest_of(account))
     with Journal(tmp_path / "released.sqlite", clock=lambda: time.time() - age_s) as journal:

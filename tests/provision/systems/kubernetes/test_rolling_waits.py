@@ -25,7 +25,8 @@ from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed, Unreachable
 from support.workload_clusters import rack
 
-BEFORE, AFTER = "kubernetes/workloads-before-worker-1", "kubernetes/workloads-after-worker-1"
+BEFORE = "kubernetes/workloads-before-worker-1"
+AFTER = "kubernetes/workloads-after-worker-1"
 
 
 def metadata(name, owner=""):

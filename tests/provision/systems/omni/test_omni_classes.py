@@ -103,7 +103,8 @@ def test_labels_that_omni_forgot_meanwhile_are_off_but_cannot_be_given(
     tmp_path: Path, target: Target
 ) -> None:
     def story(here: Joined, _: Context) -> None:
-        uuid, kind = here.worker.hardware.uuid, types.MACHINE_LABELS
+        uuid = here.worker.hardware.uuid
+        kind = types.MACHINE_LABELS
         give(here, uuid, {labelled.CLUSTER: "hybrid"})
         seen = replace(here.client.get(kind, uuid), id="forgotten")
 

@@ -110,7 +110,8 @@ def test_machines_locked_out_by_a_revoked_token_rejoin_in_the_next_run(site: Rac
 
 def test_an_expired_token_is_extended_and_an_unused_revoked_one_is_replaced(site: Racks) -> None:
     plan = site.plan()
-    step, joined = operation_for(plan["omni/join-token"]), operation_for(plan["omni/worker-1-joined"])
+    step = operation_for(plan["omni/join-token"])
+    joined = operation_for(plan["omni/worker-1-joined"])
     with opened(site.target, "lab") as context:
         step.perform(context)
         (token,) = valid_tokens(site.client, "lab")
@@ -201,7 +202,8 @@ def test_a_replacement_worker_is_inspected_before_it_is_added(site: Racks) -> No
 @pytest.mark.nightly
 def test_a_machine_that_fails_inspection_can_be_swapped_within_the_run(site: Racks) -> None:
     site.boot("master-1")
-    old, plan = site.boot("worker-1", DATA, replace(SYSTEM, holds=("backup",))), site.plan(*WHOLE)
+    old = site.boot("worker-1", DATA, replace(SYSTEM, holds=("backup",)))
+    plan = site.plan(*WHOLE)
     assert site.run(plan) is Outcome.NEEDS_YOU
     new = swap(site, old, SYSTEM)
     assert site.run(plan) is Outcome.DONE, site.text
@@ -225,15 +227,19 @@ def test_a_reader_cannot_start_a_destroy(site: Racks) -> None:
 
 
 def test_every_call_needs_the_role_that_omni_requires(site: Racks) -> None:
-    client, day, kind = site.client, timedelta(days=1), types.MACHINE_LABELS
+    client = site.client
+    day = timedelta(days=1)
+    kind = types.MACHINE_LABELS
     uuid = site.boot("worker-1").hardware.uuid
-    token, labels = client.create_join_token("test", day), client.get(kind, uuid)
+    token = client.create_join_token("test", day)
+    labels = client.get(kind, uuid)
 
     def talos(cluster: str, method: str) -> None:
         with through_omni(site.omni.url, site.account, cluster, uuid, timeout_s=30.0) as machine:
             getattr(machine, method)()
 
-    readers, operators = ["Reader", "Auditor", "Operator", "Admin"], ["Operator", "Admin"]
+    readers = ["Reader", "Auditor", "Operator", "Admin"]
+    operators = ["Operator", "Admin"]
     calls: dict[str, tuple[list[str], Any]] = {
         "get": (["None", *readers], lambda: client.get(types.SYS_VERSION, "current")),
         "find": (readers, lambda: client.find(types.CLUSTER, "lab")),

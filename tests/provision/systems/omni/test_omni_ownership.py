@@ -236,7 +236,8 @@ def test_a_revoked_kubeconfig_is_reissued(site: Racks) -> None:
     ],
 )
 def test_a_diff_hides_secrets_on_both_sides(text: str) -> None:
-    secret, plain = labelled.patch("lab", "a", text), labelled.patch("lab", "a", "machine: {}")
+    secret = labelled.patch("lab", "a", text)
+    plain = labelled.patch("lab", "a", "machine: {}")
     for wanted, there in ((secret, plain), (plain, secret), (secret, None), (None, secret)):
         edits = differences(clusters.Change(types.CONFIG_PATCH, secret.id, wanted, there))
         assert edits and "hunter2" not in str([(edit.to_dict(), edit.lines()) for edit in edits])

@@ -138,7 +138,8 @@ def test_a_lost_machine_has_left_the_cluster_when_its_step_is_done(
     step = replace(plan["omni/cluster"], operation="omni.member", intent="remove", settings=lost)
 
     def story(here: Joined, at: Target) -> None:
-        uuid, address = here.worker.hardware.uuid, here.worker.hardware.address
+        uuid = here.worker.hardware.uuid
+        address = here.worker.hardware.address
         with opened(at, "reference") as context:
             done = operation_for(with_settings(step, address=address)).undo(context)
         assert done == {"machines": [uuid]}
@@ -172,7 +173,8 @@ def test_another_version_in_the_spec_is_no_upgrade_by_the_way(
 def test_the_media_hold_a_token_that_lets_machines_in_and_nobody_else_reads_them(
     tmp_path: Path, target: Target, plan: Plan
 ) -> None:
-    spec, written = data_file("reference.yaml"), tmp_path / "media"
+    spec = data_file("reference.yaml")
+    written = tmp_path / "media"
 
     def story(here: Joined, at: Target) -> None:
         at.save(tmp_path / "target.json")
@@ -214,7 +216,8 @@ def test_a_machine_of_another_cluster_at_the_same_address_is_not_forgotten(
     target: Target, plan: Plan, terminated: set[str]
 ) -> None:
     """Omni calls a machine connected for minutes after it went: what AWS says of its instance comes first."""
-    address, forgotten = plan["omni/cluster"].settings["cloud"][0], []
+    address = plan["omni/cluster"].settings["cloud"][0]
+    forgotten = []
     there = [
         instance(address, "new", "", connected=True),
         instance(address, "old", "hybrid", connected=False),

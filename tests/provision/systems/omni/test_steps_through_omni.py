@@ -64,11 +64,13 @@ def test_omni_upgrades_machine_after_machine_and_waits_for_pods_that_may_not_lea
         async with joined(tmp_path, SUBNET) as here:
             await here.bring_up()
             asked, followed = asked_and_followed(here, cluster, target, "talos")
-            ask, follow = operation_for(asked), operation_for(followed)
+            ask = operation_for(asked)
+            follow = operation_for(followed)
             assert absent(await call(through, here, target, ask.probe)) == ["v1.13.9"]
             assert await call(through, here, target, ask.unmet) == ()
             masters = here.omni.store.spec(types.MACHINE_SET, "reference-control-planes")
-            masters.upgrade_strategy, masters.upgrade_strategy_config.rolling.max_parallelism = 1, 2
+            masters.upgrade_strategy = 1
+            masters.upgrade_strategy_config.rolling.max_parallelism = 2
             here.omni.store.put(types.MACHINE_SET, "reference-control-planes", masters)
             (reason,) = await call(through, here, target, ask.unmet)
             assert reason.startswith("Omni may upgrade 2 control-plane")
@@ -101,7 +103,8 @@ def test_when_each_machine_was_away_is_in_the_result(target: Target, cluster: To
     step = replace(
         step, settings={**step.settings, "version": "v1.13.10", "machines": {"master-1": "10.1.1.1"}}
     )
-    running, rebooting = 4, 7
+    running = 4
+    rebooting = 7
 
     def told(stage: int, version: str, phase: int) -> Any:
         network = SimpleNamespace(addresses=["10.1.1.1/24"])
@@ -165,7 +168,8 @@ def test_omni_upgrades_kubernetes_without_a_reboot_and_lets_a_worker_go_wiped(
             assert all(str(image).endswith(":v1.36.4") for image in images)
             assert (here.master.boots, here.worker.boots) == boots
 
-            uuid, address = here.worker.hardware.uuid, here.worker.hardware.address
+            uuid = here.worker.hardware.uuid
+            address = here.worker.hardware.address
             leaves = replace(
                 asked, operation="omni.member", intent="remove", settings={"address": address, "lost": False}
             )
@@ -185,7 +189,9 @@ def test_a_vault_pod_that_comes_back_sealed_is_unsealed_before_omni_is_done(
     target: Target, cluster: Topology, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     step = plan_upgrade(cluster, replace(target, mode="omni"), "talos", looked=False)["vault/kept-unsealed"]
-    sealed, offered, looks = {"vault-1"}, [], iter((Absent("one"), Absent("two"), Found({"machines": 6})))
+    sealed = {"vault-1"}
+    offered = []
+    looks = iter((Absent("one"), Absent("two"), Found({"machines": 6})))
 
     class Client:
         def __init__(self, pod: str) -> None:
@@ -284,7 +290,8 @@ def test_omni_is_asked_once_for_each_new_authority_and_followed_until_no_machine
             await call(through, here, target, adopt)
             known = [here.master.config.trusted(part)]
             for request in ("1", "2"):
-                spec, at = replace(cluster, name="reference"), replace(here.led_to(target), mode="omni")
+                spec = replace(cluster, name="reference")
+                at = replace(here.led_to(target), mode="omni")
                 plan = await call(plan_rotation, spec, at, of)
                 ask, follow = (operation_for(plan[f"omni/{of}-{name}"]) for name in ("authority", "rotated"))
                 assert rotated(plan) == of and await call(through, here, target, ask.unmet) == ()

@@ -111,7 +111,8 @@ def test_an_alarm_that_has_outlived_its_cause_is_taken_back_and_nobody_stands_st
     monkeypatch: pytest.MonkeyPatch, cluster: Topology, target: Target
 ) -> None:
     etcd = next(group for group in cluster.raft_groups if group.engine == "etcd")
-    raised, full = cluster.with_component(replace(etcd, quota=4.0 * 2**30)), Room(2**31, 2**31 - 9, full=True)
+    raised = cluster.with_component(replace(etcd, quota=4.0 * 2**30))
+    full = Room(2**31, 2**31 - 9, full=True)
     plan = plan_for(monkeypatch, raised, target, full, full, full)
     assert [step.id for step in plan] == ["etcd/disarm", "kubernetes/writes"]
     assert Asked.of(plan, cluster).defragment

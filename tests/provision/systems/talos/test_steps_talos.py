@@ -202,7 +202,8 @@ def test_a_reboot_whose_end_nobody_recorded_is_found_by_the_boot_id(
     async def story(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         again = moved(replace(reboot, needs=()), site.address(21))
-        plan, journal = plan_of(again, purpose="maintenance"), context.journal
+        plan = plan_of(again, purpose="maintenance")
+        journal = context.journal
         assert journal is not None
         journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         heard = context.within(say=lambda text: journal.add(plan.run, again.id, Kind.PROGRESS, text) and None)

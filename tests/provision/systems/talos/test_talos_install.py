@@ -36,7 +36,8 @@ from meshlab.provision.systems.talos.configuration import wanted_config
 from support.clock import PATIENCE_S, until
 from support.single_control_plane import looked, moved
 
-GIB, TB = 2**30, 10**12
+GIB = 2**30
+TB = 10**12
 BOOT_DISK = Disk("sda", 480e9, "ssd", system=True)
 
 
@@ -153,7 +154,8 @@ def test_the_plan_names_the_volumes_that_stay_unencrypted(cluster: Topology, tar
 def test_a_machine_is_not_configured_until_talos_is_installed(
     cluster: Topology, site: talos_site.Cluster, context: Context, loop: Loop
 ) -> None:
-    machine, pulled = site.machine("master-1", 21, disks=(DiskSpec("xvda", 100 * GIB),)), asyncio.Event()
+    machine = site.machine("master-1", 21, disks=(DiskSpec("xvda", 100 * GIB),))
+    pulled = asyncio.Event()
 
     async def slow_pull(*places: str) -> str:
         await pulled.wait()
@@ -230,7 +232,8 @@ def test_the_emulator_responds_as_talos_1_13_9_was_seen_to(site: talos_site.Clus
             call()
         return caught.value.code
 
-    machine, client = site.machine("master-1", 21), site.insecure(21)
+    machine = site.machine("master-1", 21)
+    client = site.insecure(21)
     loop.run(machine.power_on())
     loop.run(machine.wait_for("maintenance", PATIENCE_S))
     assert client.get(types.MACHINE_STATUS, "machine").spec.status.ready

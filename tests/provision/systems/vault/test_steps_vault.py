@@ -55,7 +55,8 @@ class Pod:
 
     def __init__(self, asks_for: tuple[int, int], answers: dict[str, VaultError]) -> None:
         self.asks_for = lambda: asks_for
-        self.answers, self.offered = answers, list[str]()
+        self.answers = answers
+        self.offered = list[str]()
         self.initialized = True
 
     def forget_keys(self) -> None: ...

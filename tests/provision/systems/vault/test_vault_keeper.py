@@ -42,7 +42,8 @@ def keeper(
     site: VaultSite, number: int, *, audit_kib: int = 0, snapshot_kib: int = 0, every_s: int = DAY_S
 ) -> Iterator[Path]:
     """Runs it beside one server, and gives that one's folder; with BusyBox, as in the images, where that is here."""
-    folder, server = site.pod(number), site.processes[number].pid
+    folder = site.pod(number)
+    server = site.processes[number].pid
     shell = [found, "sh"] if (found := shutil.which("busybox")) else ["sh"]
     env = {
         "PATH": os.environ["PATH"],

@@ -69,13 +69,15 @@ def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
     moved: Topology, embedded: Target, first: str, then: str, fake_runner: tuple[str, str], tmp_path: Path
 ) -> None:
     """Three times around each step; in the whole matrix five times, in bad weather."""
-    before, after = sealed(moved, first), sealed(moved, then)
+    before = sealed(moved, first)
+    after = sealed(moved, then)
     run = start(plan_bringup(before, embedded), before, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
     plan = plan_reseal(after, embedded)
     second = [step.id for step in plan if step.operation == "vault.start-anew"][1]
-    marks, half_way = tmp_path / "marks", []
+    marks = tmp_path / "marks"
+    half_way = []
     marks.mkdir()
 
     def again() -> Plan:
@@ -87,7 +89,8 @@ def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
             half_way.append(refused)
         return plan_reseal(after, embedded)
 
-    control, spared = Control.of(embedded.directory), spare_the_waits(plan, marks)
+    control = Control.of(embedded.directory)
+    spared = spare_the_waits(plan, marks)
     control.call("/fault", {"fault": "weather", "seed": 3 if WHOLE_MATRIX else None})
     with pytest.MonkeyPatch.context() as patched:
         patched.setenv(

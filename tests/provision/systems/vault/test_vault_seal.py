@@ -138,7 +138,9 @@ def test_vault_gets_another_seal_and_its_first_one_back_although_the_runner_is_k
             (kind, stanza % "", stanza % ""),
             ("shamir", stanza % 'disabled = "true"', ""),
         ):
-            kubelet.stanza, kubelet.migrates, kubelet.deleted = on_the_way, seal, []
+            kubelet.stanza = on_the_way
+            kubelet.migrates = seal
+            kubelet.deleted = []
             one, other, leader = by_order()
             killed_after(kubelet, "delete", anew(one))
             site.restart(PODS.index(one))  # by itself, while no runner is there
@@ -152,7 +154,8 @@ def test_vault_gets_another_seal_and_its_first_one_back_although_the_runner_is_k
             assert kubelet.deleted == [one, other, leader]
             do(here, "vault.migrated", pods=PODS, seal=seal)
 
-            kubelet.stanza, kubelet.migrates = at_last, ""
+            kubelet.stanza = at_last
+            kubelet.migrates = ""
             for pod in by_order():
                 anew(pod)()
             killed_after(keys, "migrated", lambda seal=seal: do(here, "vault.shares", seal=seal))

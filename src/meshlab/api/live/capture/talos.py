@@ -42,7 +42,8 @@ class MachineReader:
         from meshlab.live.talos.errors import TalosError
         from meshlab.live.talos.resources import MACHINE_STATUS
 
-        name, address = self.machine.name, self.machine.address
+        name = self.machine.name
+        address = self.machine.address
         if address not in addresses(self.machine):
             raise LiveError(f"the spec does not state the address of {name}")
         identity = {"address": address, "role": self.machine.role}

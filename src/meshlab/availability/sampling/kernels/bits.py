@@ -18,12 +18,22 @@ ONE = np.uint64(1)
 ALL = np.uint64(0xFFFFFFFFFFFFFFFF)
 NEVER = 1 << 62
 _FAR = 4.0e18
-_SIX, _WITHIN = np.int64(6), np.int64(63)
-_M1, _M2, _M4 = np.uint64(0x5555555555555555), np.uint64(0x3333333333333333), np.uint64(0x0F0F0F0F0F0F0F0F)
-_H01, _S1, _S2, _S4, _S56 = np.uint64(0x0101010101010101), ONE, np.uint64(2), np.uint64(4), np.uint64(56)
+_SIX = np.int64(6)
+_WITHIN = np.int64(63)
+_M1 = np.uint64(0x5555555555555555)
+_M2 = np.uint64(0x3333333333333333)
+_M4 = np.uint64(0x0F0F0F0F0F0F0F0F)
+_H01 = np.uint64(0x0101010101010101)
+_S1 = ONE
+_S2 = np.uint64(2)
+_S4 = np.uint64(4)
+_S56 = np.uint64(56)
 
-_LOW, _S12 = np.uint64(0xFFF), np.uint64(12)
-_REST, _HALF, _STEP = np.uint64((1 << 44) - 1), 2.0**43, 2.0**-52
+_LOW = np.uint64(0xFFF)
+_S12 = np.uint64(12)
+_REST = np.uint64((1 << 44) - 1)
+_HALF = 2.0**43
+_STEP = 2.0**-52
 LN2 = 0.6931471805599453
 LOGS = np.log1p((np.arange(256) + 0.5) / 256)
 INVERSES = 1.0 / (1.0 + (np.arange(256) + 0.5) / 256)
@@ -98,7 +108,8 @@ def place(
     for c in range(ahead.shape[1]):
         at = ahead[source, c]
         if at < span:
-            scale, state = scales[source, c], streams[source, c]
+            scale = scales[source, c]
+            state = streams[source, c]
             while at < span:
                 lost[row + c, begin + (at >> _SIX)] |= ONE << np.uint64(at & _WITHIN)
                 value, state = drawn(state)

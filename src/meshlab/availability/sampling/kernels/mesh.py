@@ -33,7 +33,9 @@ def draw(causes: Causes, c: int, tile: int) -> None:
     row = lost[c]
     for w in range(row.shape[0]):
         row[w] = NONE
-    state, scale, at = streams[c] + np.uint64(tile) * STRETCH * GOLDEN, scales[c], -1
+    state = streams[c] + np.uint64(tile) * STRETCH * GOLDEN
+    scale = scales[c]
+    at = -1
     while True:
         value, state = drawn(state)
         at += 1 + passed_over(value, scale)
@@ -64,7 +66,8 @@ def along(
     A row of `tree` is a machine, the one before it on that way and the link between them; or none, if there is no way.
     """
     for j in range(tree.shape[0]):
-        mine, alive = reached[tree[j, 0]], up[tree[j, 0]]
+        mine = reached[tree[j, 0]]
+        alive = up[tree[j, 0]]
         if tree[j, 1] < 0:
             for w in range(mine.shape[0]):
                 mine[w] = NONE
@@ -94,26 +97,31 @@ def reach(
     """
     neighbours, starts = near
     start = reached[root]
-    more, left = True, True
+    more = True
+    left = True
     while more and left:
-        more, left = False, False
+        more = False
+        left = False
         for j in range(tree.shape[0]):
             m = tree[j, 0]
-            mine, alive = reached[m], up[m]
+            mine = reached[m]
+            alive = up[m]
             missing = NONE
             for w in range(way.shape[0]):
                 missing |= start[w] & alive[w] & ~mine[w]
             for i in range(starts[m], starts[m + 1]):
                 if missing == NONE:
                     break
-                theirs, offered = reached[neighbours[i]], NONE
+                theirs = reached[neighbours[i]]
+                offered = NONE
                 for w in range(way.shape[0]):
                     way[w] = start[w] & theirs[w] & alive[w] & ~mine[w]
                     offered |= way[w]
                 if offered == NONE:
                     continue
                 spared(causes, link_causes, over[i], tile, way)
-                missing, got = NONE, NONE
+                missing = NONE
+                got = NONE
                 for w in range(way.shape[0]):
                     mine[w] |= way[w]
                     got |= way[w]
@@ -136,16 +144,20 @@ def enough(
         spare = starts[g + 1] - starts[g] - needs[g]
         digits = 0
         while digits == 0 or spare >> digits:
-            plane, first = planes[digits], NONE if (spare >> digits) & 1 else ALL
+            plane = planes[digits]
+            first = NONE if (spare >> digits) & 1 else ALL
             for w in range(good.shape[0]):
                 plane[w] = first
             digits += 1
-        last, units = starts[g + 1] - 1, planes[0]
+        last = starts[g + 1] - 1
+        units = planes[0]
         for i in range(starts[g], last + 1, 2):
-            first_there, second_there = reached[members[i]], reached[members[min(i + 1, last)]]
+            first_there = reached[members[i]]
+            second_there = reached[members[min(i + 1, last)]]
             counts = ALL if i < last else NONE
             for w in range(good.shape[0]):
-                one, other = ~first_there[w], ~second_there[w] & counts
+                one = ~first_there[w]
+                other = ~second_there[w] & counts
                 carry[w] = (one & other) | (units[w] & (one ^ other))
                 units[w] ^= one ^ other
             for d in range(1, digits):
@@ -180,7 +192,9 @@ def count(
     A piece that has it contains one of the roots; the second root is asked only where the first one's piece
     does not serve, and so on. In nearly all worlds the shortest ways are enough: others are tried in the rest only.
     """
-    asked, good, way = room[0], room[1], room[2]
+    asked = room[0]
+    good = room[1]
+    way = room[2]
     width = asked.shape[0]
     found = 0
     for tile in range((worlds + 64 * width - 1) // (64 * width)):
@@ -193,7 +207,8 @@ def count(
                 alive[w] = ALL
             spared(causes, machine_causes, m, tile, alive)
         for r in range(roots.shape[0]):
-            start, alive = reached[roots[r]], up[roots[r]]
+            start = reached[roots[r]]
+            alive = up[roots[r]]
             for w in range(width):
                 start[w] = good[w] = alive[w] & asked[w]
             along(trees[r], link_causes, causes, tile, up, reached)

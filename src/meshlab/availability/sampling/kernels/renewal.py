@@ -17,9 +17,18 @@ if TYPE_CHECKING:
     Uses = tuple[NDArray[np.int64], NDArray[np.int64], NDArray[np.int64]]
     """The gates that use each node, 1 or -1 where they negate it, and where each node's begin."""
 
-CONSTANT, EXPONENTIAL, LOGNORMAL, UNIFORM = 0, 1, 2, 3
-SHARE, SQUARES, OUTAGES, WITH_OUTAGE, LARGEST = 0, 1, 2, 3, 4
-UP, WAITING, IN_REPAIR = 0, 1, 2
+CONSTANT = 0
+EXPONENTIAL = 1
+LOGNORMAL = 2
+UNIFORM = 3
+SHARE = 0
+SQUARES = 1
+OUTAGES = 2
+WITH_OUTAGE = 3
+LARGEST = 4
+UP = 0
+WAITING = 1
+IN_REPAIR = 2
 
 
 @part
@@ -135,15 +144,20 @@ def play(
             if value[FIRST_EVENT + c]:
                 flip(FIRST_EVENT + c, uses, value, held)
             due[c] = exponential(streams, c) / fails[c] if fails[c] > 0.0 else np.inf
-        busy, waiting = 0, 0
-        now, down_time, outages = 0.0, 0.0, 0
+        busy = 0
+        waiting = 0
+        now = 0.0
+        down_time = 0.0
+        outages = 0
         down = holds(ops, thresholds, starts, uses, top, value, held)
         seen = down and begin <= 0.0
         while True:
-            next_one, when = -1, end
+            next_one = -1
+            when = end
             for c in range(count):
                 if due[c] < when:
-                    next_one, when = c, due[c]
+                    next_one = c
+                    when = due[c]
             if down and when > begin:
                 down_time += when - max(now, begin)
                 seen = True
@@ -161,7 +175,8 @@ def play(
                 due[next_one] = now + repair_time(
                     streams, next_one, kinds[next_one], repairs[next_one, 0], repairs[next_one, 1]
                 )
-                busy, waiting = busy + 1, waiting - 1
+                busy = busy + 1
+                waiting = waiting - 1
             else:
                 flip(FIRST_EVENT + next_one, uses, value, held)
                 state[next_one] = UP
@@ -170,19 +185,22 @@ def play(
             if search and waiting:
                 inspect(streams, state, places, crews - busy, inspection, now, due)
             while not search and waiting and (crews == 0 or busy < crews):
-                chosen, least = -1, np.inf
+                chosen = -1
+                least = np.inf
                 for c in range(count):
                     if state[c] == WAITING:
                         turn = since[c] if in_line else ranks[c] + uniform(streams, c)
                         if turn < least:
-                            chosen, least = c, turn
+                            chosen = c
+                            least = turn
                 state[chosen] = IN_REPAIR
                 due[chosen] = now + repair_time(
                     streams, chosen, kinds[chosen], repairs[chosen, 0], repairs[chosen, 1]
                 )
                 if inspection > 0.0:
                     due[chosen] += inspection * exponential(streams, chosen)
-                busy, waiting = busy + 1, waiting - 1
+                busy = busy + 1
+                waiting = waiting - 1
             was, down = down, holds(ops, thresholds, starts, uses, top, value, held)
             if down and not was and now >= begin:
                 outages += 1

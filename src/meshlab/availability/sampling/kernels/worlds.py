@@ -13,9 +13,15 @@ from meshlab.simulate.kernels.draws import uniform
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-AND, AT_LEAST, XOR = 0, 1, 2
+AND = 0
+AT_LEAST = 1
+XOR = 2
 FIRST_EVENT = 2  # rows are the circuit's node numbers: row 1 is "true", the events follow
-HITS, TOTAL, SQUARES, LARGEST, ROOM = 0, 1, 2, 3, 4
+HITS = 0
+TOTAL = 1
+SQUARES = 2
+LARGEST = 3
+ROOM = 4
 
 
 @part
@@ -61,7 +67,8 @@ def evaluate(
                         d += 1
             k = thresholds[g]
             for w in range(width):
-                more, same = NONE, ALL
+                more = NONE
+                same = ALL
                 for d in range(digits - 1, -1, -1):
                     plane = planes[d, w]
                     if (k >> d) & 1:
@@ -135,7 +142,8 @@ def strike(
         bit = ONE
         while bit:
             u = uniform(chooser, 0)
-            low, high = 0, cut_odds.shape[0] - 1
+            low = 0
+            high = cut_odds.shape[0] - 1
             while low < high:
                 middle = (low + high) // 2
                 if cut_odds[middle] > u:

@@ -19,7 +19,8 @@ def common_causes(
     group: Definition, names: Names, expressions: Expressions
 ) -> tuple[dict[str, Formula], dict[str, float]]:
     """Gives the members of a group as gates, and the causes that fail them as events; InputError where it is none."""
-    element, model = group.element, text(group.element, "model")
+    element = group.element
+    model = text(group.element, "model")
     if model not in _MODELS:
         raise wrong(element, f"unsupported common-cause model {model!r}", f"known: {', '.join(_MODELS)}")
     found = (names.events.find(text(one, "name"), group.scope, "event") for one in members(element))
@@ -28,7 +29,9 @@ def common_causes(
         raise wrong(
             element, f"common-cause group {group.name!r} has {len(failing)} members", "add at least two"
         )
-    total, factors, last = None, {}, _first_level(model, len(failing)) - 1
+    total = None
+    factors = {}
+    last = _first_level(model, len(failing)) - 1
     for part in parts(element):
         if part.tag == "distribution":
             total = expressions.probability(only(part), group.scope)

@@ -21,7 +21,8 @@ class Expressions:
     """
 
     def __init__(self, names: Names, mission_hours: float) -> None:
-        self._names, self._mission_hours = names, mission_hours
+        self._names = names
+        self._mission_hours = mission_hours
         self._known: dict[str, float] = {}
         self.asked = False
 
@@ -96,7 +97,8 @@ class Expressions:
 
 def _within(expression: Element) -> list[Element]:
     """Gives an expression and all in it, each before what is in it, in the order of the text."""
-    found, stack = [], [expression]
+    found = []
+    stack = [expression]
     while stack:
         element = stack.pop()
         found.append(element)

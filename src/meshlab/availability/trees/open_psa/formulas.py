@@ -45,7 +45,8 @@ def formulas(gate: Definition, meaning: Callable[[Element], str]) -> Iterator[tu
 
 
 def _formula(element: Element, below: tuple[str, ...]) -> Formula:
-    tag, count = element.tag, len(below)
+    tag = element.tag
+    count = len(below)
     if tag not in _CONNECTIVES and tag != "constant":
         raise wrong(
             element, f"<{tag}> is not a logical operator", f"known: {', '.join(sorted(_CONNECTIVES))}"
@@ -67,7 +68,8 @@ def _formula(element: Element, below: tuple[str, ...]) -> Formula:
                 hint = 'use min="1" or more, or <constant value="true"/>'
                 raise wrong(element, f"<atleast min={least}> is always true", hint)
         case "cardinality":
-            least, most = whole(element, "min"), whole(element, "max")
+            least = whole(element, "min")
+            most = whole(element, "max")
             if not 0 <= least <= most <= count:
                 message = f"<cardinality min={least} max={most}> has {count} arguments"
                 raise wrong(

@@ -91,7 +91,8 @@ def _beta(alpha: float, beta: float) -> float:
 
 def _histogram(low: float, *bins: float) -> float:
     """The lowest bound, then the upper bound and the weight of each bin."""
-    bounds, weights = (low, *bins[::2]), bins[1::2]
+    bounds = (low, *bins[::2])
+    weights = bins[1::2]
     _needs(all(a < b for a, b in pairwise(bounds)), "bin boundaries must increase")
     _needs(min(weights) >= 0 and sum(weights) > 0, "weights must be non-negative and not all 0")
     middles = [(a + b) / 2 for a, b in pairwise(bounds)]

@@ -57,17 +57,20 @@ def repaired_after_tests(
 
     def back(span: float) -> float:
         """In repair before, failed unseen after the span."""
-        repaired, again = -math.expm1(-repair * span), math.exp(-repair * span)
+        repaired = -math.expm1(-repair * span)
+        again = math.exp(-repair * span)
         both = span * again if rate == repair else (again - math.exp(-rate * span)) / (rate - repair)
         return fails_at_restart * repaired + (1 - fails_at_restart) * (repaired - repair * both)
 
     def between(span: float) -> np.ndarray:
-        lost, stays = -math.expm1(-rate * span), math.exp(-repair * span)
+        lost = -math.expm1(-rate * span)
+        stays = math.exp(-repair * span)
         return np.array([[1 - lost, 0, 1 - stays - back(span)], [lost, 1, back(span)], [0, 0, stays]])
 
     def test(span: float) -> np.ndarray:
         breaks = fails_at_test + (1 - fails_at_test) * -math.expm1(-rate_in_test * span)
-        stays, missed = math.exp(-repair * span), 1 - detected
+        stays = math.exp(-repair * span)
+        missed = 1 - detected
         return np.array(
             [
                 [1 - breaks, 0, 1 - stays - back(span)],

@@ -80,7 +80,8 @@ def _models(documents: list[Element]) -> list[list[Element]]:
 
 def _speaks_of(document: Element) -> tuple[set[str], set[str]]:
     """Gives the names that a document defines, and those that it uses and does not define."""
-    defined, used = set(), set()
+    defined = set()
+    used = set()
     stack = [document]
     while stack:
         element = stack.pop()

@@ -40,9 +40,11 @@ class _Names:
         if name not in self._known:
             plain = re.sub(r"[^A-Za-z0-9]+", "_", name).strip("_") or "x"
             plain = plain if plain[0].isalpha() else f"x_{plain}"
-            found, number = plain, 2
+            found = plain
+            number = 2
             while found in self._taken:
-                found, number = f"{plain}_{number}", number + 1
+                found = f"{plain}_{number}"
+                number = number + 1
             self._taken.add(found)
             self._known[name] = found
         return self._known[name]

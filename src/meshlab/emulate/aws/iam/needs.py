@@ -103,7 +103,8 @@ async def _of_ec2(call: Call, world: World, hidden: Hidden) -> list[Request]:
     if call.operation == "RunInstances":
         await launch.merge_template(whole, world)
     params = {key: value for key, value in whole.params.items() if key != "LaunchTemplateData"}
-    here, found = f"arn:aws:ec2:{call.region}:{ACCOUNT}", []
+    here = f"arn:aws:ec2:{call.region}:{ACCOUNT}"
+    found = []
     for one in (*ids(params), *await _behind(call, world)):
         tags = [] if hidden(one) else await _tags_of(one, world)
         kind = _KINDS.get(one.partition("-")[0], "*")
@@ -149,7 +150,8 @@ async def _behind(call: Call, world: World) -> list[str]:
 
 
 async def _of_kms(call: Call, world: World) -> list[Request]:
-    here, params = f"arn:aws:kms:{call.region}:{ACCOUNT}", call.params
+    here = f"arn:aws:kms:{call.region}:{ACCOUNT}"
+    params = call.params
     asked = _tags("Request", params.get("Tags", []), "TagKey", "TagValue")
     if call.operation == "CreateKey":
         tagging = [Request("kms:TagResource", f"{here}:key/*", asked)] if asked else []
@@ -173,9 +175,11 @@ def _passed(role: str) -> Request:
 def _of_iam(call: Call) -> list[Request]:
     params = call.params
     if "InstanceProfileName" in params:
-        resource, tagging = f"instance-profile/{params['InstanceProfileName']}", "iam:TagInstanceProfile"
+        resource = f"instance-profile/{params['InstanceProfileName']}"
+        tagging = "iam:TagInstanceProfile"
     elif "RoleName" in params:
-        resource, tagging = f"role/{params['RoleName']}", "iam:TagRole"
+        resource = f"role/{params['RoleName']}"
+        tagging = "iam:TagRole"
     else:
         return _of_any(call)
     actions = [action(call), *([tagging] if params.get("Tags") else [])]

@@ -51,7 +51,8 @@ def _applies(statement: Mapping[str, Any], request: Request) -> bool:
 
 def _names(pattern: str, resource: str) -> bool:
     """A wildcard in an ARN does not reach beyond its own part."""
-    mine, its = pattern.split(":", 5), resource.split(":", 5)
+    mine = pattern.split(":", 5)
+    its = resource.split(":", 5)
     return pattern == "*" or (len(mine) == len(its) and all(map(fnmatchcase, its, mine)))
 
 

@@ -83,7 +83,8 @@ class MotoBackend:
         self._dir = self._given_dir or Path(tempfile.mkdtemp(prefix="meshlab-aws-"))
         self._dir.mkdir(parents=True, exist_ok=True)
         self._processes = self._given_processes or ProcessTable(self._dir)
-        images, log = self._dir / "images.json", self._dir / "moto.log"
+        images = self._dir / "images.json"
+        log = self._dir / "moto.log"
         images.write_text(catalogue(self.region, self._talos_versions))
         self._folder = SocketFolder(self._dir)
         self.socket, ready = self._folder.path("moto"), self._folder.path("ready")
@@ -142,10 +143,15 @@ class MotoBackend:
         call = paging.whole(call)
         if call.amended:
             fresh = wire.write_call(call.service, call.operation, call.params, call.region)
-            body, path, method = fresh.body, fresh.path, fresh.method
+            body = fresh.body
+            path = fresh.path
+            method = fresh.method
             headers: Mapping[str, str] = fresh.headers
         else:
-            body, path, method, headers = call.body, call.path, call.method, call.headers
+            body = call.body
+            path = call.path
+            method = call.method
+            headers = call.headers
         kept = {k: v for k, v in headers.items() if k.lower() not in _HOP_HEADERS}
         async with self._http.request(method, path, data=body, headers=kept) as answer:
             return wire.Reply(answer.status, dict(answer.headers), await answer.read())

@@ -68,7 +68,8 @@ def _volumes_are_as_fast_as_the_launch_says() -> None:
     from moto.ec2.models.instances import InstanceBackend
     from moto.ec2.responses.instances import InstanceResponse
 
-    parse, run = InstanceResponse._parse_block_device_mapping, InstanceBackend.run_instances
+    parse = InstanceResponse._parse_block_device_mapping
+    run = InstanceBackend.run_instances
 
     def parsed(response: Any) -> list[dict[str, Any]]:
         mappings = parse(response)

@@ -67,7 +67,8 @@ async def zone_of(call: Call, world: World) -> str | None:
 
 async def count_is_given(call: Call, world: World) -> None:
     """MinCount and MaxCount are required and ordered. Source: RunInstances reference."""
-    least, most = call.params.get("MinCount"), call.params.get("MaxCount")
+    least = call.params.get("MinCount")
+    most = call.params.get("MaxCount")
     if least is None or most is None:
         raise AwsFault("MissingParameter", "The request must contain the parameters MinCount and MaxCount")
     if not 1 <= least <= most:
@@ -191,7 +192,8 @@ async def template_user_data_fits(call: Call, world: World) -> None:
 
 async def groups_are_of_the_network(call: Call, world: World) -> None:
     """Security groups and subnet belong to one VPC. Source: EC2 API errors, InvalidParameter."""
-    subnet, groups = await the_subnet(call, world), groups_of(call.params)
+    subnet = await the_subnet(call, world)
+    groups = groups_of(call.params)
     if subnet is None or not groups:
         return
     found = (await world.backend.ask("ec2", "DescribeSecurityGroups", GroupIds=groups))["SecurityGroups"]
@@ -209,10 +211,12 @@ async def private_address_is_free(call: Call, world: World) -> None:
 
     Source: VPC user guide, "Subnet sizing"; EC2 API errors, InvalidIPAddress.InUse.
     """
-    subnet, wanted = await the_subnet(call, world), private_address_of(call.params)
+    subnet = await the_subnet(call, world)
+    wanted = private_address_of(call.params)
     if subnet is None or wanted is None:
         return
-    network, address = IPv4Network(subnet["CidrBlock"]), IPv4Address(wanted)
+    network = IPv4Network(subnet["CidrBlock"])
+    address = IPv4Address(wanted)
     if address not in network:
         raise AwsFault(
             "InvalidParameterValue", f"Address {wanted} does not fall within the subnet's address range"

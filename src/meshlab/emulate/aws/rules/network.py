@@ -170,7 +170,8 @@ async def route_stays_in_its_network(call: Call, world: World) -> None:
 
     Source: EC2 API errors, CreateRoute.
     """
-    gateway, table = call.params.get("GatewayId", ""), call.params.get("RouteTableId", "")
+    gateway = call.params.get("GatewayId", "")
+    table = call.params.get("RouteTableId", "")
     if not gateway.startswith("igw-"):
         return
     tables = (await world.backend.ask("ec2", "DescribeRouteTables", RouteTableIds=[table]))["RouteTables"]
@@ -217,7 +218,8 @@ async def addresses_are_within_the_quota(call: Call, world: World) -> None:
     if len(await world.listed("DescribeAddresses", "Addresses")) >= world.settings.addresses:
         raise AwsFault("AddressLimitExceeded", "The maximum number of addresses has been reached.")
     if "Address" not in call.params:
-        call.params["Address"], call.amended = f"54.214.{randbelow(255)}.{randbelow(255)}", True
+        call.params["Address"] = f"54.214.{randbelow(255)}.{randbelow(255)}"
+        call.amended = True
 
 
 async def address_needs_a_ready_instance(call: Call, world: World) -> None:
@@ -245,7 +247,8 @@ async def same_association(call: Call, world: World) -> dict[str, Any] | None:
 
     Source: AssociateAddress reference: "This is an idempotent operation."
     """
-    allocation, instance = call.params.get("AllocationId", ""), call.params.get("InstanceId", "")
+    allocation = call.params.get("AllocationId", "")
+    instance = call.params.get("InstanceId", "")
     if not allocation or not instance:
         return None
     found = await world.backend.ask("ec2", "DescribeAddresses", AllocationIds=[allocation])
@@ -260,7 +263,8 @@ async def volume_stays_in_its_zone(call: Call, world: World) -> None:
 
     Source: EC2 API errors, InvalidVolume.ZoneMismatch.
     """
-    volume, instance = call.params.get("VolumeId", ""), call.params.get("InstanceId", "")
+    volume = call.params.get("VolumeId", "")
+    instance = call.params.get("InstanceId", "")
     found = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
     zones = {i.zone for i in world.instances.all() if i.id == instance}
     if zones and found and found[0]["AvailabilityZone"] not in zones:
@@ -275,7 +279,8 @@ async def volume_grows_and_seldom_changes(call: Call, world: World) -> None:
 
     Source: EBS user guide, "Requirements for Amazon EBS volume modifications"; EC2 API errors.
     """
-    volume, size = call.params.get("VolumeId", ""), call.params.get("Size")
+    volume = call.params.get("VolumeId", "")
+    size = call.params.get("Size")
     found = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
     if found and size is not None and int(size) < int(found[0]["Size"]):
         raise AwsFault(

@@ -195,7 +195,8 @@ class GarbageCollector(Controller):
                 references = item["metadata"].get("ownerReferences") or []
                 if not any(r["uid"] == uid for r in references):
                     continue
-                namespace, name = meta.namespace_of(item), meta.name_of(item)
+                namespace = meta.namespace_of(item)
+                name = meta.name_of(item)
                 if "orphan" in mine:
                     left = [r for r in references if r["uid"] != uid]
                     body = {**item, "metadata": {**item["metadata"], "ownerReferences": left}}

@@ -215,7 +215,8 @@ class NodeLifecycle(Controller):
             "message": "Taint manager: deleting due to NoExecute taint",
             "lastTransitionTime": meta.now(),
         }
-        namespace, name = meta.namespace_of(pod), meta.name_of(pod)
+        namespace = meta.namespace_of(pod)
+        name = meta.name_of(pod)
         await self.attempt(
             [
                 self.client.patch(PODS, namespace, name, {"status": {"conditions": [condition]}}, "status"),

@@ -108,7 +108,8 @@ class Deployments(Controller):
                 await self.attempt([self._one(item)])
 
     async def _one(self, item: Object) -> None:
-        spec, hashed = item["spec"], template_hash(item["spec"]["template"])
+        spec = item["spec"]
+        hashed = template_hash(item["spec"]["template"])
         name = f"{meta.name_of(item)}-{hashed}"
         owned = [s for s in self._sets.items.values() if is_owned_by(s, item)]
         new = next((s for s in owned if meta.name_of(s) == name), None)

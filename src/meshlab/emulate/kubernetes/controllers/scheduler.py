@@ -112,7 +112,8 @@ class Scheduler(Controller):
             self._volumes.put(await self.client.patch(VOLUMES, "", volume_name, body, kind=STRATEGIC))
         if chosen.volumes:
             return
-        namespace, name = meta.namespace_of(pod), meta.name_of(pod)
+        namespace = meta.namespace_of(pod)
+        name = meta.name_of(pod)
         binding = {
             "apiVersion": "v1",
             "kind": "Binding",

@@ -212,7 +212,8 @@ def claim_names(pod: Object) -> list[str]:
 
 def volume_fits(volume: Object, claim: Object) -> bool:
     """Whether a free volume satisfies a claim: class, modes, size, labels."""
-    spec, wanted = volume["spec"], claim["spec"]
+    spec = volume["spec"]
+    wanted = claim["spec"]
     if volume["metadata"].get("deletionTimestamp"):
         return False
     reference = spec.get("claimRef")

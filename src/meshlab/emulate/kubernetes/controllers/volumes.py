@@ -46,7 +46,8 @@ class VolumeBinder(Controller):
         return claim
 
     async def _volume(self, volume: Object) -> None:
-        metadata, reference = volume["metadata"], volume["spec"].get("claimRef")
+        metadata = volume["metadata"]
+        reference = volume["spec"].get("claimRef")
         claim = self._claim_of(volume)
         phase = volume.get("status", {}).get("phase")
         if not reference:
@@ -75,7 +76,8 @@ class VolumeBinder(Controller):
         await self.client.update(resource, body)  # type: ignore[arg-type]
 
     async def _claim(self, claim: Object) -> None:
-        metadata, key = claim["metadata"], meta.key_of(claim)
+        metadata = claim["metadata"]
+        key = meta.key_of(claim)
         if metadata.get("deletionTimestamp"):
             used = any(key in claim_names(p) and not meta.is_finished(p) for p in self._pods.items.values())
             if not used and _CLAIM_PROTECTION in (metadata.get("finalizers") or ()):

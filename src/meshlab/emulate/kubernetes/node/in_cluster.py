@@ -41,7 +41,10 @@ class InCluster:
     def __init__(
         self, machine: str, pods: Pods, admin: Callable[[], KubeClient], serving: Callable[[], ssl.SSLContext]
     ) -> None:
-        self._machine, self._pods, self._admin, self._serving = machine, pods, admin, serving
+        self._machine = machine
+        self._pods = pods
+        self._admin = admin
+        self._serving = serving
         self._door = Listener("127.0.0.1", 0, self._proxy)
         self._told: dict[str, tuple[float | None, bool]] = {}
         self._labelling = asyncio.create_task(

@@ -291,7 +291,8 @@ class Kubelet:
             return await self._client.create(NODES, wanted, timeout_s=10.0)
         if self._labelled:
             return node
-        facts, there = self.facts, node["metadata"].get("labels") or {}
+        facts = self.facts
+        there = node["metadata"].get("labels") or {}
         labels = there | wanted["metadata"]["labels"]
         if labels != there:
             body = {**node, "metadata": {**node["metadata"], "labels": labels}}
@@ -429,7 +430,8 @@ class Kubelet:
 
     async def _synced(self, key: str, pod: Object, last: tuple[object, float]) -> tuple[object, float]:
         """Brings a running pod's mounted files up to date where that is due; gives what it was last done for."""
-        annotations, now = pod["metadata"].get("annotations"), time.monotonic()
+        annotations = pod["metadata"].get("annotations")
+        now = time.monotonic()
         if annotations == last[0] and now - last[1] < self._times.sync_s:
             return last
         with contextlib.suppress(NotMountable):  # what was mounted stays as it is

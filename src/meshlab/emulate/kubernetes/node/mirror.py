@@ -31,7 +31,8 @@ async def show(client: KubeClient, node: str, static: Sequence[Object], bound: I
     KubeError
         The API did not do it.
     """
-    pods, wanted = resource_named("pods"), {_hash(pod): pod for pod in static}
+    pods = resource_named("pods")
+    wanted = {_hash(pod): pod for pod in static}
     shown = {mirrored(pod): pod for pod in bound if mirrored(pod)}
     for pod in (pod for digest, pod in shown.items() if digest not in wanted):
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
@@ -46,7 +47,8 @@ def _hash(pod: Object) -> str:
 
 
 def _mirror(pod: Object, node: Object) -> Object:
-    name, digest = meta.name_of(node), _hash(pod)
+    name = meta.name_of(node)
+    digest = _hash(pod)
     owner = {
         "apiVersion": "v1",
         "kind": "Node",

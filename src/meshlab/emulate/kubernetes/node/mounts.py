@@ -88,7 +88,8 @@ class Mounts:
         return found.config
 
     async def _volume(self, pod: Object, volume: Object, found: Mounted) -> None:
-        name, namespace = volume["name"], meta.namespace_of(pod)
+        name = volume["name"]
+        namespace = meta.namespace_of(pod)
         if "persistentVolumeClaim" in volume:
             found.volumes[name] = await self._claimed(
                 name, namespace, volume["persistentVolumeClaim"]["claimName"]
@@ -111,7 +112,8 @@ class Mounts:
             found.config[name] = await self._projected(pod, name, volume["projected"].get("sources") or [])
 
     async def _projected(self, pod: Object, volume: str, sources: list[Object]) -> dict[str, bytes]:
-        namespace, files = meta.namespace_of(pod), dict[str, bytes]()
+        namespace = meta.namespace_of(pod)
+        files = dict[str, bytes]()
         for source in sources:
             for kind, field_name in (("ConfigMap", "configMap"), ("Secret", "secret")):
                 if field_name in source:

@@ -51,7 +51,10 @@ class PodNetwork:
         client: Callable[[], KubeClient],
         on_configured: Callable[[], None],
     ) -> None:
-        self._machine, self._pods, self._client, self._on_configured = machine, pods, client, on_configured
+        self._machine = machine
+        self._pods = pods
+        self._client = client
+        self._on_configured = on_configured
         self._file = folder / "10-pods.conflist"
         self.configured = self._file.exists()
         self._known: Informers | None = None

@@ -58,7 +58,8 @@ def _selects(policy: Object, end: End) -> bool:
 
 def _is(peer: Object, end: End, namespace: str) -> bool:
     if "ipBlock" in peer:
-        block, address = peer["ipBlock"], ipaddress.ip_address(end.address)
+        block = peer["ipBlock"]
+        address = ipaddress.ip_address(end.address)
         within = [address in ipaddress.ip_network(one) for one in (block["cidr"], *block.get("except", ()))]
         # Cilium takes no block for a pod (docs.cilium.io, "Network Policy"); the standard leaves that open.
         return end.pod is None and within[0] and not any(within[1:])

@@ -132,7 +132,8 @@ class Serving:
         key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
         if not self._has(key):
             return web.Response(status=404, text="pod does not exist")
-        address, own = self._runtime.address(key), loopback(self._address)
+        address = self._runtime.address(key)
+        own = loopback(self._address)
 
         async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
             async with asyncio.timeout(CONNECT_S):

@@ -19,7 +19,11 @@ if TYPE_CHECKING:
     from meshlab.emulate.kubernetes.node.streaming import Connect
 
 PROTOCOL = "SPDY/3.1+portforward.k8s.io"
-_CONTROL, _SYN_STREAM, _SYN_REPLY, _RESET, _PING = 0x8003_0000, 1, 2, 3, 6
+_CONTROL = 0x8003_0000
+_SYN_STREAM = 1
+_SYN_REPLY = 2
+_RESET = 3
+_PING = 6
 _FIN = 1
 _WORDS = (
     "options,head,post,put,delete,trace,accept,accept-charset,accept-encoding,accept-language,accept-ranges,age,allow,"
@@ -51,7 +55,8 @@ async def tunnel(request: web.Request, connect: Connect) -> web.StreamResponse:
 
     socket = web.WebSocketResponse(protocols=(PROTOCOL,))
     await socket.prepare(request)
-    session, unread = _Session(socket, connect), bytearray()
+    session = _Session(socket, connect)
+    unread = bytearray()
     try:
         with contextlib.suppress(ConnectionError):
             async for message in socket:
@@ -76,7 +81,8 @@ def _frames(unread: bytearray) -> Iterator[tuple[int, int, bytes]]:
 
 
 def _headers(block: bytes) -> dict[str, str]:
-    words, at = [], 4
+    words = []
+    at = 4
     while at < len(block):
         (length,) = struct.unpack_from(">I", block, at)
         words.append(block[at + 4 : at + 4 + length].decode())
@@ -88,8 +94,10 @@ class _Session:
     """The streams of one websocket."""
 
     def __init__(self, socket: web.WebSocketResponse, connect: Connect) -> None:
-        self._socket, self._connect = socket, connect
-        self._unpack, self._pack = zlib.decompressobj(zdict=_DICTIONARY), zlib.compressobj(zdict=_DICTIONARY)
+        self._socket = socket
+        self._connect = connect
+        self._unpack = zlib.decompressobj(zdict=_DICTIONARY)
+        self._pack = zlib.compressobj(zdict=_DICTIONARY)
         self._for_errors: dict[str, int] = {}
         self._open: dict[int, tuple[asyncio.StreamWriter, asyncio.Task[None]]] = {}
 

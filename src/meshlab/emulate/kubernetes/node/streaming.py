@@ -19,7 +19,9 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 PROTOCOL = "v4.channel.k8s.io"
-_OUT, _ERRORS, _STATUS = b"\x01", b"\x02", b"\x03"
+_OUT = b"\x01"
+_ERRORS = b"\x02"
+_STATUS = b"\x03"
 _HANDSHAKE = 2
 """How often a client of TLS 1.3 writes before its request."""
 Connect = Callable[[int], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]

@@ -103,7 +103,8 @@ def quality(spec: Object) -> str:
     if not any(r.get("requests") or r.get("limits") for r in resources):
         return "BestEffort"
     for entry in resources:
-        limits, requests = entry.get("limits") or {}, entry.get("requests") or {}
+        limits = entry.get("limits") or {}
+        requests = entry.get("requests") or {}
         if not {"cpu", "memory"} <= limits.keys() or any(
             requests.get(k) != limits[k] for k in ("cpu", "memory")
         ):

@@ -94,7 +94,8 @@ def _collect(value: Any, schema: Object, at: Path, found: set[Path]) -> None:
         for name, inner in value.items():
             _collect(inner, schemas.field(schema, name) or {}, (*at, ("f", name)), found)
     elif isinstance(value, list):
-        keys, element = _keys(schema), schemas.items(schema)
+        keys = _keys(schema)
+        element = schemas.items(schema)
         if not value:
             found.add(at)
         for inner in value:
@@ -127,16 +128,19 @@ def lookup(value: Any, schema: Object, path: Path) -> Any:
         if kind == "f":
             if not isinstance(value, dict) or name not in value:
                 return _ABSENT
-            value, schema = value[name], schemas.field(schema, name) or {}
+            value = value[name]
+            schema = schemas.field(schema, name) or {}
         elif kind == "v":
             wanted = json.loads(name)
             return wanted if isinstance(value, list) and wanted in value else _ABSENT
         else:
-            keys, element = _keys(schema) or [], schemas.items(schema)
+            keys = _keys(schema) or []
+            element = schemas.items(schema)
             match = [v for v in value or [] if _element_key(v, keys, element) == (kind, name)]
             if not match:
                 return _ABSENT
-            value, schema = match[0], element
+            value = match[0]
+            schema = element
             if position == len(path) - 1:
                 return True
     return value
@@ -153,7 +157,8 @@ def merge(live: Any, applied: Any, schema: Object) -> Any:
         for name, value in applied.items():
             merged[name] = merge(merged.get(name), value, schemas.field(schema, name) or {})
         return merged
-    keys, element = _keys(schema), schemas.items(schema)
+    keys = _keys(schema)
+    element = schemas.items(schema)
     result = list(live) if isinstance(live, list) else []
     if keys is None:
         return result + [v for v in applied if v not in result]
@@ -185,7 +190,8 @@ def remove(value: Any, schema: Object, path: Path) -> Any:
         return value
     if kind == "v":
         return [v for v in value if v != json.loads(name)]
-    keys, element = _keys(schema) or [], schemas.items(schema)
+    keys = _keys(schema) or []
+    element = schemas.items(schema)
     result = []
     for inner in value:
         if _element_key(inner, keys, element) != (kind, name):

@@ -61,7 +61,9 @@ def matches(selector: Mapping[str, Any] | None, labels: Labels) -> bool:
 
 def expression_matches(expression: Mapping[str, Any], labels: Labels) -> bool:
     """Whether labels fit one match expression (In, NotIn, Exists, DoesNotExist, Gt, Lt)."""
-    key, operator, values = expression["key"], expression["operator"], expression.get("values") or []
+    key = expression["key"]
+    operator = expression["operator"]
+    values = expression.get("values") or []
     found = labels.get(key)
     match operator:
         case "In":

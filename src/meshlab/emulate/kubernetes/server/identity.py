@@ -96,7 +96,8 @@ class Tokens:
     ) -> tuple[str, float]:
         """A token for a service account and when it ends (seconds since the epoch)."""
         now = int(time.time())
-        namespace, name = account["metadata"]["namespace"], account["metadata"]["name"]
+        namespace = account["metadata"]["namespace"]
+        name = account["metadata"]["name"]
         private: Object = {
             "namespace": namespace,
             "serviceaccount": {"name": name, "uid": account["metadata"]["uid"]},
@@ -231,7 +232,8 @@ class Authorizer:
 
 
 def _names(subject: Object, user: User, binding: Object) -> bool:
-    kind, name = subject.get("kind"), subject.get("name", "")
+    kind = subject.get("kind")
+    name = subject.get("name", "")
     if kind == "User":
         return bool(name == user.name)
     if kind == "Group":

@@ -108,7 +108,8 @@ async def _spend(registry: Registry, namespace: str, pod: Object, budget_name: s
         if state.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
             cause = f"The disruption budget {budget_name} is still being processed by the server."
             raise status.too_many_requests(message, cause, 10)
-        healthy, wanted = state.get("currentHealthy", 0), state.get("desiredHealthy", 0)
+        healthy = state.get("currentHealthy", 0)
+        wanted = state.get("desiredHealthy", 0)
         always = budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
         if not meta.is_ready(pod) and (always or (wanted > 0 and healthy >= wanted)):
             return budget

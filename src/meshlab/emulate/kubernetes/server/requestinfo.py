@@ -62,10 +62,14 @@ def parse(raw_path: str, method: str, query: Mapping[str, str]) -> RequestInfo:
     watch = query.get("watch", "").lower() in ("1", "true")
     parts = [unquote(p) for p in rest]
     if parts and parts[0] == "watch":
-        parts, rest, watch = parts[1:], rest[1:], True
+        parts = parts[1:]
+        rest = rest[1:]
+        watch = True
     namespace = ""
     if len(parts) >= 3 and parts[0] == "namespaces" and parts[2] not in ("status", "finalize"):
-        namespace, parts, rest = parts[1], parts[2:], rest[2:]
+        namespace = parts[1]
+        parts = parts[2:]
+        rest = rest[2:]
     if parts and not parts[-1] and "proxy" not in parts:
         parts = parts[:-1]
     resource = BY_PATH.get((group, version, parts[0])) if parts else None

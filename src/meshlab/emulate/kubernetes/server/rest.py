@@ -344,7 +344,8 @@ class Rest:
         return False
 
     async def _put(self, info: RequestInfo, body: Object, how: Writing) -> Written:
-        resource, registry = info.resource, self._registry
+        resource = info.resource
+        registry = self._registry
         if info.subresource == "scale":
             return await podcalls.rescale(registry, resource, info.namespace, info.name, lambda _: body, how)
         if info.subresource == "finalize":
@@ -385,7 +386,8 @@ class Rest:
         return Written(item, False, [])
 
     async def _patch(self, request: web.Request, info: RequestInfo, body: Any, how: Writing) -> Written:
-        resource, kind = info.resource, request.content_type
+        resource = info.resource
+        kind = request.content_type
         schema = schemas.kind_schema(resource.group, resource.version, resource.kind) or {}
         if kind == "application/apply-patch+yaml":
             if "fieldManager" not in request.query:

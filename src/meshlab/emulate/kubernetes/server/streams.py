@@ -147,13 +147,15 @@ class Streams:
         node_name = pod["spec"].get("nodeName")
         if not node_name:
             raise status.bad_request(f"pod {info.name} does not have a host assigned")
-        path, query = f"/{info.namespace}/{info.name}", list[tuple[str, str]]()
+        path = f"/{info.namespace}/{info.name}"
+        query = list[tuple[str, str]]()
         if info.subresource == "exec":
             path = f"/exec{path}/{_container(pod, request.query.get('container', ''))}"
             query += [("command", word) for word in request.query.getall("command", [])]
             query += [(goal, "1") for ours, goal in _EXEC_QUERY if request.query.get(ours) in ("true", "1")]
         else:
-            path, query = f"/portForward{path}", [("port", ",".join(request.query.getall("ports", [])))]
+            path = f"/portForward{path}"
+            query = [("port", ",".join(request.query.getall("ports", [])))]
         address, port = await self._kubelet(node_name)
         host, real_port = self._dial(address, port)
         url = URL.build(scheme="https", host=host, port=real_port, path=path, query=query)

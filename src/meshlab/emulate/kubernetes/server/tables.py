@@ -26,7 +26,9 @@ def age(stamp: str | None) -> str:
 def duration(seconds: float) -> str:
     """A duration in kubectl's short words."""
     total = int(max(0.0, seconds))
-    minutes, hours, days = total // 60, total // 3600, total // 86400
+    minutes = total // 60
+    hours = total // 3600
+    days = total // 86400
     if total < 120:
         return f"{total}s"
     if minutes < 10:
@@ -73,7 +75,8 @@ def _restarts(pod: Object) -> str:
 
 
 def _pod(pod: Object) -> list[Cell]:
-    status, spec = pod.get("status", {}), pod.get("spec", {})
+    status = pod.get("status", {})
+    spec = pod.get("spec", {})
     statuses = status.get("containerStatuses") or []
     ready = sum(bool(s.get("ready")) for s in statuses)
     return [
@@ -209,7 +212,8 @@ def _modes(found: list[str] | None) -> str:
 
 
 def _claim(item: Object) -> list[Cell]:
-    spec, status = item.get("spec", {}), item.get("status", {})
+    spec = item.get("spec", {})
+    status = item.get("status", {})
     bound = bool(spec.get("volumeName"))
     phase = "Terminating" if item["metadata"].get("deletionTimestamp") else status.get("phase", "")
     return [
@@ -225,7 +229,8 @@ def _claim(item: Object) -> list[Cell]:
 
 
 def _volume(item: Object) -> list[Cell]:
-    spec, status = item.get("spec", {}), item.get("status", {})
+    spec = item.get("spec", {})
+    status = item.get("status", {})
     claim = spec.get("claimRef")
     phase = "Terminating" if item["metadata"].get("deletionTimestamp") else status.get("phase", "")
     return [

@@ -134,7 +134,8 @@ class Admission:
         return namespace
 
     async def _service_account(self, resource: Resource, pod: Object) -> None:
-        namespace, name = pod["metadata"]["namespace"], pod["spec"]["serviceAccountName"]
+        namespace = pod["metadata"]["namespace"]
+        name = pod["spec"]["serviceAccountName"]
         if (pod["metadata"].get("annotations") or {}).get("kubernetes.io/config.mirror"):
             return
         accounts = BY_PATH[("", "v1", "serviceaccounts")]
@@ -193,7 +194,8 @@ class Admission:
                     continue
                 except StorageUnavailable:
                     raise status.storage_timed_out() from None
-            spec["clusterIP"], spec["clusterIPs"] = address, [address]
+            spec["clusterIP"] = address
+            spec["clusterIPs"] = [address]
             return
 
     @staticmethod

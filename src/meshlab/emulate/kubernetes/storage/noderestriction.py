@@ -42,7 +42,8 @@ def check(user: str, new: Object, old: Object | None = None) -> None:
         raise status.forbidden(
             "nodes", "", meta.name_of(new), f'node "{node}" is not allowed to modify taints'
         )
-    labels, before = _labels(new), _labels(old) if old is not None else {}
+    labels = _labels(new)
+    before = _labels(old) if old is not None else {}
     changed = (label for label in labels | before if labels.get(label) != before.get(label))
     if refused := sorted(label for label in changed if _is_others(label)):
         what = "is not allowed to modify labels"
@@ -61,7 +62,8 @@ def check_made(user: str, plural: str, new: Object) -> None:
     """
     if not user.startswith(_NODE) or plural not in ("nodes", "leases", "pods"):
         return
-    node, name = user.removeprefix(_NODE), meta.name_of(new)
+    node = user.removeprefix(_NODE)
+    name = meta.name_of(new)
     if plural == "pods" and _MIRROR not in (new["metadata"].get("annotations") or {}):
         raise status.forbidden(plural, "", name, f'node "{node}" can only create mirror pods')
     if node != (new["spec"].get("nodeName") if plural == "pods" else name):

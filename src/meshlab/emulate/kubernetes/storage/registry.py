@@ -215,7 +215,8 @@ class Registry(Reading):
     ) -> tuple[Object, Texts]:
         name = meta.name_of(old)
         new, warnings = self._decoded(resource, namespace, body, how)
-        metadata, was = new["metadata"], old["metadata"]
+        metadata = new["metadata"]
+        was = old["metadata"]
         if metadata.get("name", name) != name:
             raise status.bad_request(
                 f"the name of the object ({metadata['name']}) does not match the name on the URL ({name})"
@@ -388,7 +389,8 @@ def _ttl(resource: Resource) -> int:
 
 def _carry_over(resource: Resource, old: Object, new: Object) -> None:
     """Fields that the server set and a full replacement may leave out."""
-    was, spec = old.get("spec"), new.get("spec")
+    was = old.get("spec")
+    spec = new.get("spec")
     if not isinstance(was, dict) or not isinstance(spec, dict):
         return
     fields = {

@@ -18,7 +18,8 @@ from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.processes.binaries import MissingBinary, find, version
 from meshlab.emulate.processes.tasks import end
 
-MANAGER, SCHEDULER = "kube-controller-manager", "kube-scheduler"
+MANAGER = "kube-controller-manager"
+SCHEDULER = "kube-scheduler"
 
 
 def beside(api_server: Path | None) -> dict[str, Path]:

@@ -89,7 +89,8 @@ class ApiServerProcess:
         return key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 
     def _argv(self, program: Path) -> list[str]:
-        tls, file = self._tls, self._pod.file
+        tls = self._tls
+        file = self._pod.file
         argv = [
             str(program),
             f"--etcd-servers={self._etcd.url}",

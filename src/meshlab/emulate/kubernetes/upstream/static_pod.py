@@ -77,7 +77,8 @@ class StaticPod:
 
     async def _keep_running(self, argv: Sequence[str], child: Child) -> None:
         """Starts it again whenever it ends: at once the first time, then with the kubelet's back-off."""
-        backoff, wait_s = Backoff(), 0.0
+        backoff = Backoff()
+        wait_s = 0.0
         while True:
             began = time.monotonic()
             await child.wait()

@@ -27,10 +27,12 @@ class Authorities:
     """The secrets of one cluster: the newest, and those that a machine has until its turn comes."""
 
     def __init__(self, name: str, store: ResourceStore, bundle: SecretsBundle) -> None:
-        self._name, self._store = name, store
+        self._name = name
+        self._store = store
         self.bundle = self._before = bundle
         self._taken: dict[str, str] = {}
-        self._of, self._phase = "", 0
+        self._of = ""
+        self._phase = 0
         self._behind: list[str] = []
 
     def of(self, uuid: str) -> SecretsBundle:
@@ -66,6 +68,7 @@ class Authorities:
         elif self._phase == len(TURNS):
             self._phase = 0
         else:
-            self._before, self._behind = self.bundle, order
+            self._before = self.bundle
+            self._behind = order
             self.bundle = turned(self.bundle, _OF[self._of][0], TURNS[self._phase])
             self._phase += 1

@@ -42,8 +42,11 @@ STAGES = {
     "upgrading": 6,
     "off": 11,
 }
-SCALING_UP, RUNNING, DESTROYING = 1, 3, 4
-SET_SCALING_UP, SET_RUNNING = 1, 3
+SCALING_UP = 1
+RUNNING = 3
+DESTROYING = 4
+SET_SCALING_UP = 1
+SET_RUNNING = 3
 FORGETS_S = 1.0
 """How long Omni still tries to reach a machine that it is to forget; a real one does for ten seconds."""
 

@@ -32,7 +32,9 @@ PLACES: Mapping[str, tuple[tuple[str, str, str], ...]] = {
     KUBELET: (("machine", "kubelet", "ghcr.io/siderolabs/kubelet"),),
 }
 """Which images of a configuration change with each program, in the order in which they are upgraded."""
-UPGRADING, DONE, REVERTING = 1, 2, 4
+UPGRADING = 1
+DONE = 2
+REVERTING = 4
 
 
 class Programs:

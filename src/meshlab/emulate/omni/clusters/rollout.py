@@ -33,7 +33,9 @@ talos: Any = machine_pb2
 
 WHERE = {"driver": "CRI", "namespace": "NS_SYSTEM"}
 ADMIN = Caller(frozenset({roles.ADMIN}))
-UPGRADING, DONE, REVERTING = 1, 2, 4
+UPGRADING = 1
+DONE = 2
+REVERTING = 4
 WAITS = "waiting for the cluster to be ready"
 
 
@@ -138,7 +140,8 @@ class Rollout:
 
     async def _upgrade(self, machine: Host) -> None:
         """Install, drain and reboot one machine; what goes wrong is tried again from the beginning."""
-        timings, uuid = machine.site.timings, machine.hardware.uuid
+        timings = machine.site.timings
+        uuid = machine.hardware.uuid
         try:
             beside = all(
                 "machine.LifecycleService" not in minor(version).lacking_services

@@ -145,7 +145,8 @@ def _ethereum(view: View, method: str, path: str, body: bytes) -> Answer:
 def _syncing(view: View) -> object:
     if view.healthy or not view.led:  # geth that nobody leads does not know that there is more
         return False
-    head, tip = hex(view.head), hex(view.tip)
+    head = hex(view.head)
+    tip = hex(view.tip)
     return {"startingBlock": head, "currentBlock": head, "highestBlock": tip}
 
 

@@ -163,7 +163,8 @@ class Head:
 
     def view(self) -> View:
         """Where the node is now; the head moves on by the time since the last look."""
-        now, led = self._clock(), self._led()
+        now = self._clock()
+        led = self._led()
         passed = min(now - max(self._seen, self._follows_at), _STEP_S) if led else 0.0
         self._seen = now
         tip = self._chain.tip(min(now, self._halted))

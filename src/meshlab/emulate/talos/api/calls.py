@@ -136,7 +136,8 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
 
     async def Dmesg(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
         """Give the kernel log since boot, and with ``follow`` what comes."""
-        lines, sent = self._machine.kernel.lines, 0
+        lines = self._machine.kernel.lines
+        sent = 0
         while True:
             for line in lines[sent:]:
                 yield common.Data(bytes=line.encode())

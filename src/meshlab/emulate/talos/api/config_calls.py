@@ -118,7 +118,8 @@ class ConfigCalls:
         except (UnicodeDecodeError, ConfigError) as error:
             raise Fault("INVALID_ARGUMENT", str(error)) from None
         if unconfigured:
-            mode, why = "NO_REBOOT", ""
+            mode = "NO_REBOOT"
+            why = ""
         else:
             mode, why = self._mode(mode, needs_reboot(machine.config, view))
         reply = pb.ApplyConfiguration()

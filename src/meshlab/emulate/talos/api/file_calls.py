@@ -57,7 +57,8 @@ class FileCalls:
 
     def _volume_path(self, path: str) -> Path | None:
         """The place on this disk of something below ``/var``; None where there is nothing."""
-        machine, pure = self._machine, PurePosixPath(path)
+        machine = self._machine
+        pure = PurePosixPath(path)
         if pure.parts[:2] != ("/", "var") or ".." in pure.parts or machine.config is None:
             return None
         found = folder_of(machine, path)

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 pb: Any = machine_pb2
 
-SYSTEM, KUBERNETES = "system", "k8s.io"
+SYSTEM = "system"
+KUBERNETES = "k8s.io"
 CONTAINERD = 0
 IN_CONTAINERS = ("apid", "etcd", "kubelet", "trustd")
 """Services that Talos runs as containers (v1.13.9 internal/app/machined/pkg/system/services)."""

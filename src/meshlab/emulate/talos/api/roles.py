@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
-ADMIN, OPERATOR, READER = "os:admin", "os:operator", "os:reader"
-ETCD_BACKUP, META_WRITER, IMPERSONATOR = "os:etcd:backup", "os:meta:writer", "os:impersonator"
+ADMIN = "os:admin"
+OPERATOR = "os:operator"
+READER = "os:reader"
+ETCD_BACKUP = "os:etcd:backup"
+META_WRITER = "os:meta:writer"
+IMPERSONATOR = "os:impersonator"
 
 _READERS = frozenset({ADMIN, OPERATOR, READER})
 _OPERATORS = frozenset({ADMIN, OPERATOR})

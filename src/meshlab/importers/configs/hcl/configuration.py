@@ -115,8 +115,12 @@ class _Module:
         worked: Worked,
         modules: Modules,
     ) -> None:
-        self.body, self.given, self.prefix, self.folder = body, given, prefix, folder
-        self.worked, self.modules = worked, modules
+        self.body = body
+        self.given = given
+        self.prefix = prefix
+        self.folder = folder
+        self.worked = worked
+        self.modules = modules
         self.variables, self.calls, self.outputs = (
             {block.labels[0]: block for block in body.of(kind) if block.labels}
             for kind in ("variable", "module", "output")

@@ -203,7 +203,8 @@ def _subnet(around: str, bits: int, which: int) -> str:
 def _subnets(around: str, *bits: int) -> list[str]:
     """One range behind the other, each at the next place where one of its size can begin."""
     whole = _network(around)
-    at, found = 0, []
+    at = 0
+    found = []
     for more in bits:
         if not 1 <= more <= 32:
             raise ValueError

@@ -111,7 +111,8 @@ def parse(text: str, file: str) -> Body:
 
 class _Parser:
     def __init__(self, text: str, file: str) -> None:
-        self.text, self.file = text.removeprefix("\ufeff"), file
+        self.text = text.removeprefix("\ufeff")
+        self.file = file
         self.at = self.open = self.depth = 0
         self.steps = _Steps()
         self._counted = 0, 1
@@ -220,7 +221,8 @@ class _Parser:
 
     def called(self, name: str) -> Expression:
         self.open += 1
-        given, spread = [], False
+        given = []
+        spread = False
         while not self.sign(")"):
             given.append(self.expression())
             spread = self.sign("...")
@@ -487,7 +489,8 @@ def _list(values: list[Any]) -> Any:
 
 
 def _map(pairs: list[tuple[Any, Any]], *, once: bool = False) -> Any:
-    keys, values = [text(key) for key, _ in pairs], [value for _, value in pairs]
+    keys = [text(key) for key, _ in pairs]
+    values = [value for _, value in pairs]
     if missing := failure(values) or unknown(keys):
         return missing
     found = dict(zip(keys, values, strict=True))

@@ -93,7 +93,8 @@ def _known(value: Any) -> Any:
 
 
 def _tokens(template: str) -> list[Token]:
-    tokens, position = [], 0
+    tokens = []
+    position = 0
     for tag in _TAG.finditer(template):
         literal = template[position : tag.start()]
         if tag[2]:  # a strip marker reaches only into the adjacent line

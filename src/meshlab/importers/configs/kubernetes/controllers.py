@@ -113,7 +113,8 @@ def pod_sets(index: Index) -> list[PodSet]:
             if one.kind == "CronJob":
                 index.notes.append(f"{location_of(one)}: suspended or not running now")
         elif (found := sets.setdefault(key, PodSet(*key))).owner is None:
-            found.owner, found.spec = one, spec
+            found.owner = one
+            found.spec = spec
     for key, found in sets.items():
         found.ended = finished[key]
     return list(sets.values())
@@ -137,7 +138,8 @@ def _root(key: Key, index: Index) -> Key:
 
 
 def _pod_owner(pod: Record, index: Index) -> Key:
-    namespace, suffix = pod.namespace, f"-{text(pod.get('spec', 'nodeName'))}"
+    namespace = pod.namespace
+    suffix = f"-{text(pod.get('spec', 'nodeName'))}"
     kind, _, name = pod.owner or pod.key
     guess = pod.detail < Detail.DESCRIBED
     mirror = pod.get("metadata", "annotations", "kubernetes.io/config.mirror")
@@ -171,7 +173,8 @@ def _template(one: Record) -> tuple[Key, dict[str, Any]]:
     spec = mapping(one.get("spec"))
     if one.kind in ("Job", "CronJob"):
         job = mapping(dig(spec, "jobTemplate", "spec")) or spec
-        parallel, total = job.get("parallelism"), job.get("completions")
+        parallel = job.get("parallelism")
+        total = job.get("completions")
         both = isinstance(parallel, int) and isinstance(total, int)
         return one.key, job | {"replicas": min(job["parallelism"], job["completions"]) if both else parallel}
     if one.kind == "Cluster":
@@ -242,7 +245,8 @@ def _monitoring(one: Record, spec: dict[str, Any]) -> dict[str, Any]:
         *mappings(spec.get("containers")),
     ]
     claim = mapping(dig(spec, "storage", "volumeClaimTemplate"))
-    replicas, shards = spec.get("replicas", 1), spec.get("shards", 1)
+    replicas = spec.get("replicas", 1)
+    shards = spec.get("shards", 1)
     return {
         "replicas": replicas * shards if isinstance(replicas, int) and isinstance(shards, int) else replicas,
         "template": {

@@ -92,7 +92,8 @@ class _Tree:
                     self._add_folder(record, text(source.get("path")), inclusion)
 
     def _add_kustomization(self, record: Record) -> None:
-        folder, spec = _path(record.file).parent, mapping(record.get("spec"))
+        folder = _path(record.file).parent
+        spec = mapping(record.get("spec"))
         names = [name for key in ("resources", "bases", "components") for name in texts(spec.get(key))]
         self._targets[record] = [_path(folder / name) for name in names]
         for target in self._targets[record]:

@@ -148,7 +148,8 @@ def _resources(node: Record) -> dict[str, Any]:
         {name: quantity(value) for name, value in mapping(node.get("status", key)).items()}
         for key in ("capacity", "allocatable")
     )
-    total, usable = allocatable | capacity, capacity | allocatable
+    total = allocatable | capacity
+    usable = capacity | allocatable
     fields: dict[str, Any] = {}
     for resource, name in (("cpu", "cores"), ("memory", "memory")):
         if amount := total.get(resource):

@@ -159,7 +159,8 @@ def _host_ports(spec: Spec) -> Iterator[str]:
         for port in mappings(container.get("ports")):
             number = port.get("hostPort") or (port.get("containerPort") if spec.get("hostNetwork") else 0)
             if count(number, 0):
-                address, protocol = resolved(text(port.get("hostIP"))), text(port.get("protocol")) or "TCP"
+                address = resolved(text(port.get("hostIP")))
+                protocol = text(port.get("protocol")) or "TCP"
                 yield (
                     f"{address}:{number}/{protocol}".lower()
                     .removeprefix(":" * (not address))

@@ -72,10 +72,8 @@ class Storage:
         for volume in mappings(spec.get("volumes")):
             name = text(volume.get("name"))
             if claim := text(dig(volume, "persistentVolumeClaim", "claimName")):
-                found, template = (
-                    self.index.find("PersistentVolumeClaim", namespace, claim),
-                    unused.pop(name, {}),
-                )
+                found = self.index.find("PersistentVolumeClaim", namespace, claim)
+                template = unused.pop(name, {})
                 yield self._claim(
                     name, claim, found.data if found else template, self._bound.get((namespace, claim))
                 )
@@ -94,7 +92,8 @@ class Storage:
         volume = self.index.find("PersistentVolume", "", dig(data, "spec", "volumeName")) or volume
         source = mapping(volume.get("spec")) if volume else {}
         terms = mappings(dig(source, "nodeAffinity", "required", "nodeSelectorTerms"))
-        size, nodes = 0.0, tuple[str, ...]()
+        size = 0.0
+        nodes = tuple[str, ...]()
         try:
             size = quantity(
                 dig(source, "capacity", "storage")

@@ -162,7 +162,9 @@ class _Converter:
         """Pods show injected sidecars and resizes, so they win unless a manifest was given before them."""
         if not group.owner or not group.pods:
             return not group.pods
-        owner, pod, position = group.owner, group.pods[0], self.index.position
+        owner = group.owner
+        pod = group.pods[0]
+        position = self.index.position
         earlier = not owner.live and owner.file != pod.file and position[owner.key] < position[pod.key]
         return owner.detail > pod.detail or (earlier and owner.detail == pod.detail == Detail.FULL)
 
@@ -174,7 +176,8 @@ class _Converter:
     def _by_requests(self, group: PodSet) -> list[_Draft]:
         alike: dict[Any, _Draft] = {}
         for pod in sorted(group.pods, key=lambda pod: -pod.detail):
-            spec, labels = mapping(pod.get("spec")), dict(labels_of(pod.get("metadata", "labels")))
+            spec = mapping(pod.get("spec"))
+            labels = dict(labels_of(pod.get("metadata", "labels")))
             if pod.detail == Detail.DESCRIBED:
                 spec = self._as_reported(spec, pod)
             elif not pod.live:
@@ -207,7 +210,8 @@ class _Converter:
 
     def _scale(self, draft: _Draft, from_template: bool) -> None:
         """Apply the controller's replica count and its autoscaler's range."""
-        group, running = draft.group, len(draft.group.pods)
+        group = draft.group
+        running = len(draft.group.pods)
         if group.controller == "daemonset" or (group.controller == "job" and running):
             draft.fields["replicas"] = len(draft.pods) or 1
             return
@@ -237,7 +241,8 @@ class _Converter:
 
     def _daemon_nodes(self, draft: _Draft, drafts: list[_Draft], template: dict[str, Any]) -> None:
         """Restore the node affinity, which the DaemonSet controller replaces with the name of each pod's node."""
-        fields, owner = draft.fields, draft.group.owner
+        fields = draft.fields
+        owner = draft.group.owner
         own = set(fields["machines"])
         if draft is not drafts[0]:
             fields["node_affinity"] = (f"{_HOSTNAME} in ({', '.join(sorted(map(self._hostname, own)))})",)
@@ -281,7 +286,8 @@ class _Converter:
             draft.gaps.append("min-ready: assuming Raft storage, which needs a majority of the pods")
 
     def _volumes(self, draft: _Draft, from_template: bool) -> None:
-        group, fields = draft.group, draft.fields
+        group = draft.group
+        fields = draft.fields
         specs = [draft.spec] if from_template else [mapping(pod.get("spec")) for pod in draft.pods]
         by_name: dict[str, list[Claim]] = {}
         for spec in specs:
@@ -307,8 +313,10 @@ class _Converter:
         fields["extra_volumes"] = tuple(volumes.values())
 
     def _volume(self, draft: _Draft, claims: list[Claim], from_template: bool) -> Volume:
-        largest, fields = max(claims, key=lambda claim: claim.size), draft.fields
-        size, key = largest.size, (draft.group.namespace, largest.claim)
+        largest = max(claims, key=lambda claim: claim.size)
+        fields = draft.fields
+        size = largest.size
+        key = (draft.group.namespace, largest.claim)
         draft.gaps += largest.gaps
         if len({claim.size for claim in claims}) > 1:
             draft.gaps.append(
@@ -318,7 +326,8 @@ class _Converter:
         per_pod = len(claims) == 1 and not from_template and draft.group.controller == "statefulset"
         shared = same and not per_pod and (fields["replicas"] > 1 or draft.group.controller == "daemonset")
         if same and key in self.counted_claims:
-            size, shared = 0.0, True
+            size = 0.0
+            shared = True
             draft.gaps.append(
                 f"shared-claim: the size of {name_of(largest.claim)} is counted at its first user"
             )

@@ -24,7 +24,8 @@ class Patches:
     """
 
     def __init__(self, file: str) -> None:
-        self.folder, self.file = Path(file).parent, Path(file).name
+        self.folder = Path(file).parent
+        self.file = Path(file).name
         self.missing = False
         self._known: dict[str, list[Document]] = {}
         self._read: dict[tuple[str, int, str], list[Document]] = {}
@@ -52,7 +53,8 @@ class Patches:
             except (InputError, OSError):  # the name may be longer than a disk takes
                 config = self.unread(config, where, f"the patch {name}, which cannot be read")
                 if config.kubespan is None and _TURNS_ON.search(name):
-                    config.kubespan, config.places["overlay"] = True, where
+                    config.kubespan = True
+                    config.places["overlay"] = where
                     config.left_out[-1] += "; its name suggests that it enables KubeSpan"
                 return config
             return self.text(config, text, name, 0)
@@ -121,7 +123,8 @@ def _as_map(one: Any) -> Any:
         holder: Map | List = List() if key == "-" or key.isdecimal() else Map()
         if isinstance(holder, Map):
             name = key.replace("~1", "/").replace("~0", "~")
-            holder[name], holder.places[name] = value, place
+            holder[name] = value
+            holder.places[name] = place
         else:
             holder.append(value)
             holder.places[0] = place

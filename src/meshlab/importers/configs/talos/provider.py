@@ -36,7 +36,8 @@ def with_talos(machines: Stated, resources: Resources, file: str) -> Stated:
         target.config.whole = not patches.missing
         for key in target.keys:
             by_key.setdefault(key, []).append(target)
-    nodes, matched = [], set()
+    nodes = []
+    matched = set()
     for part in machines.of(Machine):
         keys = _machine_keys(part, by_address.get(part.where.partition(": ")[2]))
         if own := next((by_key[key][-1] for key in keys if key in by_key), None):
@@ -132,7 +133,8 @@ def _targets(resources: Resources, patches: Patches, file: str) -> Iterator[_Tar
 
 
 def _target(config: Config, one: Resource, patches: Patches) -> _Target:
-    listed, where = one.values.get("config_patches"), f"{one.base}.config_patches"
+    listed = one.values.get("config_patches")
+    where = f"{one.base}.config_patches"
     for patch in listed if isinstance(listed, list) else ():
         if isinstance(patch, str):
             config = patches.text(config, patch, where, 0)

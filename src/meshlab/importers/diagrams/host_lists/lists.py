@@ -57,12 +57,14 @@ def items(words: str, file: str) -> tuple[Part, ...]:
 
 
 def _found(words: str, file: str) -> Iterator[Part]:
-    heading, above = "", [(-1, "")]
+    heading = ""
+    above = [(-1, "")]
     for number, line in enumerate(words.split("\n"), 1):
         item = _ITEM.fullmatch(line) or _HOSTS.fullmatch(line)
         if not item:
             if found := _HEADING.fullmatch(line.strip()):
-                heading, above = next(filter(None, found.groups()), ""), [(-1, "")]
+                heading = next(filter(None, found.groups()), "")
+                above = [(-1, "")]
             continue
         indent = len(item["indent"]) if "indent" in item.re.groupindex else 0
         text = _MARKS.sub("", item["text"]).strip()

@@ -72,7 +72,8 @@ def beside(rows: Sequence[Part], drawn: Sequence[Part]) -> Stated:
     A row that no drawing has is a machine where nothing is drawn, or where machines of its role are drawn without
     names; else it is left out: tables list more than a cluster.
     """
-    parts, left_out = [], []
+    parts = []
+    left_out = []
     rows = [row for row in rows if row.named or not drawn]
     nameless = {part.get("role") for part in drawn if not part.named}
     for row in rows:
@@ -178,7 +179,8 @@ def _rows(
         elif alone and not named:
             continue
         taken += names
-        facts, site = _facts(said), _site(said.get("place", ""), f"{file}:{number + 1}")
+        facts = _facts(said)
+        site = _site(said.get("place", ""), f"{file}:{number + 1}")
         if disks := _disks([(heads[i], cells[i]) for i in columns.get("disks", ()) if i < len(cells)]):
             facts["disks"] = disks
         if host := slug(said.get("host", "")):

@@ -31,7 +31,8 @@ class Applied(Witness):
     """Compactions by their revision, changes of members by their ids."""
 
     kinds = ("membership",)
-    program, words = "etcd", "compact|newRaft"
+    program = "etcd"
+    words = "compact|newRaft"
 
     def __init__(self) -> None:
         self._started: dict[Stream, float] = {}

@@ -30,7 +30,8 @@ class Certificates(Witness):
         found = _BEFORE.search(said.text)
         if found is None:
             return
-        now, from_ = full(found[1]), full(found[3])
+        now = full(found[1])
+        from_ = full(found[3])
         if now is None or from_ is None:
             return
         ledger.same(ledger.showed(ledger.own(at), now.seconds, at.line)._replace(resolution=1.0), at)

@@ -27,7 +27,8 @@ class Elections(Witness):
     """Campaigns, votes and leaders, by their terms."""
 
     kinds = ("election", "leader-known", "campaign", "follower")
-    program, words = "etcd", "MsgVote"
+    program = "etcd"
+    words = "MsgVote"
 
     def __init__(self) -> None:
         self._took_part: dict[Stream, int] = {}
@@ -36,7 +37,8 @@ class Elections(Witness):
         if not said.kind:
             self._vote(said.text, at, ledger)
             return
-        term, member = said.fields.get("term"), str(said.fields.get("member", ""))
+        term = said.fields.get("term")
+        member = str(said.fields.get("member", ""))
         stream = at.stretch.stream
         if said.program == "etcd" and member:
             ledger.members.setdefault(member, stream)
@@ -56,7 +58,9 @@ class Elections(Witness):
             ledger.begun((f"{asked[1]} asks for votes", int(asked[2])), 1, at, ANSWERED_S)
             self._took_part[at.stretch.stream] = int(asked[2])
         elif gives := _GIVES.search(text):
-            voter, candidate, term = gives[1], gives[2], int(gives[3])
+            voter = gives[1]
+            candidate = gives[2]
+            term = int(gives[3])
             ledger.begun((f"{candidate} asks for votes", term), 1, at, ANSWERED_S)
             ledger.begun((f"{voter} votes for {candidate}", term), 0, at)
             self._took_part[at.stretch.stream] = term

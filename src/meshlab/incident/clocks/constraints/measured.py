@@ -34,7 +34,8 @@ class Measured(Witness):
 
     def look(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
         fields = said.fields
-        node, server = seconds(fields.get("node_time")), seconds(fields.get("server_time"))
+        node = seconds(fields.get("node_time"))
+        server = seconds(fields.get("server_time"))
         if node is not None and server is not None:
             self._beside_ntp(ledger.showed(ledger.own(at), node, at.line), server - node, ledger)
         elif said.stamp is None:

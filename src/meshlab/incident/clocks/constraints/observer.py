@@ -32,7 +32,8 @@ class Observer(Witness):
             return
         if answer.get("boot_id"):
             ledger.begun((f"boot {answer['boot_id']}",), 1, at, DAY_S)
-        term, leader = answer.get("term"), str(answer.get("leader") or "0").lstrip("0")
+        term = answer.get("term")
+        leader = str(answer.get("leader") or "0").lstrip("0")
         if isinstance(term, int) and leader:
             before = self._terms.get(at.stretch.stream, term)
             self._terms[at.stretch.stream] = term

@@ -99,7 +99,8 @@ class Agreement:
         return self.low.bound if self.low.times else self.high.bound
 
 
-_NO_LOW, _NO_HIGH = Side(-math.inf, math.inf, 0, 0), Side(math.inf, math.inf, 0, 0)
+_NO_LOW = Side(-math.inf, math.inf, 0, 0)
+_NO_HIGH = Side(math.inf, math.inf, 0, 0)
 
 
 def agreements(notes: Iterable[Note]) -> list[Agreement]:

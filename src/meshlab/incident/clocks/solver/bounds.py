@@ -25,7 +25,8 @@ def consistent(edges: Edges[Node]) -> tuple[Edges[Node], list[Widened[Node]]]:
 
     Where a circle of bounds leaves no room, any of them may be the wrong one: each is widened by all that is missing.
     """
-    edges, widened = dict(edges), []
+    edges = dict(edges)
+    widened = []
     while circle := _circle(edges):
         missing = -sum(edges[edge] for edge in circle)
         widened.append(Widened(tuple(circle), missing))
@@ -57,7 +58,8 @@ def _circle(edges: Edges[Node]) -> list[tuple[Node, Node]]:
         return []
     for _ in before:
         last = before[last]
-    circle, node = [(before[last], last)], before[last]
+    circle = [(before[last], last)]
+    node = before[last]
     while node != last:
         circle.append((before[node], node))
         node = before[node]
@@ -68,12 +70,16 @@ def _shortest(
     edges: Mapping[tuple[Node, Node], float], start: Mapping[Node, float]
 ) -> tuple[dict[Node, float], dict[Node, Node], Node | None]:
     """Gives the shortest way to each node and the node before it; and one that goes on getting nearer, if any."""
-    distance, before, last = dict(start), {}, None
+    distance = dict(start)
+    before = {}
+    last = None
     for _ in range(len(distance) + 1):
         last = None
         for (a, b), length in edges.items():
             if distance[a] + length < distance[b] - TINY_S / 10:
-                distance[b], before[b], last = distance[a] + length, a, b
+                distance[b] = distance[a] + length
+                before[b] = a
+                last = b
         if last is None:
             break
     return distance, before, last

@@ -61,13 +61,16 @@ def _right(edges: Edges[Era], group: Mapping[Era, float]) -> Edges[Era]:
     ranked = sorted((abs(where - moved), clock) for clock, where in group.items() if clock != TRUE)
     near = [clock for apart, clock in ranked if apart <= NEARLY_S] or [ranked[0][1]]
     for limit in (AGREED_S, RIGHT_S, NEARLY_S):
-        taken, right = _all_right(edges, near, limit), near
+        taken = _all_right(edges, near, limit)
+        right = near
         if consistent(taken)[1]:
-            taken, right = edges, []
+            taken = edges
+            right = []
             for clock in near:
                 more = _all_right(taken, [clock], limit)
                 if not consistent(more)[1]:
-                    taken, right = more, [*right, clock]
+                    taken = more
+                    right = [*right, clock]
         if len({name for (name, _), _ in right}) > 1 or TRUE in group or (right and limit > AGREED_S):
             return taken
     return edges
@@ -90,7 +93,8 @@ def _edges(placed: Placed, seen: Sequence[Agreement]) -> Edges[Era]:
     edges: Edges[Era] = {}
     for (first, other), found in pairs.items():
         low, high = _difference(found)
-        edges[first, other], edges[other, first] = high, -low
+        edges[first, other] = high
+        edges[other, first] = -low
     return edges
 
 
@@ -102,7 +106,8 @@ def _difference(found: Sequence[Agreement]) -> Interval:
     """
     lows = sorted(one.low for one in found if one.low.times)
     highs = sorted(one.high for one in found if one.high.times)
-    low, high = lows[-1].bound if lows else -math.inf, highs[0].bound if highs else math.inf
+    low = lows[-1].bound if lows else -math.inf
+    high = highs[0].bound if highs else math.inf
     if low > high:
         return min(lows[0].bound, high), max(highs[-1].bound, low)
     soon = low + lows[-1].lag / sum(side.times for side in lows) if lows else math.inf

@@ -64,7 +64,8 @@ def place(seen: Sequence[Agreement], cuts: Cuts) -> Placed:
         for pair, found in pairs.items()
         if pair[0] != pair[1]
     }
-    ranked, habits = [], []
+    ranked = []
+    habits = []
     for (first, other), (cost, _, offset) in best.items():
         found = pairs[first, other]
         weight = sum(max(side.weight * side.times for side in (one.low, one.high)) for one in found) - cost
@@ -78,7 +79,8 @@ def place(seen: Sequence[Agreement], cuts: Cuts) -> Placed:
         _join(group, first, other, offset)
     for first, other, offset in list(_two_habits(group, habits)):
         _join(group, first, other, offset)
-    broken, total = [], len([cut for found in cuts.values() for cut in found]) * STEP_COST
+    broken = []
+    total = len([cut for found in cuts.values() for cut in found]) * STEP_COST
     for (first, other), found in pairs.items():
         if first != other and (first not in group or group[first] is not group.get(other)):
             total += best[first, other][0]
@@ -100,7 +102,8 @@ def _guesses(found: Sequence[Agreement]) -> set[float]:
 
 def _join(group: dict[Era, dict[Era, float]], first: Era, other: Era, offset: float) -> None:
     """Puts two clocks, with all that stand with them, into one group."""
-    ours, theirs = group.setdefault(first, {first: 0.0}), group.setdefault(other, {other: 0.0})
+    ours = group.setdefault(first, {first: 0.0})
+    theirs = group.setdefault(other, {other: 0.0})
     if ours is not theirs:
         shift = ours[first] + offset - theirs[other]
         for member, where in theirs.items():
@@ -120,11 +123,13 @@ def _two_habits(
     """
     told: dict[tuple[Era, Era], list[tuple[float, str, tuple[Era, Era, float]]]] = defaultdict(list)
     for late, first, other, offset, why in sorted(habits):
-        ours, theirs = group.get(first, {first: 0.0}), group.get(other, {other: 0.0})
+        ours = group.get(first, {first: 0.0})
+        theirs = group.get(other, {other: 0.0})
         pair = min(ours), min(theirs)
         shift = offset + ours[first] - ours[pair[0]] - theirs[other] + theirs[pair[1]]
         if pair[0] > pair[1]:
-            pair, shift = (pair[1], pair[0]), -shift
+            pair = (pair[1], pair[0])
+            shift = -shift
         for known, reason, surer in told[pair]:
             if abs(shift - known) <= late + SLACK_S and why != reason:
                 yield surer
@@ -162,7 +167,8 @@ def _gaps(seen: Sequence[Agreement], key: Key) -> list[Cut]:
     spans = [one.span for one in seen if one.one == key] + [
         one.other_span for one in seen if one.other == key
     ]
-    gaps, last = [], math.inf
+    gaps = []
+    last = math.inf
     for start, end in sorted(spans):
         if start > last:
             gaps.append(Cut(last, start))

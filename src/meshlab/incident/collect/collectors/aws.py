@@ -24,7 +24,8 @@ def aws(sources: Sources) -> Iterable[Holder]:
 def _pieces(sources: Sources, make: Callable[[], AwsSession]) -> Iterator[Piece]:
     from meshlab.live.aws import compute, trail
 
-    session, topology = make(), sources.topology
+    session = make()
+    topology = sources.topology
     session.identity()  # is anybody there? Everybody may ask this
     since, until = (datetime.fromtimestamp(one, UTC) for one in (sources.since, sources.until))
     changes = partial(_lines, lambda: trail.changes(session, since, until))

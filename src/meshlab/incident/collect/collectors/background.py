@@ -44,7 +44,8 @@ class Response(Generic[T]):
             error = raised
         with self._lock:
             if not self._enough.is_set():
-                self.ended, self.error = True, error
+                self.ended = True
+                self.error = error
                 self._enough.set()
 
     def _take(self, part: T) -> None:

@@ -82,7 +82,8 @@ def folder_of(machine: Machine) -> str:
 def _pieces(clients: Clients, machine: Machine, sources: Sources) -> Iterator[Piece]:
     from meshlab.live.talos.errors import TalosError
 
-    name, folder = machine.name, folder_of(machine)
+    name = machine.name
+    folder = folder_of(machine)
 
     def piece(what: str, file: str, use: Callable[[TalosClient], Iterable[bytes]]) -> Piece:
         return Piece(what, file, partial(clients.ask, use))
@@ -145,7 +146,9 @@ def _events(client: TalosClient) -> Iterator[bytes]:
 
     broken = None
     for seconds in EVENTS_S:
-        found, begun, last = [], monotonic(), inf
+        found = []
+        begun = monotonic()
+        last = inf
         try:
             for event in client.events(tail=-1, timeout_s=seconds):
                 found.append(event)
@@ -207,7 +210,8 @@ def _members(client: TalosClient, name: str) -> Iterator[bytes]:
 
 def _status(client: TalosClient, name: str) -> Iterator[bytes]:
     told = client.etcd_status()
-    size, used = told.db_size, told.db_size_in_use
+    size = told.db_size
+    used = told.db_size_in_use
     row = (
         name,
         f"{told.member_id:016x}",

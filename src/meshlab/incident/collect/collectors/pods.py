@@ -86,7 +86,8 @@ def _by_api(door: ApiProbeClient, machine: Machine, since: float) -> Iterator[Pi
         raise Silent("neither the Talos API nor the kubelet responds")
     for namespace in NAMESPACES:
         for pod in items(door, f"/api/v1/namespaces/{namespace}/pods", f"spec.nodeName={machine.name}"):
-            name, status = f"{namespace}/{pod['metadata']['name']}", pod.get("status") or {}
+            name = f"{namespace}/{pod['metadata']['name']}"
+            status = pod.get("status") or {}
             for kind in ("initContainerStatuses", "containerStatuses"):
                 for one in status.get(kind) or ():
                     ask = partial(_log, door, name, str(one["name"]))

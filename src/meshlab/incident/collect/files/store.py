@@ -26,7 +26,8 @@ from meshlab.model.parsing import STDIN, Limits, read_json
 from meshlab.model.units import size as told
 
 FORMAT = "meshlab-sources-1"
-SOURCES, LIST = "sources", "sources.json"
+SOURCES = "sources"
+LIST = "sources.json"
 OWN_FILES = (LIST, "incident.json")
 """Files that tell a folder of meshlab's."""
 WATCH, LOGS = "samples.jsonl", "logs"
@@ -124,8 +125,11 @@ class Store:
         LimitExceeded
             There is no room for all of it; nothing of it is left then.
         """
-        path, half = self.root / name, self.folder / _PART
-        digest, size, left = hashlib.sha256(), 0, self._left
+        path = self.root / name
+        half = self.folder / _PART
+        digest = hashlib.sha256()
+        size = 0
+        left = self._left
         try:
             half.unlink(missing_ok=True)
             with _room(), half.open("xb") as file:  # through no link

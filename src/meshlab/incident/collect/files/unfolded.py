@@ -49,7 +49,9 @@ class Unpacker:
     """
 
     def __init__(self, store: Store, deepest: int, packed: Callable[[], int]) -> None:
-        self._store, self._deepest, self._packed = store, deepest, packed
+        self._store = store
+        self._deepest = deepest
+        self._packed = packed
         self._grown = 0
 
     def files(self, file: File, place: Path | None = None) -> Iterator[File | NotRead]:

@@ -50,7 +50,8 @@ def named(path: Path, apart: Path) -> Iterator[InputFile]:
 
 
 def _inside(path: Path, apart: Path) -> Iterator[InputFile]:
-    top, apart = Path(os.path.realpath(path)), Path(os.path.realpath(apart))
+    top = Path(os.path.realpath(path))
+    apart = Path(os.path.realpath(apart))
     folders = [path]
     while folders:
         folder = folders.pop()

@@ -90,7 +90,8 @@ class _Endpoint:
         """Finds where it is reached now."""
         with self._looking:
             try:
-                self._address, self.no_way = self._dial(self._host), ""
+                self._address = self._dial(self._host)
+                self.no_way = ""
             except NoWay as error:
                 self.no_way = str(error)
 
@@ -203,7 +204,8 @@ class ApiProbeClient:
         lost = {name: endpoint.no_way for name, endpoint in self._endpoints.items() if endpoint.no_way}
         if lost and len(lost) == len(self._endpoints) and not anyway:
             raise NoWay("; ".join(dict.fromkeys(lost.values())))
-        self._lock, self._usual_s = threading.Lock(), 0.0
+        self._lock = threading.Lock()
+        self._usual_s = 0.0
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="api-door")
 
     def close(self) -> None:

@@ -44,7 +44,10 @@ class Changes:
         names: Mapping[str, str],
         silent: Callable[[float], Iterable[str]],
     ) -> None:
-        self._samples, self._topology, self._names, self._silent = samples, topology, names, silent
+        self._samples = samples
+        self._topology = topology
+        self._names = names
+        self._silent = silent
         self._end = samples.horizon
 
     def events(self) -> Iterator[Event]:
@@ -69,23 +72,28 @@ class Changes:
 
     def _turns(self, component: str, told: Iterable[tuple[Sample, bool]], words: Words) -> Iterator[Event]:
         """Gives when something began to be so, and when it no longer was."""
-        before, was = None, False
+        before = None
+        was = False
         for sample, now in told:
             if now != was:
                 yield self._event(before, sample, component, *words[not now])
-            before, was = sample, now
+            before = sample
+            was = now
 
     def _elections(self) -> Iterator[Event]:
         """Who led etcd at the start, and each change of leader since, from the highest term anyone reports."""
-        known, before = (0, ""), None
+        known = (0, "")
+        before = None
         for sample in self._samples.answers("etcd"):
-            term, leader = int(sample.answer.get("term", 0)), str(sample.answer.get("leader") or "0")
+            term = int(sample.answer.get("term", 0))
+            leader = str(sample.answer.get("leader") or "0")
             if leader == "0" or term < known[0]:
                 continue
             if (term, leader) != known:
                 text = f"{self._names.get(leader, f'member {leader}')} leads in term {term}"
                 yield self._event(before, sample, "etcd", "election" if before else "leader", text)
-            known, before = (term, leader), sample
+            known = (term, leader)
+            before = sample
 
     def _activations(self) -> Iterator[Event]:
         before = None
@@ -166,12 +174,11 @@ class Changes:
         """One event for each voter without a machine that comes, and one for each that goes."""
         counts = [strangers(one.answer["voters"], self._names, self._topology) for one in lists]
         for least in range(1, max(counts, default=0) + 1):
-            comes, goes = "etcd has a voter without a machine", "each voter has a machine"
+            comes = "etcd has a voter without a machine"
+            goes = "each voter has a machine"
             if least > 1:
-                comes, goes = (
-                    f"etcd has {least} voters without a machine",
-                    "etcd has one fewer voter without a machine",
-                )
+                comes = f"etcd has {least} voters without a machine"
+                goes = "etcd has one fewer voter without a machine"
             told = zip(lists, (count >= least for count in counts), strict=True)
             yield from self._turns("etcd", told, (("dead-voter", comes), ("live-voters", goes)))
 

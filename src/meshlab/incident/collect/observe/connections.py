@@ -228,7 +228,8 @@ def vault_pods(topology: Topology, door: ApiProbeClient) -> tuple[dict[str, str]
     machines = {machine.name for machine in topology.machines}
     placed: dict[str, str] = {}
     for item in reply.data.get("items") or ():
-        name, node = str(_get(item, "metadata", "name")), str(_get(item, "spec", "nodeName"))
+        name = str(_get(item, "metadata", "name"))
+        node = str(_get(item, "spec", "nodeName"))
         if name in names and node in machines:
             placed[name] = node
     return {name: placed.get(name, assumed.get(name, name)) for name in names}, ()

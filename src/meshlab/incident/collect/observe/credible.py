@@ -59,7 +59,8 @@ def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
     """
     if not samples.through_omni:
         return samples
-    omni, signs = _Omni(samples), _signs(samples, topology, (*THROUGH_TALOS, "vault"))
+    omni = _Omni(samples)
+    signs = _signs(samples, topology, (*THROUGH_TALOS, "vault"))
     heard = [sorted(one.got for one in own if one.answered) for own in samples.of("machine").values()]
     hosts = _hosts(topology)
 
@@ -68,7 +69,8 @@ def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
         if own is None:
             return False
         n = bisect_left(own, one.sent)
-        start, end = own[n - 1] if n else 0.0, own[n] if n < len(own) else samples.horizon
+        start = own[n - 1] if n else 0.0
+        end = own[n] if n < len(own) else samples.horizon
         others = sum(bisect_left(times, end) - bisect_left(times, start) >= IN_A_ROW for times in heard)
         return 2 * others > len(heard)
 
@@ -80,7 +82,8 @@ def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
         return omni.away(one) or (one.outcome == "silent" and one.latency > WAITED_S and omni.slow(one))
 
     doubted = [one for one in samples.items if omnis(one) and not alone(one)]
-    ours, missed = set(map(id, doubted)), sorted(one.got for one in doubted if not one.answered)
+    ours = set(map(id, doubted))
+    missed = sorted(one.got for one in doubted if not one.answered)
 
     def judged(one: Sample) -> Sample:
         if id(one) in ours:
@@ -98,7 +101,8 @@ class _Omni:
     def __init__(self, samples: Samples) -> None:
         answers = (one for one in samples.items if one.probe == "machine" and one.answered)
         passed = sorted((one.sent, one.latency) for one in answers)
-        self._times, self._waits = [time for time, _ in passed], [wait for _, wait in passed]
+        self._times = [time for time, _ in passed]
+        self._waits = [wait for _, wait in passed]
         own = samples.of("management").get("management", ())
         self._unheard = sorted(one.got for one in own if not one.answered or one.latency > WAITED_S)
 
@@ -111,7 +115,8 @@ class _Omni:
 
     def slow(self, one: Sample) -> bool:
         """Says whether machines answered late before or after a question."""
-        near, now = _near(self._times, one), bisect_left(self._times, one.sent)
+        near = _near(self._times, one)
+        now = bisect_left(self._times, one.sent)
         sides = self._waits[near.start : now], self._waits[now : near.stop]
         return any(median(waits) > SLOW_S for waits in sides if waits)
 
@@ -203,7 +208,8 @@ def _of_one_etcd(samples: Samples) -> Samples:
         (answers for _, answers in clusters),
         key=lambda own: (-len({one.component for one in own}), min(one.got for one in own)),
     )
-    begin, end = min(one.sent for one in first), max(one.got for one in first)
+    begin = min(one.sent for one in first)
+    end = max(one.got for one in first)
     meanwhile = (own for own in others if sum(begin < one.sent and one.got < end for one in own) >= IN_A_ROW)
     foreign = {id(one) for own in meanwhile for one in own}
     why = "it is a member of another cluster"

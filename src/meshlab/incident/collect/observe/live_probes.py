@@ -63,7 +63,8 @@ class TalosLine:
         try:
             with self._making:
                 client = self._client = self._client or self._make()
-            answer, self._late = question(client), 0
+            answer = question(client)
+            self._late = 0
             return answer
         except (TalosError, ValueError) as error:  # gRPC says by the latter that a channel is closed
             if client is not None and client is not self._client:

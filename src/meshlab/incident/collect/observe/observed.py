@@ -102,7 +102,10 @@ class _View:
     """One pass over the samples of a watch."""
 
     def __init__(self, samples: Samples, topology: Topology, end: float, stale: float) -> None:
-        self.samples, self.topology, self.end, self.stale = samples, topology, end, stale
+        self.samples = samples
+        self.topology = topology
+        self.end = end
+        self.stale = stale
         self.machines = {
             name: self._pieces(readings.machine_marks(asked)) for name, asked in samples.of("machine").items()
         }
@@ -207,7 +210,8 @@ class _View:
 
     def spare(self) -> Iterator[Series]:
         """How many more voters each raft group may lose, from each instant on."""
-        etcd, vault = self._group("etcd"), self._group("vault")
+        etcd = self._group("etcd")
+        vault = self._group("vault")
         if etcd and self.members:
             lists = [(sample.got, names) for sample, names in listed(self.samples, self.member_names)]
 

@@ -165,10 +165,12 @@ class Observer:
 
     def _watch_itself(self) -> None:
         """Writes down when this machine was too busy to be on time: late answers may be its own doing then."""
-        due, told = self.now + BUSY_S, 0.0
+        due = self.now + BUSY_S
+        told = 0.0
         cores = os.cpu_count() or 1
         while not self._stop.wait(max(0.0, due - self.now)):
-            late, load = self.now - due, os.getloadavg()[0]
+            late = self.now - due
+            load = os.getloadavg()[0]
             crowded = load > cores and self.now - told >= CROWDED_EVERY_S
             if (late > BUSY_S or crowded) and self._log is not None:
                 told = self.now
@@ -182,7 +184,8 @@ class Observer:
     def _ask(self, probe: Probe) -> Sample:
         sent = self.now
         outcome: Outcome = "answered"
-        answer, error = {}, ""
+        answer = {}
+        error = ""
         try:
             answer = dict(probe.ask())
         except Silent as reason:

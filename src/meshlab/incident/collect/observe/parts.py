@@ -146,7 +146,8 @@ def _nodes(samples: Samples, topology: Topology) -> Told:
 
 def _ways(samples: Samples, topology: Topology) -> Told:
     """Gives which ways are slow: the pods of a machine answer later than they did, and than the API by itself does."""
-    chains, own = samples.of("chain"), _own_waits(samples, topology)
+    chains = samples.of("chain")
+    own = _own_waits(samples, topology)
     for chain in (one for one in topology.workloads if one.machines):
         asked = [one for one in chains.get(chain.name, ()) if one.answered and "waited_s" in one.answer]
         runs = [asked[n : n + TOGETHER] for n in range(len(asked) - TOGETHER + 1)]
@@ -195,7 +196,9 @@ def disks_of(samples: Samples, topology: Topology) -> Told:
     """Gives which machine no longer lists a data disk that the design names; others may come and go."""
     for name, asked in samples.of("disks").items():
         disks = topology.machine(name).disks if name in topology else ()
-        planned, had, told = {disk.name for disk in disks if not disk.system}, set[str](), []
+        planned = {disk.name for disk in disks if not disk.system}
+        had = set[str]()
+        told = []
         for one in (one for one in asked if one.answered and one.answer.get("disks")):
             now = planned.intersection(map(str, one.answer["disks"]))
             if had := had | now:

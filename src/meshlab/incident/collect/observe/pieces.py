@@ -61,7 +61,8 @@ def pieces(marks: Sequence[Mark[V]], *, stale: float, end: float) -> list[Piece[
     until `end` likewise.
     """
     found: list[Piece[V]] = []
-    start, uncertainty = 0.0, 0.0
+    start = 0.0
+    uncertainty = 0.0
     held: list[Mark[V]] = []
 
     def close(at: float) -> None:
@@ -86,7 +87,9 @@ def pieces(marks: Sequence[Mark[V]], *, stale: float, end: float) -> list[Piece[
             before = held[-1]
             if mark.first - before.last > stale:  # nobody looked in between
                 close(min(before.last + stale / 2, mark.first))
-                start, uncertainty, held = mark.first, stale / 2, []
+                start = mark.first
+                uncertainty = stale / 2
+                held = []
             elif mark.value != before.value:
                 middle = max((before.last + mark.first) / 2, start)
                 close(middle)

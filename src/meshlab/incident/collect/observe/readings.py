@@ -100,7 +100,8 @@ def standing(samples: Sequence[Sample], others: Sequence[float]) -> list[bool]:
     found = []
     for sample in samples:
         since = own[bisect_right(own, sample.got) - 1]
-        first, last = bisect_right(others, since), bisect_right(others, sample.got) - 1
+        first = bisect_right(others, since)
+        last = bisect_right(others, sample.got) - 1
         found.append(sample.answered and first <= last and others[last] - others[first] >= STILL_S)
     return found
 
@@ -127,7 +128,8 @@ def etcd_marks(
     told: list[EtcdAnswer | None] = []
     strangers = 0
     index: int | None = None
-    asked_before, asked_last = 0.0, 0.0
+    asked_before = 0.0
+    asked_last = 0.0
     rose: list[tuple[bool, bool]] = []
     for sample in samples:
         answer = sample.answer
@@ -229,14 +231,17 @@ def vault_marks(samples: Sequence[Sample]) -> list[Mark[VaultAnswer]]:
 def chain_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
     """A chain node by its own health call through the API's pod proxy."""
     marks: list[Mark[State]] = []
-    height, since, still = None, 0.0, 0.0
+    height = None
+    since = 0.0
+    still = 0.0
     for mark in answered_marks(samples, _chain):
         answer = mark.sample.answer
         if mark.value in (None, State.UNREACHABLE):  # no answer says nothing of its height
             marks.append(mark)
             continue
         if mark.value is not State.UP:
-            height, still = None, 0.0
+            height = None
+            still = 0.0
         elif "height" in answer:
             height, since = answer["height"], since if answer["height"] == height else mark.sample.got
             still = mark.sample.sent - since

@@ -208,8 +208,11 @@ def _sample(row: dict[str, Any], line: int) -> Sample:
     answer = row.get("answer", {})
     if not isinstance(answer, dict):
         raise ValueError("its answer is not a mapping")
-    probe, component, error = str(row["probe"]), str(row["component"]), str(row.get("error", ""))
-    sent, got = _finite(row["sent_s"]), _finite(row["got_s"])
+    probe = str(row["probe"])
+    component = str(row["component"])
+    error = str(row.get("error", ""))
+    sent = _finite(row["sent_s"])
+    got = _finite(row["got_s"])
     return Sample(probe, component, sent, got, row["outcome"], answer, error, line)
 
 

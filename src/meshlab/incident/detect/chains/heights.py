@@ -69,7 +69,8 @@ def _heights(evidence: Evidence) -> Mapping[Node, Sequence[Sequence[Row]]]:
             if height and row.dated:
                 told[node][f"{row.actor} {unit}"].append(replace(row, text=f"{unit} {height}"))
     for row in evidence.of("sample"):
-        name, value = str(row.keys.get("metric", "")), whole(row, "value")
+        name = str(row.keys.get("metric", ""))
+        value = whole(row, "value")
         if name in METRICS and row.dated and value and row.keys.get("low") == row.keys.get("high"):
             node = Node(METRICS[name], machine(evidence, row))
             unit = "slot" if "slot" in name else "block"

@@ -139,7 +139,8 @@ def _refused(rows: Sequence[Row]) -> Iterator[_Refused]:
 
 def _stands(refused: _Refused, rows: Sequence[Row]) -> str:
     """Says at which block a node stands, since when, and that it tried again."""
-    first, last = refused.rows[0], refused.rows[-1]
+    first = refused.rows[0]
+    last = refused.rows[-1]
     stands, refuses = ("was stuck", "rejected") if refused.over else ("is stuck", "rejects")
     block = f"{refused.unit} {refused.block}"
     text = f"{stands} at {refused.unit} {refused.block - 1}{at(first, 'since')}: it {refuses} {block}"

@@ -159,7 +159,9 @@ def long(seconds: float) -> str:
     >>> long(362_460), long(86_400), long(7_500), long(50)
     ('4 days 4 h', '1 day', '2 h 5 min', '50 s')
     """
-    days, hours, minutes = int(seconds // 86_400), int(seconds // 3_600 % 24), int(seconds // 60 % 60)
+    days = int(seconds // 86_400)
+    hours = int(seconds // 3_600 % 24)
+    minutes = int(seconds // 60 % 60)
     if days:
         return f"{days} day{'s' * (days > 1)}" + (f" {hours} h" if hours else "")
     return f"{hours} h" + (f" {minutes} min" if minutes else "") if hours else duration(seconds)

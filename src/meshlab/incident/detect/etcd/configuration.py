@@ -72,7 +72,8 @@ def _listed(rows: dict[str, Row]) -> Members:
 
 def margin(count: int, away: int = 0) -> str:
     """Gives how many voters etcd has, and how many of them may still fail, as a part of a sentence."""
-    left, needed = count - away, count // 2 + 1
+    left = count - away
+    needed = count // 2 + 1
     who = f"{left} of {counted(count, 'voter')}" if away else counted(count, "voter")
     if left == needed > 1:
         who += f", and {'both' if left == 2 else 'all of them'} are needed"

@@ -43,7 +43,8 @@ def terms(evidence: Evidence) -> list[Term]:
     """Gives the terms that had a leader, in their order."""
     found: dict[int, Term] = {}
     for row in evidence.of("election", "leader-known"):
-        number, leader = row.keys.get("term"), row.keys.get("leader", row.keys.get("member"))
+        number = row.keys.get("term")
+        leader = row.keys.get("leader", row.keys.get("member"))
         if row.actor != "etcd" or not row.dated or not isinstance(number, int) or not leader:
             continue
         term = found.setdefault(number, Term(number, evidence.name(leader), row))
@@ -54,7 +55,8 @@ def terms(evidence: Evidence) -> list[Term]:
             term.before = evidence.name(row.keys["old"])
     for row in evidence.of("leader-lost"):
         if row.actor == "etcd" and row.keys.get("old"):
-            old, number = evidence.name(row.keys["old"]), row.keys.get("term", 0)
+            old = evidence.name(row.keys["old"])
+            number = row.keys.get("term", 0)
             # With pre-vote (etcd 3.5) a leader is lost in its own term, before it in the next one.
             later = [found[one] for one in (number, number + 1) if one in found and found[one].leader != old]
             if later:
@@ -114,7 +116,8 @@ def leaderless(evidence: Evidence) -> Iterator[Finding]:
     members = set(map(subject, logged))
     lost = [rows for _, rows in bursts(logged, subject, math.inf, _LED) if not rows.transient]
     for periods in concurrent(lost):
-        names, rows = sorted({subject(one[0]) for one in periods}), merged(periods)
+        names = sorted({subject(one[0]) for one in periods})
+        rows = merged(periods)
         how_long = at(rows.recovery, "until") if rows.recovery else " at the end of the log"
         quorum = any(one[0].kind == "no-quorum" for one in periods)
         text = f"{first(names)} had no etcd leader{how_long}{': too few members responded' * quorum}"
@@ -141,7 +144,8 @@ def _handed_over(evidence: Evidence, since: Row) -> bool:
 
 def _lost(evidence: Evidence, term: Term) -> Row | None:
     """Gives the line by which the leader before was lost: best the new leader's own, else the first."""
-    since, kinds = term.since, ("leader-lost", "no-quorum")
+    since = term.since
+    kinds = ("leader-lost", "no-quorum")
     found = [
         row
         for row in evidence.near(since.time, NOTICED_S, 2 * since.uncertainty, *kinds, by="etcd")
@@ -167,7 +171,8 @@ def _itself(row: Row) -> bool:
 
 def _many(changed: Sequence[Term]) -> Finding:
     ((most, won),) = Counter(sorted(term.leader for term in changed)).most_common(1)
-    begin, end = changed[0], changed[-1]
+    begin = changed[0]
+    end = changed[-1]
     text = (
         f"etcd had {counted(len(changed), 'election')}, from term {begin.number} to {end.number}: "
         f"{most} won {won} of them, {end.leader} the last"

@@ -25,7 +25,9 @@ def stuck(evidence: Evidence) -> Iterator[Finding]:
     etcd takes one learner at a time (``--max-learners`` 1), so the next member cannot join before this one is
     promoted or removed. Until then the voters are as few as they were.
     """
-    known, learners, waiting = configurations(evidence), {}, {}
+    known = configurations(evidence)
+    learners = {}
+    waiting = {}
     for name, burst in bursts(_roles(evidence), subject, math.inf, ("promoted",)):
         if burst.recovery and not burst.transient:
             yield finding("learner-stuck", name, f"{name} was a learner{at(burst.recovery, 'until')}", burst)

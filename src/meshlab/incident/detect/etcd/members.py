@@ -158,7 +158,8 @@ def came_back_empty(evidence: Evidence) -> Iterator[Finding]:
     of: dict[str, tuple[Row, Row, Row]] = {}
     for removed in _changes(evidence, "removed"):
         if removed.dated and not _replayed(evidence, removed):
-            added, away = _successor(evidence, removed), _away_since(evidence, removed)
+            added = _successor(evidence, removed)
+            away = _away_since(evidence, removed)
             if added and away:
                 of.setdefault(str(removed.keys["member"]), (away, removed, added))
     for member, (away, removed, added) in of.items():

@@ -47,10 +47,13 @@ def unreached(evidence: Evidence) -> Iterator[Finding]:
         if not rows.transient and name not in strangers
         if rows.recovery or not (name in reached or _speaks(evidence, name, rows[0]))
     )
-    count, elections = voters(evidence), terms(evidence)
+    count = voters(evidence)
+    elections = terms(evidence)
     for periods in concurrent(lost):
-        rows, onsets = merged(periods), [one[0] for one in periods]
-        names, reporters = sorted(set(map(peer, onsets))), sorted(set(map(subject, rows)))
+        rows = merged(periods)
+        onsets = [one[0] for one in periods]
+        names = sorted(set(map(peer, onsets)))
+        reporters = sorted(set(map(subject, rows)))
         text = f"{joined(reporters)} lost contact with etcd on {joined(names)}"
         led = [term for term in elections if onsets[-1].time < term.since.time and not rows.recovery]
         text += f"; {led[-1].leader} has been leader since (term {led[-1].number})" if led else ""
@@ -90,7 +93,8 @@ def by_metrics(evidence: Evidence) -> Iterator[Finding]:
         back = any(row.keys["target"] == target and row.time >= lost.time for row in read)
         text = f"scrapes of etcd on {lost.component} began to fail when"
         text += f" {joined(sorted({row.component for row in others}))} lost a peer or saw a leader change"
-        start, last = (lost.t_lo - SCRAPES_S, lost.t_hi), lost.time + lost.took
+        start = (lost.t_lo - SCRAPES_S, lost.t_hi)
+        last = lost.time + lost.took
         end = (last - SCRAPES_S, last + SCRAPES_S) if back else None
         yield Finding("peer-lost", lost.component, text, start, end, State.DEGRADED, places([lost, *others]))
 

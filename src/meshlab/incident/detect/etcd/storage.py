@@ -64,7 +64,8 @@ def damaged(evidence: Evidence) -> Iterator[Finding]:
         before = evidence.near(lost[0].time, START_S, 0.0, "state") if lost and lost[0].dated else []
         cut = [row for row in before if row.keys.get("cut") and row.component == machine]
         if lost:
-            counted, last = lost[0].keys["counted"], lost[0].keys.get("last", 0)
+            counted = lost[0].keys["counted"]
+            last = lost[0].keys.get("last", 0)
             text = f"the etcd log on {machine} ends at entry {last}, but it had acknowledged entry {counted}"
             text += (
                 ": it could not read the next record and truncated its log there"
@@ -104,7 +105,8 @@ def _holes(evidence: Evidence, rows: Sequence[Row]) -> str:
     if not sizes:
         return ""
     size = {name: size_of(str(keys["db size"])) for name, keys in sizes.items()}
-    fullest, leanest = max(size, key=size.__getitem__), min(size, key=size.__getitem__)
+    fullest = max(size, key=size.__getitem__)
+    leanest = min(size, key=size.__getitem__)
     whole = str(sizes[fullest]["db size"])
     used = str(sizes[fullest].get("in use", "")).partition(" (")[0]
     if used and size[fullest] > HOLES * size_of(used) > 0:

@@ -114,7 +114,8 @@ def launches(evidence: Evidence) -> list[Row]:
 
 def who(evidence: Evidence, end: End) -> tuple[str, str]:
     """Gives the kind of an end, and who did it and why."""
-    activity, call = end.activity, end.call
+    activity = end.activity
+    call = end.call
     why = str(activity.keys.get("why", "")) if activity else ""
     word = "stopped" if end.gone.keys["became"] == "stopped" else "terminated"
     if call and not call.keys.get("service") and why in ("", "request"):
@@ -164,7 +165,8 @@ def impaired(evidence: Evidence) -> Iterator[Finding]:
     for name, rows in grouped(
         (row for row in failed + planned if row.component not in over), subject
     ).items():
-        checks, plans = values(rows, "check"), values((row for row in rows if _is(row, _PLANS)), "event")
+        checks = values(rows, "check")
+        plans = values((row for row in rows if _is(row, _PLANS)), "event")
         text = f"fails its EC2 status checks ({first(checks)})" if checks else "has a scheduled EC2 event"
         text += f"; announced: {first(plans)}" if plans else ""
         state = State.DEGRADED if checks else None
@@ -216,7 +218,8 @@ def _successor(evidence: Evidence, end: End, taken: Collection[int]) -> Row | No
 
 def _in_its_place(evidence: Evidence, new: Row, member: bool) -> str:
     """Says what came instead of a member of etcd, and that it is none: nobody adds it by itself."""
-    instance, name = str(new.keys.get("instance", "")), new.component
+    instance = str(new.keys.get("instance", ""))
+    name = new.component
     text = f"; it was replaced by {name if name == instance else f'{name} ({instance})'}"
     told = [row for row in evidence.rows if row.actor == "etcd" and row.dated and gap(new, row)[0] > 0]
     named = values(evidence.of("membership"), "whom", "member", "name", "urls")

@@ -41,7 +41,8 @@ def by_kernel(evidence: Evidence) -> Iterator[Finding]:
     (mm/oom_kill.c). A machine whose uptime goes on has not booted in between, whatever its processes did.
     """
     for (where, process), kills in _series(evidence):
-        first, last = kills[0][0], kills[-1][0]
+        first = kills[0][0]
+        last = kills[-1][0]
         whom = f"{process} on {where}" if where else process
         text = f"{whom} was killed by the kernel {times(sum(map(_count, kills)))}: "
         limited = all(kill[0].keys.get("limit") == "cgroup" for kill in kills)
@@ -120,7 +121,8 @@ def _explains(one: Row, killed: Row) -> bool:
 def _series(evidence: Evidence) -> Iterator[tuple[tuple[str, str], list[Kill]]]:
     """Yield kills by machine, process and burst."""
     for (where, process), kills in sorted(_kills(evidence).items()):
-        by_row, rows = {id(kill[0]): kill for kill in kills}, [kill[0] for kill in kills]
+        by_row = {id(kill[0]): kill for kill in kills}
+        rows = [kill[0] for kill in kills]
         for run in split(rows, REFILL_S) if chain_of(evidence, process, where) else split(rows):
             yield (where, process), [by_row[id(row)] for row in run]
 

@@ -45,7 +45,8 @@ def unreached(evidence: Evidence) -> Iterator[Finding]:
     for server, own in grouped(events, subject).items():
         lost = (one for _, one in bursts(own, partial(peer, evidence), until=_BACK) if not one.transient)
         for rows in map(merged, overlapping(lost, lambda one: (one[0].time, one[-1].time + BURST_GAP_S))):
-            peers, count = sorted({peer(evidence, row) for row in rows}), times(len(rows))
+            peers = sorted({peer(evidence, row) for row in rows})
+            count = times(len(rows))
             if len(peers) >= MANY:
                 text = f"requests from {called(evidence, server)} to {first(peers)} time out ({count})"
                 yield finding("peers-unreached", server, text, rows)
@@ -59,10 +60,8 @@ def ended(evidence: Evidence) -> Iterator[Finding]:
 
     A sealed server closes that port too; one that says so itself, or anything later, is told by its own log.
     """
-    events, aliases = (
-        _links(evidence, lambda row: row.keys.get("failure") == "refused"),
-        _other_names(evidence),
-    )
+    events = _links(evidence, lambda row: row.keys.get("failure") == "refused")
+    aliases = _other_names(evidence)
     gone = (
         rows
         for server, rows in bursts(events, partial(peer, evidence), until=_BACK)
@@ -106,7 +105,8 @@ def misaddressed(evidence: Evidence) -> Iterator[Finding]:
     for row in evidence.of("membership"):
         if row.actor == "vault":
             for one in (row.keys, *objects(row.keys.get("servers"))):
-                address, server = str(one.get("address", "")), str(one.get("server") or one.get("id") or "")
+                address = str(one.get("address", ""))
+                server = str(one.get("server") or one.get("id") or "")
                 if _LOOPBACK.match(address) and server:
                     listed[server].append(row)
                 well = well or (bool(address) and not _LOOPBACK.match(address) and address[:1] != "[")

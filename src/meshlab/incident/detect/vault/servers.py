@@ -37,7 +37,8 @@ def removed(evidence: Evidence) -> Iterator[Finding]:
     ]
     for server, rows in bursts(events, partial(peer, evidence), math.inf, ("added",)):
         earlier = (row for row in reversed(events) if row.kind == "added" and row.time <= rows[0].time)
-        added, back = next((row for row in earlier if peer(evidence, row) == server), None), rows.recovery
+        added = next((row for row in earlier if peer(evidence, row) == server), None)
+        back = rows.recovery
         dead = [row for row in rows if row.keys.get("dead")]
         gone = (dead or rows)[0]
         machine = _who(evidence, server, gone)

@@ -35,13 +35,17 @@ def changes(evidence: Evidence) -> Iterator[Finding]:
     Who wins the election must still take the lock and set itself up (``post-unseal setup complete``) before it answers.
     """
     active = [row for row in said(evidence, "healthy") if row.keys.get("active")]
-    found, leader, since = [], "", -math.inf
+    found = []
+    leader = ""
+    since = -math.inf
     for row in active:
         lost = _first(evidence.near(row.time, min(SAME_S, row.time - since), 0.0, *_LOST[:2], by="vault"))
         before = lost.component if lost else leader
         if lost is None and (missed := _missed(evidence, row, since)):
-            lost, before = missed, _missing(evidence, missed)
-        leader, since = row.component, row.time
+            lost = missed
+            before = _missing(evidence, missed)
+        leader = row.component
+        since = row.time
         if lost or (before and before != leader):
             found.append(_changed(evidence, before, lost, row))
     yield from _folded(found, "Vault's leader changed {count} times; last, {last}", State.DEGRADED)
@@ -110,7 +114,8 @@ def _folded(found: Iterable[Finding], summary: str, state: State | None) -> Iter
         if len(burst) <= MOST_TOLD:
             yield from burst
         else:
-            first, last = burst[0], burst[-1]
+            first = burst[0]
+            last = burst[-1]
             text = summary.format(count=len(burst), last=last.text)
             yield replace(
                 first, text=text, end=last.end or last.start, state=state, proof=first.proof + last.proof

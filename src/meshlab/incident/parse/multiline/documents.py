@@ -95,7 +95,10 @@ def items(whole: dict[str, Any], text: str) -> Iterator[Record]:
         lines = text.count("\n", at, end)
         if isinstance(value, dict):
             yield Record(line, lines + 1, item=with_kind(value, whole), span=(size, size + length))
-        line, size, counted, at = line + lines, size + length, end, end
+        line = line + lines
+        size = size + length
+        counted = end
+        at = end
 
 
 def with_kind(item: dict[str, Any], parent: dict[str, Any]) -> dict[str, Any]:

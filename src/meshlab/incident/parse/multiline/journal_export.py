@@ -25,7 +25,8 @@ class Entry(Block):
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self._item: dict[str, object] = {}
-        self._binary, self._bytes = "", b""
+        self._binary = ""
+        self._bytes = b""
         self._continues(text)
 
     def _continues(self, text: str) -> object:
@@ -35,7 +36,8 @@ class Entry(Block):
         elif (key := _KEY.match(text)) is None:
             return False
         elif key.end() == len(text):
-            self._binary, self._bytes = text, b""
+            self._binary = text
+            self._bytes = b""
         else:
             self._item[key[0]] = text[key.end() + 1 :]
         return True
@@ -48,7 +50,8 @@ class Entry(Block):
             value = self._bytes[8 : 8 + size]
         else:
             return
-        self._item[self._binary], self._binary = value.decode("utf-8", "replace"), ""
+        self._item[self._binary] = value.decode("utf-8", "replace")
+        self._binary = ""
 
     def records(self) -> Iterator[Record]:
         yield Record(0, len(self._lines), item=self._item)

@@ -164,7 +164,8 @@ def _event(
     level = "notice" if kind else "info"
     if error:
         told["error"] = " ".join(filter(None, (error, str(record.get("errorMessage") or ""))))
-        kind, level = ("overload" if _CAPACITY.search(told["error"]) else ""), "warning"
+        kind = "overload" if _CAPACITY.search(told["error"]) else ""
+        level = "warning"
     states = _touched(record)
     for one in named:
         states.setdefault(one, {})
@@ -225,7 +226,8 @@ def _activity(item: Item) -> Iterator[LogRecord]:
     """Reads what an Auto Scaling group did: the activity, and each decision that its cause tells with a time."""
     if "AutoScalingGroupName" not in item or "StartTime" not in item:
         return
-    group, cause = str(item["AutoScalingGroupName"]), str(item.get("Cause", ""))
+    group = str(item["AutoScalingGroupName"])
+    cause = str(item.get("Cause", ""))
     told = {"actor": "AutoScaling", "service": True, "group": group}
     for when, what in _SAID.findall(cause):
         named = _INSTANCE.search(what)
@@ -233,7 +235,8 @@ def _activity(item: Item) -> Iterator[LogRecord]:
         text = f"AutoScaling, {group}: {' '.join(what.split()).rstrip('.')}"
         fields = {**told, "reason": what, **_why(what)}
         yield LogRecord(text, full(when), "notice", "autoscaling", of, "change", fields)
-    begun, ended = _when(item["StartTime"]), _when(item.get("EndTime"))
+    begun = _when(item["StartTime"])
+    ended = _when(item.get("EndTime"))
     said = str(item.get("Description", ""))
     named = _INSTANCE.search(said)
     status = str(item.get("StatusCode", ""))
@@ -291,7 +294,8 @@ def _bridged(item: Item) -> Iterator[LogRecord]:
     if "AutoScalingGroupName" in detail and "StartTime" in detail:
         yield from _activity(detail)
         return
-    what, source = str(item["detail-type"]), str(item.get("source", "aws"))
+    what = str(item["detail-type"])
+    source = str(item.get("source", "aws"))
     resources = str(item.get("resources", ""))
     instance = str(detail.get("instance-id") or detail.get("EC2InstanceId") or "")
     if not instance and (named := _INSTANCE.search(resources)):
@@ -361,9 +365,11 @@ def _checked(item: Item) -> Iterator[LogRecord]:
 
 def _target(item: Item) -> Iterator[LogRecord]:
     """Reads a target of ``elbv2 describe-target-health``."""
-    target, health = item.get("Target"), item["TargetHealth"]
+    target = item.get("Target")
+    health = item["TargetHealth"]
     if isinstance(target, dict) and isinstance(health, dict):
-        of, state = str(target.get("Id", "")), str(health.get("State", ""))
+        of = str(target.get("Id", ""))
+        state = str(health.get("State", ""))
         kind = {"healthy": "healthy", "unhealthy": "unhealthy"}.get(state, "state")
         text = f"the load balancer reports {of} as {state} {health.get('Description') or ''}".strip()
         level = "warning" if kind == "unhealthy" else "info"
@@ -384,7 +390,8 @@ def _console(item: Item) -> Iterator[LogRecord]:
 def _logged(item: Item) -> Iterator[LogRecord]:
     """Reads an event of CloudWatch Logs, which carries a line of somebody."""
     if "message" in item and isinstance(item.get("timestamp"), int):
-        line, stamp = str(item["message"]), Stamp(item["timestamp"] / 1000, 1e-3)
+        line = str(item["message"])
+        stamp = Stamp(item["timestamp"] / 1000, 1e-3)
         yield LogRecord(line, stamp, "", "cloudwatch", str(item.get("logStreamName", "")), inner=line)
 
 
@@ -481,7 +488,8 @@ def _flow(
     status: str,
 ) -> LogRecord:
     """Gives what a line of a VPC flow log says."""
-    stamp, took = Stamp(float(ended), 1.0), max(float(ended) - float(begun), 0.0)
+    stamp = Stamp(float(ended), 1.0)
+    took = max(float(ended) - float(begun), 0.0)
     if status == "SKIPDATA":
         text = f"flows of {interface} were not recorded"
         return LogRecord(text, stamp, "warning", "vpc", interface, "gap", took=took)

@@ -68,7 +68,8 @@ class Words:
     def __init__(
         self, table: str | Sequence[tuple[str, str, str]], convert: Callable[[str], Any] = integer_or_text
     ) -> None:
-        self._table, self._convert = table, convert
+        self._table = table
+        self._convert = convert
         self._meaning = lru_cache(5_000)(self._match)
         self._candidates = lru_cache(2_000)(self._find_candidates)
 
@@ -137,7 +138,8 @@ def plain_texts(pattern: str) -> list[str]:
 
 def _without_groups(pattern: str) -> str:
     """Gives a pattern without what stands in brackets: that may be an alternative, or not be there at all."""
-    before, pattern = "", re.sub(r"\\[\\|]", "\0", pattern)
+    before = ""
+    pattern = re.sub(r"\\[\\|]", "\0", pattern)
     while before != pattern:
         before, pattern = pattern, _GROUP.sub("\0", pattern)
     return pattern

@@ -90,7 +90,8 @@ class Containers(Family):
         time = _TIME.match(text)
         if time is None or "\\u" in text or text.count(time[1]) > 1:
             return None
-        record, item = _logfmt(text), json_object(text) or {}
+        record = _logfmt(text)
+        item = json_object(text) or {}
         if item.keys() >= {"msg", "level", "time"} and all(isinstance(value, str) for value in item.values()):
             record = _told(item) if _FOREIGN.isdisjoint(item) else None
         if not (record and record.text and record.level.isalpha() and record.stamp == full(time[1])):
@@ -154,7 +155,8 @@ def _compose(text: str) -> LogRecord | None:
     match = _COMPOSE.match(text)
     if match is None:
         return None
-    name, line = match["podman"] or match["name"], match["text"].removeprefix(" ")
+    name = match["podman"] or match["name"]
+    line = match["text"].removeprefix(" ")
     return LogRecord(line, program=re.sub(r"[-_]\d+$", "", name), of=f"container/{name}", inner=line)
 
 
@@ -187,7 +189,8 @@ def _json_file(item: Item) -> LogRecord:
     line = text.removesuffix("\n")
     cut = line == text and (len(text) >= _FULL_PART or (text[:1] == "{" and text[-1:] != "}"))
     pod = item.get("kubernetes")
-    of, program = "", ""
+    of = ""
+    program = ""
     if isinstance(pod, Mapping):
         of = f"pod/{pod['pod_name']}" if pod.get("pod_name") else ""
         program = str(pod.get("container_name", ""))

@@ -190,7 +190,9 @@ class Etcd(Family):
             or item.get("level") not in ("debug", "info", "warn", "error")
         ):
             return None
-        message, stamp, whole = item.get("msg"), _place(text, item, "ts"), _whole(text)
+        message = item.get("msg")
+        stamp = _place(text, item, "ts")
+        whole = _whole(text)
         if not (message and isinstance(message, str) and stamp and _is_own(item)) or whole is None:
             return None
         kind, level, fields = _WORDS.of(message)
@@ -230,7 +232,8 @@ def _of_another(item: Item) -> LogRecord:
 
 def _place(text: str, item: Item, key: str) -> slice | None:
     """Gives where a value stands in an object's text; None where that is not sure."""
-    before, value = f'"{key}":"', str(item.get(key))
+    before = f'"{key}":"'
+    value = str(item.get(key))
     at = text.find(before) + len(before)
     return slice(at, at + len(value)) if text.count(before) == 1 and text.startswith(value, at) else None
 
@@ -263,7 +266,8 @@ def hexadecimal(member: object) -> str:
 
 def _plain_zap(item: Item) -> LogRecord:
     """Gives the parts that every line of zap has."""
-    ts, level = item["ts"], str(item["level"])
+    ts = item["ts"]
+    level = str(item["level"])
     stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else full(str(ts))
     rest = {key: value for key, value in item.items() if key not in _OWN}
     return LogRecord(str(item["msg"]) + _told(rest), stamp, level_of(level), fields=rest)

@@ -40,7 +40,8 @@ def unparsed(text: str) -> LogRecord:
     """Return a record for a line of an unknown format."""
     if len(text) > MAX_TEXT:
         text = f"{text[: MAX_TEXT // 2]} … {text[-MAX_TEXT // 2 :]}"
-    time, level = _TIME.match(text), guess_level(text)
+    time = _TIME.match(text)
+    level = guess_level(text)
     stamp = full(text, time.end()) if time else None
     if level not in ("warning", "error", "critical"):
         return LogRecord(text, stamp, level)

@@ -87,7 +87,9 @@ class Omni(Family):
 
 def _logged(item: Item) -> LogRecord:
     """Gives what a line of Omni's log says. A key that is given twice (``component``) counts as it was last."""
-    ts, text, component = item.get("ts"), str(item["msg"]), str(item.get("component", ""))
+    ts = item.get("ts")
+    text = str(item["msg"])
+    component = str(item.get("component", ""))
     stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else full(str(ts))
     rest = {key: value for key, value in item.items() if key not in _OWN}
     error = str(rest.get("error", ""))
@@ -135,7 +137,10 @@ def _dated(match: re.Match[str]) -> LogRecord:
     The day comes first, but people's copies have it second too: where both may be meant, only the time is known.
     In 1970 nothing is known: the machine had no clock yet.
     """
-    first, second, year, text = int(match[1]), int(match[2]), match[3], match[7] or ""
+    first = int(match[1])
+    second = int(match[2])
+    year = match[3]
+    text = match[7] or ""
     stamp = None
     if year != "1970":
         clock = f"{match[4]}:{match[5]}:{match[6]}"
@@ -150,14 +155,17 @@ def _dated(match: re.Match[str]) -> LogRecord:
 
 def _audited(item: Item) -> LogRecord:
     """Gives who did what through Omni. Keys, patches and configurations are not told."""
-    kind, data = str(item["event_type"]), within(item.get("event_data"))
+    kind = str(item["event_type"])
+    data = within(item.get("event_data"))
     session = within(data.get("session"))
     who = str(session.get("email") or session.get("user_id") or "Omni itself")
-    resource_type, name = str(item.get("resource_type", "")), str(item.get("resource_id", ""))
+    resource_type = str(item.get("resource_type", ""))
+    name = str(item.get("resource_id", ""))
     ts = item.get("event_ts")
     stamp = Stamp(ts / 1e3, 1e-3) if isinstance(ts, (int, float)) else None
     access = within(data.get("talos_access") or data.get("k8s_access"))
-    method, command = str(access.get("full_method_name", "")), str(access.get("command", ""))
+    method = str(access.get("full_method_name", ""))
+    command = str(access.get("command", ""))
     cluster = str(access.get("cluster_name") or item.get("cluster_id") or "")
     fields = {
         "who": who,

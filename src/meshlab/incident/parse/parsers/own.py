@@ -75,17 +75,23 @@ class Own(Family):
         epoch = item.get("epoch")
         if isinstance(epoch, (int, float)):
             self._epoch = float(epoch)
-            what, stamp = f"the watch of {item.get('topology') or 'a cluster'} began", self._since(0.0)
+            what = f"the watch of {item.get('topology') or 'a cluster'} began"
+            stamp = self._since(0.0)
         else:
-            what, stamp = "the watch ended", self._since(item.get("ended_s"))
+            what = "the watch ended"
+            stamp = self._since(item.get("ended_s"))
         return LogRecord(what, stamp, "info", "meshlab", "", "sample", {"interval": item.get("interval_s")})
 
     def _sample(self, item: Item) -> LogRecord:
         """Gives one question and what came of it; it was asked as long before its stamp as it took."""
-        probe, of, outcome = str(item["probe"]), str(item.get("component", "")), str(item.get("outcome", ""))
-        sent, got = item["sent_s"], item.get("got_s")
+        probe = str(item["probe"])
+        of = str(item.get("component", ""))
+        outcome = str(item.get("outcome", ""))
+        sent = item["sent_s"]
+        got = item.get("got_s")
         took = got - sent if isinstance(got, (int, float)) and isinstance(sent, (int, float)) else 0.0
-        answer, error = item.get("answer"), str(item.get("error", ""))
+        answer = item.get("answer")
+        error = str(item.get("error", ""))
         told = in_words(answer) if outcome == "answered" else error
         fields = {"probe": probe, "outcome": outcome, "answer": answer, "error": error}
         text = f"{probe} of {of} {outcome}" + (f": {told}" if told else "")
@@ -101,13 +107,16 @@ class Own(Family):
         said = {name: value for name, value in answer.items() if name not in _ALWAYS_OTHER}
         boot = said.pop("boot_id", None) or self._last.get(("boot", of))
         news = (self._last.get((probe, of)), self._last.get(("boot", of))) != ((outcome, said), boot)
-        self._last[probe, of], self._last["boot", of] = (outcome, said), boot
+        self._last[probe, of] = (outcome, said)
+        self._last["boot", of] = boot
         return news
 
 
 def _step(item: Item) -> LogRecord:
     """Gives a record of our journal; of progress and of runs nothing is of note."""
-    kind, step, told = str(item["kind"]), str(item["step"]), str(item.get("text") or "")
+    kind = str(item["kind"])
+    step = str(item["step"])
+    told = str(item.get("text") or "")
     what = f"step {step} {_STEPS[kind]}".strip() if step else f"run {item.get('run', '')}"
     fields = {"step": step, "run": item.get("run"), "request_id": item.get("request_id"), "became": kind}
     time = item["time"]

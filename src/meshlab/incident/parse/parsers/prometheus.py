@@ -213,7 +213,8 @@ def _series(one: Mapping[str, Any]) -> Iterator[LogRecord]:
     steps = sorted(after[0] - one[0] for one, after in pairwise(samples))
     step = steps[(len(steps) - 1) // 2] if steps else math.inf
     mark = _mark(_name(labels), [value for _, value in samples])
-    block, before = [samples[0]], None
+    block = [samples[0]]
+    before = None
     for sample in [*samples[1:], None]:
         if sample is not None and sample[0] - block[-1][0] <= MISSING * step:
             block.append(sample)
@@ -225,7 +226,8 @@ def _series(one: Mapping[str, Any]) -> Iterator[LogRecord]:
         if sample is not None:
             if labels.get("__name__") != _ALERT:  # no sample of an alert means that it did not fire
                 yield _gap(labels, block[-1][0], sample[0], step)
-            before, block = block[-1][1], [sample]
+            before = block[-1][1]
+            block = [sample]
 
 
 def _mark(name: str, values: Iterable[float]) -> float:
@@ -283,7 +285,9 @@ def _told(labels: Mapping[str, str], run: _Stretch, mark: float = math.inf) -> L
             f"{words}: {text}", Stamp(run.last, 1.0), level, "prometheus", _of(labels), kind, fields
         )
     if not _holds(when, run, mark):
-        kind, level, words = "sample", "info", ""
+        kind = "sample"
+        level = "info"
+        words = ""
     if words:
         text = f"{words}: {text}"
     return LogRecord(text, stamp, level, "prometheus", _of(labels), kind, fields, took)
@@ -314,7 +318,8 @@ def _alert(labels: Mapping[str, Any], since: object, state: str) -> LogRecord:
 
 def _target(one: Mapping[str, Any]) -> LogRecord:
     """Gives a target of ``/api/v1/targets``: whether Prometheus could read from it."""
-    labels, error = within(one.get("labels")), str(one.get("lastError") or "")
+    labels = within(one.get("labels"))
+    error = str(one.get("lastError") or "")
     well = one.get("health") == "up"
     of = _of(labels) or str(one.get("scrapeUrl", ""))
     text = f"Prometheus scrapes {of}" if well else f"Prometheus could not scrape {of}: {error}"
@@ -333,7 +338,8 @@ def _value(text: str) -> float:
 
 def _whose(labels: Mapping[str, Any]) -> dict[str, Any]:
     """Gives which series it is, what it measures, and from where it is read."""
-    target, job = _of(labels), str(labels.get("job", ""))
+    target = _of(labels)
+    job = str(labels.get("job", ""))
     fields = {"metric": _name(labels), "series": _title(labels), "target": target, "job": job}
     ends = [str(labels[end]) for end in WAYS.get(fields["metric"].partition(":")[0], ()) if labels.get(end)]
     return {**fields, "ends": ends} if len(ends) == 2 else fields

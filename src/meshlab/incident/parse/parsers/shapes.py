@@ -128,7 +128,9 @@ class Shapes:
         which = likes.indices.to_numpy()
         one_of = np.empty(len(likes.dictionary), np.int64)
         one_of[which[::-1]] = np.arange(block.count)[::-1]
-        known, table, counts = self._known, dict[Shape, int](), np.bincount(which).tolist()
+        known = self._known
+        table = dict[Shape, int]()
+        counts = np.bincount(which).tolist()
         each = (
             known[like] if like in known else self._ask(block.line(place), like, count)
             for like, place, count in zip(likes.dictionary.to_pylist(), one_of.tolist(), counts, strict=True)
@@ -167,7 +169,8 @@ class Shapes:
             (one.start or 0, one.stop) if one else (0, 0) for one in (shape.stamp, shape.took, shape.name)
         ]
         head = text[: max(*(stop for _, stop in spans), *(place + 1 for place in shape.whole))]
-        stamp, time = shape.clock(text[shape.stamp]), _TIME.search(text, *spans[0])
+        stamp = shape.clock(text[shape.stamp])
+        time = _TIME.search(text, *spans[0])
         if not (stamp and (time or shape.clock is unix) and head.isascii() and written.startswith(head)):
             return None
         if _ID in like[shape.stamp] or _ID in like[slice(*spans[1])]:
@@ -182,7 +185,8 @@ def _fill(found: Glances, block: Lines, shape: Shape, rows: np.ndarray) -> None:
     """Notes what differs among the lines of one shape; of a line that cannot be so, no time."""
     import numpy as np
 
-    data, begins = np.frombuffer(block.data, np.uint8), block.edges[rows] + shape.prefix
+    data = np.frombuffer(block.data, np.uint8)
+    begins = block.edges[rows] + shape.prefix
     invalid = (data[begins[:, None] + np.array(shape.whole, int)] == ord("0")).any(axis=1)
     found.seconds[rows] = np.where(invalid, np.nan, _seconds(shape, _column(data, begins, shape.stamp)))
     if outer := shape.outer:

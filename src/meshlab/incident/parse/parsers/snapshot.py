@@ -35,7 +35,8 @@ class SavedSnapshot(Family):
 
 
 def _system_messages(record: Record) -> Iterator[LogRecord]:
-    health, status = record.health, record.status
+    health = record.health
+    status = record.status
     parts = (f"{record.kind} {record.name} is {health.state}", health.reason, health.message)
     text = ": ".join(filter(None, parts))
     level = "warning" if health.state in ("down", "degraded") else "info"

@@ -138,7 +138,8 @@ class Talos(Family):
             return list(form(item))
         server = item.get("Server")
         if isinstance(server, Mapping) and "Tag" in server:
-            version, node = str(server["Tag"]), str(server.get("NODE", ""))
+            version = str(server["Tag"])
+            node = str(server.get("NODE", ""))
             return (
                 LogRecord(
                     f"runs Talos {version}", None, "info", "talos", node, "state", {"version": version}
@@ -243,7 +244,8 @@ def _unescaped(text: str) -> str:
 
 def _delivered(item: Item) -> LogRecord:
     """Gives a line of the log delivery (``json_lines``): of the kernel, or of a service whose own line is within."""
-    text, stamp = str(item.get("msg", "")).rstrip("\n"), full(str(item["talos-time"]))
+    text = str(item.get("msg", "")).rstrip("\n")
+    stamp = full(str(item["talos-time"]))
     name = str(item.get("talos-service", ""))
     of = str(item.get("node") or item.get("machine") or item.get("hostname") or "")
     if "facility" in item:
@@ -277,7 +279,10 @@ def _service_line(text: str) -> LogRecord | None:
 
 def _called(match: re.Match[str], stamp: Stamp | None) -> LogRecord:
     """Parse the log line of a Talos API call."""
-    code, method, answer, metadata = match[1], match[2], match[4], ""
+    code = match[1]
+    method = match[2]
+    answer = match[4]
+    metadata = ""
     if begin := re.search(r" \((?=[:\w-]+=|\)$)", answer):
         answer, metadata = answer[: begin.start()], answer[begin.end() :].removesuffix(")")
     asked = dict(pair.split("=", 1) for pair in metadata.split(";") if "=" in pair)
@@ -298,7 +303,8 @@ def _printed(text: str) -> LogRecord | None:
     if start in "◰◳◲◱":
         text = text.lstrip("◰◳◲◱ ")
     if text.startswith("waiting for ") and (match := _CHECK.match(text)):
-        about, answer = match[1], match[2]
+        about = match[1]
+        answer = match[2]
         kind = "healthy" if answer == "OK" else "" if answer in ("...", "SKIP") else "unhealthy"
         level = "error" if kind == "unhealthy" else "info"
         return LogRecord(

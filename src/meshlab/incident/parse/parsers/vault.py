@@ -153,7 +153,8 @@ class Vault(Family):
         if "@message" in item:
             rest = {_key(key): value for key, value in item.items() if key[:1] != "@"}
             stamp = full(str(item.get("@timestamp", "")))
-            level, module = str(item.get("@level", "")), str(item.get("@module", ""))
+            level = str(item.get("@level", ""))
+            module = str(item.get("@module", ""))
             return (_said(module, str(item["@message"]), rest, stamp, level),)
         if item.get("type") in ("request", "response") and "time" in item:
             return (_audited(item),)
@@ -211,7 +212,8 @@ def _said(module: str, message: str, rest: dict[str, Any], stamp: Stamp | None, 
         fields["keeper"] = True
     if meaning.kind == "audit-blocked" and (device := _AUDIT.search(error)):
         fields |= {"device": device[1], "reason": device[2]}
-    kind, took = meaning.kind, 0.0
+    kind = meaning.kind
+    took = 0.0
     if message.startswith("failed to contact") and isinstance(fields.get("time"), float):
         took = fields["time"]
     if kind == "campaign" and rest.get("last_leader_addr", rest.get("last_leader")):
@@ -314,7 +316,8 @@ def _audited(item: Item) -> LogRecord:
         part if isinstance(part := item.get(name), Mapping) else item for name in ("request", "auth")
     )
     who = str(auth.get("display_name") or "somebody")
-    operation, path = str(request.get("operation", "")), _hidden(str(request.get("path", "")))
+    operation = str(request.get("operation", ""))
+    path = _hidden(str(request.get("path", "")))
     error = _hidden(str(item.get("error") or ""))
     answered = item["type"] == "response"
     fields = {
@@ -415,7 +418,8 @@ def _cluster(item: Item) -> Iterable[LogRecord] | None:
 
 def _autopilot(state: Mapping[str, Any]) -> Iterator[LogRecord]:
     healthy = str(state["healthy"]).lower() == "true"
-    tolerance, voters = str(state["failuretolerance"]), state.get("voters")
+    tolerance = str(state["failuretolerance"])
+    voters = state.get("voters")
     fields = {
         "tolerance": int(tolerance) if tolerance.isdecimal() else None,
         "voters": list(voters) if isinstance(voters, (list, dict)) else [],

@@ -122,7 +122,8 @@ def _kinds() -> dict[str, dict[str, str]]:
 
 def _candidate(kind: str, fault: Fault, *shows: str, spec: Component | None = None) -> Candidate:
     """Return a fault with the name, rate and duration of its kind, or with the reliability that `spec` states."""
-    row, components = _kinds()[kind], (fault.machine,) if fault.machine else tuple(fault.names)
+    row = _kinds()[kind]
+    components = (fault.machine,) if fault.machine else tuple(fault.names)
     name = row["name"].format(
         *components, process=fault.machine and process_name(fault.targets[0], fault.machine)
     )
@@ -202,7 +203,8 @@ def _processes(topology: Topology) -> Iterator[Candidate]:
     for name, machines, sort in services:
         if len(machines) > 1:
             yield _candidate("all-exit", Fault.fail(name, 0.0), "kubernetes-api" if sort == "api" else sort)
-    etcd, writes = [one for one in topology.raft_groups if one.engine == "etcd"], ("etcd", "kubernetes-api")
+    etcd = [one for one in topology.raft_groups if one.engine == "etcd"]
+    writes = ("etcd", "kubernetes-api")
     for name in (voter for group in etcd for voter in group.voters):
         yield _candidate("stall", Fault.stall_disk(name, 0.0), Part.of("etcd", name).name, name, *writes)
     for name in (one.name for one in topology.machines):

@@ -237,7 +237,8 @@ def explain(
     started = clock.monotonic()
     check(observed, topology)
     known = [one for one in (candidates(topology) if among is None else among) if one.fault]
-    observed, looks = with_parts(observed), looks or fitted()
+    observed = with_parts(observed)
+    looks = looks or fitted()
     left_out = tuple(
         f"ignored {duration(end - start)} from +{duration(start)}: most control-plane nodes did not respond"
         " to probes, but writes succeeded"
@@ -311,7 +312,8 @@ class _Entries:
 
     def grouped(self, favoured: Mapping[str, float]) -> list[Cause]:
         """Causes that would have looked the same become one, named by the commonest; lines may tell them apart."""
-        left, causes = list(self.found.ranked), []
+        left = list(self.found.ranked)
+        causes = []
         while left:
             head, *left = left
             as_likely = (one for one in left if favoured.get(one.name, 1.0) == favoured.get(head.name, 1.0))
@@ -323,7 +325,8 @@ class _Entries:
 
     def _other_pairs(self, parts: Sequence[Candidate]) -> list[str]:
         """Gives the pairs that were not simulated, as each of their faults tells the same as one of these."""
-        own, each = tuple(one.name for one in parts), map(self._telling_as, parts)
+        own = tuple(one.name for one in parts)
+        each = map(self._telling_as, parts)
         return [" and ".join(names) for names in product(*each) if names != own] if len(parts) > 1 else []
 
     def _telling_as(self, one: Candidate) -> list[str]:
@@ -361,7 +364,8 @@ def _look_alike(a: Ranked, b: Ranked) -> bool:
 
 def _nothing(found: Found, what: Seen, observed: Timeline) -> Cause:
     missed = tuple(f"{one.component} {one.state} for {duration(one.length)}" for one in what.troubles)
-    scenario, why = Scenario(NOTHING.name, observed.horizon), Reasons((), missed, ())
+    scenario = Scenario(NOTHING.name, observed.horizon)
+    why = Reasons((), missed, ())
     return Cause(NOTHING.name, None, scenario, found.nothing_failed, 0.0, 0.0, NOTHING.source, why)
 
 

@@ -71,8 +71,10 @@ def forecast(
     instants = _instants(tuple(edges), horizon)
     changes = []
     for place, row in enumerate(rows):
-        name, sort = what.names[row], what.sorts[row]
-        lag, spread = looks[f"{sort}.lag"], looks[f"{sort}.spread"]
+        name = what.names[row]
+        sort = what.sorts[row]
+        lag = looks[f"{sort}.lag"]
+        spread = looks[f"{sort}.spread"]
         for track in (lanes[name] for lanes in replicates if name in lanes):
             was = 0
             for time, state in zip(track.times, track.values, strict=True):

@@ -105,10 +105,12 @@ def log_likelihoods(points: Points, shares: Floats, *, quiet: bool = False) -> F
     import numpy
 
     at = numpy.arange(len(points.time))
-    before, was = shares[:, at - 1], points.sign[at - 1]
+    before = shares[:, at - 1]
+    was = points.sign[at - 1]
     now = shares[:, at, points.sign]
     stays = numpy.minimum(1.0, shares[:, at, was] / numpy.maximum(before[:, at, was], 1e-300))
-    coupled, strayed = stays.copy(), numpy.zeros(len(at))
+    coupled = stays.copy()
+    strayed = numpy.zeros(len(at))
     turns = numpy.flatnonzero((was != points.sign) & ~points.first)
     gains = numpy.maximum(shares[:, turns] - before[:, turns], 0.0)
     gained = gains[:, numpy.arange(len(turns)), points.sign[turns]]
@@ -204,14 +206,17 @@ def points_of(
         shown = None
         for one in own:
             edge = min(EXACT_S, one.length / 3)
-            start, end = one.start + edge, one.end - edge
+            start = one.start + edge
+            end = one.end - edge
             for time in (start, *(time for time in instants if start + edge < time < end - edge), end):
                 first = shown is None
                 passed, age = (0.0, 0.0) if first else (time - last, last - born)
                 anew = 1 - ((age + AGE_S) / (age + passed + AGE_S)) ** TAIL
                 noise = (-math.expm1(-stray(sort) * passed), anew, -math.expm1(-passed / QUIET_S))
                 rows.append((row, first, time, one.sign, len(SIGNS[sort]), *noise))
-                last, born, shown = time, born if shown == one.sign else time, one.sign
+                last = time
+                born = born if shown == one.sign else time
+                shown = one.sign
     types = (int, bool, float, int, int, float, float, float)
     columns = zip(*rows, strict=True) if rows else [()] * len(types)
     return Points(*(numpy.array(column, dtype=kind) for column, kind in zip(columns, types, strict=True)))

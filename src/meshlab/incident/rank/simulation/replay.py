@@ -172,11 +172,14 @@ def outages(
         blur = sum(2 * i.uncertainty for i in known if not i.state.serving)
         unseen = max(0.0, observed.horizon - sum(i.length for i in known))
         late = _late(observed, service)
-        low, high, note = outlook.p05, outlook.p95, _note(observed, service, unseen, late)
+        low = outlook.p05
+        high = outlook.p95
+        note = _note(observed, service, unseen, late)
         seems = (seeming or {}).get(service)
         apparent = None
         if seems and (min(seems) > high or max(seems) < low):
-            low, high = min(seems), max(seems)
+            low = min(seems)
+            high = max(seems)
             apparent = Estimate(
                 low, median(seems), high, 0.9, f"range of {len(seems)} replicates, as observed"
             )

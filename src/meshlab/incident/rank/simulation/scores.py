@@ -99,7 +99,9 @@ class Scales:
     """Weighs hypotheses against what was seen."""
 
     def __init__(self, what: Seen, looks: ObservationModel) -> None:
-        self.what, self._looks, self._confusion = what, looks, Confusion(what, looks)
+        self.what = what
+        self._looks = looks
+        self._confusion = Confusion(what, looks)
         self._troubled = [row for row, own in enumerate(what.stretches) if any(one.sign for one in own)]
         self._well: dict[tuple[float, ...], Floats] = {}
 
@@ -107,7 +109,8 @@ class Scales:
         """Gives the score of a hypothesis whose first fault came at one of some times, which are in order."""
         import numpy
 
-        at, points = numpy.array(times), self.what.points
+        at = numpy.array(times)
+        points = self.what.points
         if (key := tuple(times)) not in self._well:
             self._well[key] = log_likelihoods(points, self._confusion.well(points, at))
         foretold = forecast(
@@ -161,7 +164,8 @@ class Scales:
         """
         import numpy
 
-        at, points = numpy.array(times), self.what.points
+        at = numpy.array(times)
+        points = self.what.points
         told = self.told(beside) if beside else []
         each = (log_likelihoods(points, self._confusion.unknown(points, at, more)) for more in UNKNOWN)
         means = [_over_time(numpy.delete(logs, told, axis=1), at) for logs in each]

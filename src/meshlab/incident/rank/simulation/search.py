@@ -65,8 +65,12 @@ class Search:
         favoured: Mapping[str, float],
         progress: Progress | None,
     ) -> None:
-        self._stage, self._scales, self._window, self._progress = stage, scales, window, progress
-        self._known, self._favoured = known, favoured
+        self._stage = stage
+        self._scales = scales
+        self._window = window
+        self._progress = progress
+        self._known = known
+        self._favoured = favoured
         self._troubles = scales.what.troubles
         first = onsets(scales)
         times = {onset - lag for onset in first for lag in LAGS} | {min(first) - lag for lag in SLOW_LAGS}
@@ -169,7 +173,8 @@ class Search:
 
     def _shorter(self, entry: Ranked) -> list[Part]:
         """Gives a candidate with the lengths that it may have had where it was over before the end."""
-        candidate, names = entry.parts[0].candidate, self._scales.what.names
+        candidate = entry.parts[0].candidate
+        names = self._scales.what.names
         own = {names[row] for row in entry.score.foretold.rows}
         troubles = [one for one in self._troubles if one.component in own]
         if not candidate.lasting or not troubles:
@@ -182,7 +187,9 @@ class Search:
 
     def _back(self, candidate: Candidate) -> float:
         """Gives the median seconds that the machines of a failed place need to boot, or a process to start; else 0."""
-        fault, topology, table = candidate.fault, self._stage.topology, self._stage.parameters
+        fault = candidate.fault
+        topology = self._stage.topology
+        table = self._stage.parameters
         if fault is None or fault.kind != "fail":
             return 0.0
         if fault.targets[0] == KUBELET:

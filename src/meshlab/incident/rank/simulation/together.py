@@ -59,7 +59,8 @@ def likely_pairs(alone: Sequence[Ranked], what: Seen, topology: Topology, above:
     found: dict[frozenset[str], Pair] = {}
     for first in {one.name: one for one in reversed(ordered[:FIRSTS])}.values():
         place = first.score.most
-        gains, time = first.score.gains[place], float(first.score.times[place])
+        gains = first.score.gains[place]
+        time = float(first.score.times[place])
         untold = first.score.logs[place] - gains
         base = float(untold.sum()) + math.log(EXACT_S / WITHIN_S)
         by_both = numpy.where(may_follow, -HOPED * untold, -numpy.inf)

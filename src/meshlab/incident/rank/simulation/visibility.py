@@ -17,7 +17,10 @@ beside the control plane it is cut off from the same machines. It is one of the 
 VIEWS: tuple[View, ...] = get_args(View)
 Lanes = dict[str, Track[State]]
 _WELL: Track[State] = Track(State.UP)
-_UP, _DOWN, _DEGRADED, _SILENT = State.UP, State.DOWN, State.DEGRADED, State.UNREACHABLE
+_UP = State.UP
+_DOWN = State.DOWN
+_DEGRADED = State.DEGRADED
+_SILENT = State.UNREACHABLE
 
 
 def expected(

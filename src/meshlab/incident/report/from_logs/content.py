@@ -61,7 +61,8 @@ class Step(NamedTuple):
 
 def state(summary: Summary) -> list[Entry]:
     """Return the state at capture: the totals, then each failing check."""
-    capture, times = summary["capture"], Times(summary)
+    capture = summary["capture"]
+    times = Times(summary)
     checks = capture["checks"]
     if not checks:
         return [Entry("unknown: the files contain no node, service or pod status")]
@@ -96,7 +97,8 @@ def coverage(summary: Summary) -> list[Entry]:
 
 def members(summary: Summary) -> list[Entry]:
     """Return the last known Raft members and Vault seal states."""
-    entries, times = [], Times(summary)
+    entries = []
+    times = Times(summary)
     for group in summary["members"]:
         voters = group["voters"]
         text = f"{group['group']}: {counted(len(voters), 'voter')} ({', '.join(voters)}), quorum {len(voters) // 2 + 1}"
@@ -162,7 +164,8 @@ def causes(summary: Summary) -> list[Entry]:
     entries = []
     for rank, cause in enumerate(ranked, 1):
         if rank <= 3 or cause["probability"] >= MIN_PROBABILITY:
-            reasons, own = "; ".join(cause["confidence_evidence"]), quotes(cause)
+            reasons = "; ".join(cause["confidence_evidence"])
+            own = quotes(cause)
             further = [one for one in own[1 : 1 + _FURTHER_QUOTES] if rank == 1 and one not in decisive]
             text = f"{rank}. {cause_line(cause, first=rank == 1)}" + (f": {reasons}" if reasons else "")
             entries.append(Entry(text, quotes=(*own[:1], *further)))
@@ -183,7 +186,8 @@ def recent(summary: Summary, shown: Iterable[Entry] = ()) -> list[Entry]:
 
 
 def _templates(summary: Summary, errors: Iterable[Summary], shown: Iterable[Entry]) -> list[Entry]:
-    times, quoted = Times(summary), {quote.place for entry in shown for quote in entry.quotes}
+    times = Times(summary)
+    quoted = {quote.place for entry in shown for quote in entry.quotes}
     entries = []
     for one in errors:
         if (place := one["proof"][0]) not in quoted:

@@ -33,7 +33,8 @@ def in_short(hit: Sequence[Impact], played: Simulated | NotSimulated) -> Iterato
     if isinstance(played, NotSimulated):
         yield Statement(f"Not simulated: {played.why}.")
         return
-    scenario, outlooks = played.staged.scenario, played.prediction.services
+    scenario = played.staged.scenario
+    outlooks = played.prediction.services
     away = [
         f"{name} unavailable for {spread(one.p05, one.p95)}"
         for name, one in outlooks.items()
@@ -65,7 +66,8 @@ def impact(incident: Incident, hit: Sequence[Impact], played: Simulated | NotSim
 
 
 def _predicted(incident: Incident, played: Simulated) -> Iterator[Block]:
-    made, outlooks = played.staged, played.prediction.services
+    made = played.staged
+    outlooks = played.prediction.services
     hit = impacts(incident, made.zero, made.zero + made.scenario.horizon)
     hit = tuple(one for one in hit if one.service in outlooks)
     beyond = [one for one in hit if (one.least or 0.0) > outlooks[one.service].p95 + SLACK_S]

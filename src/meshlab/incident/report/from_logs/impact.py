@@ -118,8 +118,10 @@ def impacts(incident: Incident, since: float = -math.inf, until: float = math.in
 
     Without a design only the services are listed of which a fact tells.
     """
-    topology, rows = incident.topology, {row.evidence: row for row in incident.rows if row.dated}
-    called, found = services(topology), incident.findings
+    topology = incident.topology
+    rows = {row.evidence: row for row in incident.rows if row.dated}
+    called = services(topology)
+    found = incident.findings
     known = topology.service_names if modelled(incident) else ()
     spells: dict[str, list[OutagePeriod]] = {name: [] for name in known}
     troubles: dict[str, list[Finding]] = {}

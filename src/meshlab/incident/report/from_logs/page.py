@@ -57,9 +57,13 @@ def log_report(
 ) -> LogReport:
     """Return the report of a stored incident. `simulation` is computed if it is not given."""
     assert incident.folder is not None
-    episode, simulation = episode_of(incident, summary), simulation or simulated(incident, summary)
-    outages, times, findings = impacts(episode), Times(summary), numbered(summary)
-    causes, drawn = content.causes(summary), lanes(summary, list(findings.items()))
+    episode = episode_of(incident, summary)
+    simulation = simulation or simulated(incident, summary)
+    outages = impacts(episode)
+    times = Times(summary)
+    findings = numbered(summary)
+    causes = content.causes(summary)
+    drawn = lanes(summary, list(findings.items()))
     overview = [
         replace(entry, text=entry.text if number else f"{label}: {entry.text}")
         for label, entries in (
@@ -112,7 +116,8 @@ def log_report(
         blameless((one for one in sections if one.blocks), incident.rows),
         drawn,
     )
-    cited, sources = set(page.places()), incident.folder / SOURCES
+    cited = set(page.places())
+    sources = incident.folder / SOURCES
     texts = dict(
         quote for entries in (background, *listed.values()) for one in entries for quote in one.quotes
     )

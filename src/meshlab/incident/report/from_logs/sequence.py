@@ -22,12 +22,15 @@ MOST_LINKS = 6
 
 def course(incident: Incident, known: Summary, hit: Sequence[Impact]) -> Section:
     """Trigger, chain, detection, response and recovery, and what went well, badly and luckily."""
-    times, first = Times(known), trigger(incident, known)
-    incident, blocks = episode_of(incident, known), []
+    times = Times(known)
+    first = trigger(incident, known)
+    incident = episode_of(incident, known)
+    blocks = []
     later: list[Finding] = []
     if first is not None:
         cause = known["ranking"]["causes"][0]
-        later, when = _followed(incident, first, cause), times.since(first.to_dict()) or "time unknown"
+        later = _followed(incident, first, cause)
+        when = times.since(first.to_dict()) or "time unknown"
         label = "Symptom (trigger unknown)" if cause.get("role") == "symptom" else "Most likely trigger"
         blocks = [
             Statement(f"{label}: {first.text} ({when}).", first.proof[:2]),
@@ -55,7 +58,8 @@ def _after(first: Finding, time: float) -> str:
 def _chain(first: Finding, later: Sequence[Finding]) -> Statement:
     if not later:
         return Statement("Chain: no other finding follows from it.")
-    shown, more = (first, *later[:MOST_LINKS]), len(later) - MOST_LINKS
+    shown = (first, *later[:MOST_LINKS])
+    more = len(later) - MOST_LINKS
     said = f"Chain: {brief(first.text)} → {'; '.join(brief(one.text) for one in shown[1:])}"
     said += f"; and {more} more." if more > 0 else "."
     return Statement(said, tuple(dict.fromkeys(line for one in shown for line in one.proof[:1])))

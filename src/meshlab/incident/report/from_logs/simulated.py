@@ -141,7 +141,8 @@ def replay(
     end = min(end, seconds(summary["to"]))
     found = [one for one in episode_of(incident, summary).findings if one.start != UNKNOWN]
     logged = timeline((), [replace(one, end=one.end or max(one.start, (end, end))) for one in found])
-    zero, predicted = max(start, seconds(summary["from"])) - BEFORE_S, None
+    zero = max(start, seconds(summary["from"])) - BEFORE_S
+    predicted = None
     if isinstance(simulation, Simulated):
         predicted = simulation.prediction.typical().shifted(simulation.staged.zero - zero)
     logged = logged.shifted((logged.epoch or 0.0) - zero)
@@ -184,7 +185,8 @@ def simulated(incident: Incident, known: Summary, seed: int = 0) -> Simulated | 
         made = staged(incident, first, end + RECOVERY_S, seconds(known["capture"]["at"]))
     except NotPlayedError as error:
         return NotSimulated(str(error))
-    topology, scenario = incident.topology, made.scenario
+    topology = incident.topology
+    scenario = made.scenario
     parameters = Parameters.embedded() if incident.about.get("profile") == "embedded" else None
     prediction = simulate(
         topology,

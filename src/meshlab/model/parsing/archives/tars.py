@@ -17,7 +17,9 @@ _MOST_HEADER = 1 << 20
 """Bytes of a header with a long name or attributes; a path has 4,096 at most."""
 _FILES = (tarfile.REGTYPE, tarfile.AREGTYPE, tarfile.CONTTYPE)
 _LINKS = (tarfile.SYMTYPE, tarfile.LNKTYPE)
-_LONG_NAME, _PAX, _PAX_FOR_ALL = tarfile.GNUTYPE_LONGNAME, tarfile.XHDTYPE, tarfile.XGLTYPE
+_LONG_NAME = tarfile.GNUTYPE_LONGNAME
+_PAX = tarfile.XHDTYPE
+_PAX_FOR_ALL = tarfile.XGLTYPE
 _SIZE = re.compile(r"[0-9]{1,20}$")
 _RECORD = re.compile(rb"(\d{1,7}) ([^=]{1,100})=")
 
@@ -35,7 +37,9 @@ def tar_members(source: Stream) -> Members:
     Damaged
         What follows the members that were given cannot be had.
     """
-    name, size, holes = "", None, False
+    name = ""
+    size = None
+    holes = False
     while (head := source.take(BLOCK)).strip(b"\0"):
         info = _block(head)
         if info is None:
@@ -53,7 +57,8 @@ def tar_members(source: Stream) -> Members:
                 size = int(found["size"]) if _SIZE.match(found.get("size", "")) else size
                 holes = any(key.startswith("GNU.sparse.") for key in found)
             continue
-        length, called = info.size if size is None else size, name or info.name
+        length = info.size if size is None else size
+        called = name or info.name
         if holes or info.type == tarfile.GNUTYPE_SPARSE:
             _pass(source, head, length + -length % BLOCK)
             yield Member(called, None, f"has holes (tar --sparse): {BY_HAND}")
@@ -69,7 +74,9 @@ def tar_members(source: Stream) -> Members:
             yield Member(called, None, LINK)
         elif info.type != tarfile.DIRTYPE:
             yield Member(called, None, DEVICE)
-        name, size, holes = "", None, False
+        name = ""
+        size = None
+        holes = False
     if not head:
         raise Damaged(source.damage or "the end-of-archive marker is missing")
 
@@ -93,7 +100,8 @@ def _block(head: bytes) -> tarfile.TarInfo | None:
 
 def _attributes(data: bytes) -> dict[str, str]:
     """The attributes of a pax header: each record says its own length first."""
-    found, at = {}, 0
+    found = {}
+    at = 0
     while record := _RECORD.match(data, at):
         end = at + int(record[1])
         if end <= record.end():

@@ -80,7 +80,8 @@ def _from(file: BinaryIO, at: int, size: int) -> Iterator[bytes]:
         if not part:
             raise Damaged(CUT)
         yield part
-        at, size = at + len(part), size - len(part)
+        at = at + len(part)
+        size = size - len(part)
 
 
 def _checked(parts: Iterator[bytes], expected: int) -> Iterator[bytes]:
@@ -136,7 +137,8 @@ class _Careful:
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
-        self.seek, self.tell = file.seek, file.tell
+        self.seek = file.seek
+        self.tell = file.tell
 
     def read(self, size: int = -1) -> bytes:
         if size > _MOST_LIST:

@@ -208,7 +208,8 @@ def _machine_export(folder: _Folder, key: str, node: str) -> Export:
         )
         records["TalosService", service.name] = service
 
-    member, etcd = records.get(("EtcdMember", node)), records.get(("TalosService", "etcd"))
+    member = records.get(("EtcdMember", node))
+    etcd = records.get(("TalosService", "etcd"))
     if member and etcd and (etcd.health.state != "up" or etcd.status.get("healthy")):
         member_state = "down" if etcd.health.state == "finished" else etcd.health.state
         records["EtcdMember", node] = _with_status(

@@ -48,7 +48,8 @@ def read_descriptions(content: str, export: Export, offset: int = 0) -> None:
     records: list[Record] = []
     unsupported = []
     clock = JSON.raised().clock(export.file)
-    line, position = offset + 1, 0
+    line = offset + 1
+    position = 0
     for start, end in pairwise([*starts, len(content)]):
         line += content.count("\n", position, start)
         position = start
@@ -108,11 +109,14 @@ def _described_object(block: str, file: str, line: int) -> Record | None:
     if "\nData\n====" in block:  # The unindented content of a ConfigMap can look like any field.
         return None
     if "Roles" in fields or "System Info" in fields:
-        kind, data = "Node", _node(fields)
+        kind = "Node"
+        data = _node(fields)
     elif "Containers" in fields or {"Node", "Status"} <= fields.keys():
-        kind, data = "Pod", _pod(fields)
+        kind = "Pod"
+        data = _pod(fields)
     elif "Pod Template" in fields and controller:
-        kind, data = controller, _controller(controller, fields)
+        kind = controller
+        data = _controller(controller, fields)
     elif "Used By" in fields:
         return row_record(fields, file, line, "PersistentVolumeClaim")
     else:

@@ -71,11 +71,13 @@ def _json_pieces(content: str) -> Iterator[str]:
 
 def _yaml_pieces(content: str) -> Iterator[str]:
     """Split at ``---``, and where outputs were concatenated without it."""
-    start, seen = 0, set[str]()
+    start = 0
+    seen = set[str]()
     for boundary in _YAML_BOUNDARY.finditer(content):
         if boundary[0] == "---" or boundary[0] in seen:
             yield content[start : boundary.start()]
-            start, seen = boundary.start(), set()
+            start = boundary.start()
+            seen = set()
         seen.add(boundary[0])
     yield content[start:]
 
@@ -194,7 +196,8 @@ def _item_lines(piece: str, count: int, offset: int, list_line: int) -> list[int
     """Return the line of each item of an indented JSON list. In other layouts it is the line of the list."""
     lines = []
     if first := _JSON_FIRST_ITEM.search(piece):
-        line, position = offset + 1, 0
+        line = offset + 1
+        position = 0
         for opening in re.compile(re.escape(first[1])).finditer(piece, first.start()):
             line += piece.count("\n", position, opening.end())
             position = opening.end()

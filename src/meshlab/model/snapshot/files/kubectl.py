@@ -142,7 +142,8 @@ def _split_forms(output: str) -> Iterator[str]:
 
 def _read_error(error: re.Match[str], command: str, export: Export) -> None:
     """Record an error of kubectl as a denied or failed read. Its text can quote a URL, so it is not copied."""
-    message, reason = error[0], error["reason"]
+    message = error[0]
+    reason = error["reason"]
     if reason == "NotFound":
         export.notes.append(f"{export.file}: kubectl did not find an object")
         return

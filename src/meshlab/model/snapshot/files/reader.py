@@ -202,7 +202,8 @@ class _Reader:
         return snapshot_of([*saved, *exports], name)
 
     def _saved(self, folder: str) -> Export:
-        manifest, records = self._manifests.get(folder), self._saved_records.get(folder)
+        manifest = self._manifests.get(folder)
+        records = self._saved_records.get(folder)
         if manifest is None or records is None:
             missing = storage.MANIFEST if manifest is None else storage.RECORDS
             raise storage.damaged(folder or ".", f"{missing} is missing")

@@ -93,22 +93,28 @@ def resource_record(
     status: dict[str, Any]
     match resource_type.partition(".")[0]:
         case "Service" | "Services":
-            kind, name = "TalosService", identity
+            kind = "TalosService"
+            name = identity
             health, status = _service(fields, updated)
         case "MachineStatus" | "MachineStatuses" if "connected" in fields or ".omni." in resource_type:
-            kind, name = "OmniMachine", identity
+            kind = "OmniMachine"
+            name = identity
             node = node or text(dig(fields, "network", "hostname"))
             health, status = _omni_machine(fields, updated)
         case "MachineStatus" | "MachineStatuses" | "ClusterMachineStatus" | "ClusterMachineStatuses":
-            kind, name = "TalosMachine", node or identity
+            kind = "TalosMachine"
+            name = node or identity
             health, status = _machine(fields, updated)
         case "KubeSpanPeerStatus" | "KubeSpanPeerStatuses":
-            kind, name = "KubeSpanPeer", text(fields.get("label")) or identity
+            kind = "KubeSpanPeer"
+            name = text(fields.get("label")) or identity
             health, status = _peer(fields, updated)
         case "EtcdMember" | "EtcdMembers":
             member = str(fields.get("memberid", "")).lstrip("0")
-            kind, name = "EtcdMember", node or member
-            health, status = Health("unknown", "no status"), {"id": member}
+            kind = "EtcdMember"
+            name = node or member
+            health = Health("unknown", "no status")
+            status = {"id": member}
         case _:
             return None
     return system_record(kind, name, health, file, line, node=node, **status)

@@ -93,7 +93,8 @@ def _reviewed(a: Answers, s: Sources, severity: str) -> Iterator[Proposal]:
 
 def _short(a: Answers, s: Sources) -> Iterator[Proposal]:
     for one in lacking(a.fits, (out.resource for out in a.runouts)):
-        where, basis = one.machine if isinstance(one, Fit) else one.subject, demand.short_basis(one, s)
+        where = one.machine if isinstance(one, Fit) else one.subject
+        basis = demand.short_basis(one, s)
         what = f"Add {one.resource} to {where}, or move a workload"
         if isinstance(one, Fit) and one.used <= one.available:
             what = f"Raise the {one.resource} requests on {where} to the required minimum"
@@ -122,7 +123,8 @@ def _of_search(found: Exploration, s: Sources) -> Iterator[Proposal]:
 
 def less_downtime(found: Exploration, s: Sources) -> Line:
     """Gives what the recommended design saves, of which services."""
-    buys, basis = found.recommendation.buys, searched_basis(found, s)
+    buys = found.recommendation.buys
+    basis = searched_basis(found, s)
     if buys is None or abs(buys.saved_in_all.mid) < 0.01:
         return ("no change in downtime",)
     saved = buys.saved_in_all

@@ -115,7 +115,8 @@ def room(a: Answers, s: Sources) -> Section:
     disks = _on_disks(written, s)
     ahead: list[tuple[Line, ...]] = []
     for out in a.runouts:
-        one, basis = out.resource, resource_basis(out.resource, s)
+        one = out.resource
+        basis = resource_basis(out.resource, s)
         ahead.append(
             (
                 (one.subject,),

@@ -55,7 +55,8 @@ def cost(a: Answers, s: Sources) -> Section:
 
 
 def _between(item: CostItem) -> str:
-    low, high = formatting.money(item.monthly.low), formatting.money(item.monthly.high)
+    low = formatting.money(item.monthly.low)
+    high = formatting.money(item.monthly.high)
     return low if low == high else f"{low} to {high}"
 
 

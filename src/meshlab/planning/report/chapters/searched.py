@@ -23,7 +23,8 @@ from meshlab.planning.report.document import Basis, Line, Section, Sentence, Tab
 
 def searched(found: Exploration, s: Sources) -> Section:
     """Gives the section; every number in it is compared on the same worlds (method `explore`)."""
-    few, limits = shown(found), bounds(found)
+    few = shown(found)
+    limits = bounds(found)
     basis = searched_basis(found, s)
     front = sum(one.front for one in found.designs)
     counted = f"{len(found.designs)} designs, {front} of them on the Pareto front, {len(few)} shown"

@@ -50,7 +50,8 @@ def downtime(one: ServiceAvailability) -> str:
 
 def availability(a: Answers, s: Sources) -> Section:
     """How long each service is down in a year, and what limits it."""
-    rows, cuts = [], []
+    rows = []
+    cuts = []
     for name, one in a.services.items():
         if not one.unavailability:
             continue  # the notes below explain why
@@ -70,7 +71,8 @@ def availability(a: Answers, s: Sources) -> Section:
         if one.unavailability:
             alike.setdefault(one.cut_sets, []).append(one)
     for same in alike.values():
-        one, basis = same[0], basis_of(same[0], s)
+        one = same[0]
+        basis = basis_of(same[0], s)
         for rank, cut in enumerate(one.cut_sets[:_SHOWN]):
             cuts.append(
                 (

@@ -17,7 +17,9 @@ from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Basis, Line, Number, Section, Sentence, Table, numbered
 from meshlab.planning.tables import growth
 
-GOOD, LOOK, BAD = "● yes", "▲ look at it", "✖ no"
+GOOD = "● yes"
+LOOK = "▲ look at it"
+BAD = "✖ no"
 
 
 def verdict(a: Answers, s: Sources, lead: Sentence, found: Exploration | None = None) -> Section:
@@ -108,7 +110,8 @@ def fast(a: Answers, s: Sources) -> Row | None:
     )
     mark = GOOD
     for group, found in a.commits.items():
-        beat, worst = s.topology.raft_group(group).heartbeat, max(one.p99 for one in found)
+        beat = s.topology.raft_group(group).heartbeat
+        worst = max(one.p99 for one in found)
         if worst > beat:
             mark = LOOK
         if s.topology.raft_group(group).engine == "etcd" or worst > beat:
@@ -121,7 +124,8 @@ def fast(a: Answers, s: Sources) -> Row | None:
                 Number(formatting.milliseconds(beat), commit),
             )
     if any(link.gaps for link in a.topology.links):
-        mark, line = LOOK, (*line, ". The network links are assumed; set their measured latency in the spec")
+        mark = LOOK
+        line = (*line, ". The network links are assumed; set their measured latency in the spec")
     return (("Is it fast enough?",), (mark,), line)
 
 
@@ -198,10 +202,8 @@ def lasting(a: Answers, s: Sources) -> Row | None:
         else:
             line = (*line, ". There is no CPU or memory growth data")
     if a.sizing and (end := a.sizing.headroom.date):
-        mark, line = (
-            BAD,
-            ("No N+1 capacity from ", Number(str(end), redundancy.basis(a, s)), ". Other limits: ", *line),
-        )
+        mark = BAD
+        line = ("No N+1 capacity from ", Number(str(end), redundancy.basis(a, s)), ". Other limits: ", *line)
     return (("Until when?",), (mark,), line)
 
 
@@ -264,7 +266,8 @@ def _kept(margin: int, voters: int, basis: Basis) -> list[str | Number]:
 
 def which(a: Answers, found: Exploration, s: Sources) -> Row:
     """What the search says: the design to build, or why none of them does."""
-    basis, advice = searched_basis(found, s), found.recommendation
+    basis = searched_basis(found, s)
+    advice = found.recommendation
     count = len(found.designs)
     if advice.design is None:
         out = " and ".join(f"{n} by {limit}" for limit, n in rejected_by(found).items())
@@ -275,12 +278,11 @@ def which(a: Answers, found: Exploration, s: Sources) -> Row:
             text += f". Closest: {phrase(found, found[near.design])}, which {misses}"
         mark = "✖ none"
     elif advice.design == found.today.design.name:
-        text, mark = (
-            f"Of {count} designs, none is reliably better value than the current design",
-            "● as it is",
-        )
+        text = f"Of {count} designs, none is reliably better value than the current design"
+        mark = "● as it is"
     else:
-        text, mark = f"{phrase(found, found[advice.design])}, out of {count} designs", "▲ another"
+        text = f"{phrase(found, found[advice.design])}, out of {count} designs"
+        mark = "▲ another"
     line = numbered(text[:1].upper() + text[1:], basis)
     if mark == "▲ another" and advice.buys is not None:
         price = Number(dollars(advice.buys.costs.mid), basis)

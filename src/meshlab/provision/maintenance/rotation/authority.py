@@ -80,7 +80,9 @@ def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
 
 
 def _write(of: Of, draft: Draft, situation: Situation) -> None:
-    topology, target, context = draft.topology, draft.target, situation.context
+    topology = draft.topology
+    target = draft.target
+    context = situation.context
     ours = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
     workload = draft.vault() if ours and of == "kubernetes" else None
     pods = {pod: situation.vault_pod(pod)[0] for pod in vault.pods(workload.replicas)} if workload else {}
@@ -122,7 +124,8 @@ def rotated(plan: Plan) -> Of | None:
 
 def _through_omni(draft: Draft, of: Of, context: Context, pods: Mapping[str, str]) -> None:
     """Adds the steps by which Omni makes all three turns; pods learn of it afterwards, for it waits for nobody."""
-    name, count = of.capitalize(), len(draft.topology.machines)
+    name = of.capitalize()
+    count = len(draft.topology.machines)
     try:
         asking = {"of": of, "after": last_request(context, "querying Omni", of)}
         former = sorted(told_to_pods(context, "querying Kubernetes")) if of == "kubernetes" else []
@@ -244,7 +247,8 @@ def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, 
 
     `machines` has those of Vault's pods, where that is ours.
     """
-    ends, pods = list(last), list(machines)
+    ends = list(last)
+    pods = list(machines)
     if pods and turn != "issuing":  # the same two count before and after that turn
         ends = [
             draft.add(

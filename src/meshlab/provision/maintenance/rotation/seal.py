@@ -72,7 +72,8 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
         return reseals(plan) == wanted and attach(target, topology.name, plan.run).outcome in _GOES_ON
 
     def write(draft: Draft, situation: Situation) -> None:
-        names, box = insist_on_token(draft, situation, half_way=True), situation.context.strongbox
+        names = insist_on_token(draft, situation, half_way=True)
+        box = situation.context.strongbox
         assert workload is not None
         if keys.INIT_REPLY not in box:
             raise CannotPlan(
@@ -92,7 +93,8 @@ def reseals(plan: Plan) -> str:
 
 
 def _looked_at(situation: Situation, name: str) -> Pod:
-    context, pod = situation.context, Pod(name, *situation.vault_pod(name), None, answers=False)
+    context = situation.context
+    pod = Pod(name, *situation.vault_pod(name), None, answers=False)
     try:
         return insisted(
             lambda: replace(
@@ -111,7 +113,8 @@ def steps(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: bo
     CannotPlan
         There is no such way.
     """
-    wanted, names = workload.seal or "shamir", [pod.name for pod in pods]
+    wanted = workload.seal or "shamir"
+    names = [pod.name for pod in pods]
     _insist(draft, workload, pods, half_way=half_way)
     last = [] if half_way else [save_vault(draft, names)]
     mark = draft.add(
@@ -194,7 +197,8 @@ def _round(
     draft: Draft, workload: Workload, order: Sequence[Pod], migrates: str, needs: Sequence[str]
 ) -> str:
     """Adds one start of every pod: to take the seal that it `migrates` to, or, without one, as pods usually run."""
-    usual, when = pod_set(draft, workload), "migrating" if migrates else "usual"
+    usual = pod_set(draft, workload)
+    when = "migrating" if migrates else "usual"
     how = f"for migration to the {migrates} seal" if migrates else "for normal operation"
     last = list(needs)
     # In this order: a pod that says that it migrates has the configuration for it.
@@ -208,7 +212,8 @@ def _round(
             "Vault pods keep running; later steps restart them one at a time.",
         ),
     ):
-        kind, name = manifest["kind"], manifest["metadata"]["name"]
+        kind = manifest["kind"]
+        name = manifest["metadata"]["name"]
         last = [
             draft.add(
                 f"kubernetes/vault-{kind.lower()}-{when}",

@@ -46,7 +46,8 @@ def own_name(draft: Draft) -> str:
     It is not where people come in through Omni, where it is an address, a machine's name or one of AWS' own, and where
     something else than a DNS record stands before the masters.
     """
-    topology, name = draft.topology, host(draft.topology).rstrip(".")
+    topology = draft.topology
+    name = host(draft.topology).rstrip(".")
     others = [one for one in topology.of(LoadBalancer) if one.technology != "dns"]
     if draft.mode == "omni" or others or address(name) or machine_at(topology, name):
         return ""
@@ -100,7 +101,8 @@ class ElasticAddress(AwsOperation):
         return f"aws/{self.settings['machine']}"
 
     def probe(self, context: Context) -> Probe:
-        found, has = super().probe(context), context.known(self._launch, "public_ip")
+        found = super().probe(context)
+        has = context.known(self._launch, "public_ip")
         if isinstance(found, Absent) and has and self.step.intent != "remove":
             return Absent(f"replaces public IP {has}; cross-site tunnels drop until peers learn the new IP")
         return found
@@ -174,7 +176,8 @@ class PrivateName(AwsOperation):
         return zones_of(context)
 
     def classify(self, thing: Any, context: Context) -> LiveResource:
-        ownership, owner = context.ownership, thing.comment.partition(_OWNED_BY)[2]
+        ownership = context.ownership
+        owner = thing.comment.partition(_OWNED_BY)[2]
         legacy = self.in_journal(thing.id, ownership)
         return ownership.classify(
             f"AWS hosted zone {thing.name} ({thing.id})", thing.id, owner, legacy=legacy
@@ -191,7 +194,8 @@ class PrivateName(AwsOperation):
     def _of_others(self, context: Context) -> str:
         from meshlab.live.aws import names
 
-        aws, vpc = context.connections.aws, context.known("aws/vpc", "id")
+        aws = context.connections.aws
+        vpc = context.known("aws/vpc", "id")
         alike = (zone.id for zone in names.private_zones(aws) if zone.name == self.settings["name"])
         return next((zone for zone in alike if vpc in names.networks_of(aws, zone)), "")
 
@@ -204,7 +208,8 @@ class PrivateName(AwsOperation):
                 " zones cannot be renamed, so delete it once no client uses the old name",
                 "needs-you",
             )
-        aws, vpc = context.connections.aws, context.known("aws/vpc", "id")
+        aws = context.connections.aws
+        vpc = context.known("aws/vpc", "id")
         if "aws/vpc" in context.absent or (vpc and vpc not in names.networks_of(aws, thing.id)):
             yield Edit(
                 "VPC", None, vpc or "cluster VPC", "the DNS zone is not associated with the cluster VPC"
@@ -222,7 +227,8 @@ class PrivateName(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import names
 
-        thing, vpc = self.find(context), context.result("aws/vpc")["id"]
+        thing = self.find(context)
+        vpc = context.result("aws/vpc")["id"]
         if thing is None:
             comment = mark(context) + _OWNED_BY + context.ownership.owner_id()
             thing = names.create_zone(aws, str(self.settings["name"]), vpc, comment, token=context.token)

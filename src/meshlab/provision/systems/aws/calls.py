@@ -322,7 +322,8 @@ class AwsOperation(Operation):
         """Waits while something holds it: a load balancer's network interfaces stay for minutes after it is gone."""
         from meshlab.live.aws.errors import AwsError, ErrorKind
 
-        patience, said = context.target.patience, False
+        patience = context.target.patience
+        said = False
         until = time.monotonic() + patience.deletion
         while True:
             try:

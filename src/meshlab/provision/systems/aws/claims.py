@@ -41,7 +41,8 @@ def instances(context: Context, subject: Subject) -> Iterator[Claim]:
 
     if not subject.parts["aws"]:
         return
-    aws, tags = context.connections.aws, {TAG: context.cluster}
+    aws = context.connections.aws
+    tags = {TAG: context.cluster}
     with aws_errors("reading the instances"):
         found = find_by_tag(aws, "instance", tags)
         volumes = find_by_tag(aws, "volume", tags)
@@ -49,7 +50,8 @@ def instances(context: Context, subject: Subject) -> Iterator[Claim]:
         if any(name.startswith(f"{context.cluster}/") for name in grouped):
             suspended = {group.id for group in groups_tagged(aws, TAG, context.cluster) if not group.active}
             grouped = [name for name in grouped if name not in suspended]
-    zones, wanted = sorted(i.zone for i in found), subject.places(subject.parts["aws"])
+    zones = sorted(i.zone for i in found)
+    wanted = subject.places(subject.parts["aws"])
     spread = "in a separate zone" if len(set(wanted)) == len(wanted) else "in its specified zone"
     yield Claim(
         f"no etcd voter is in an active Auto Scaling group, and each is {spread}",

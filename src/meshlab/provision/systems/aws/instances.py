@@ -95,7 +95,8 @@ class LaunchTemplate(AwsOperation):
         """Compares all that it holds; what it names and is not there itself is the affair of its own step."""
         from meshlab.live.aws.compute import template_data
 
-        image, group = context.known("aws/preflight", "image"), context.known("aws/security-group", "id")
+        image = context.known("aws/preflight", "image")
+        group = context.known("aws/security-group", "id")
         key = "the cluster's KMS key" if DISK_KEY in context.absent else context.known(DISK_KEY, "arn")
         wanted = self._spec(image, group, key).data()
         unknown = [name for name, known in (("ImageId", image), ("SecurityGroupIds", group)) if not known]
@@ -121,9 +122,11 @@ class LaunchTemplate(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.compute import create_launch_template, renew_launch_template
 
-        image, group = context.result("aws/preflight")["image"], context.result("aws/security-group")["id"]
+        image = context.result("aws/preflight")["image"]
+        group = context.result("aws/security-group")["id"]
         spec = self._spec(image, group, _disk_key(self.step, context))
-        tags, thing = self.tags(context), self.find(context)
+        tags = self.tags(context)
+        thing = self.find(context)
         if thing is None:
             return self.describe(create_launch_template(aws, tags["Name"], spec, tags, token=context.token))
         version = renew_launch_template(aws, thing.id, spec, token=context.token)
@@ -331,7 +334,8 @@ class NothingLeft(AwsLook):
         from meshlab.live.aws import keys
         from meshlab.live.aws.sweep import existing, leftovers
 
-        aws, name = context.connections.aws, context.cluster
+        aws = context.connections.aws
+        name = context.cluster
         rows = context.journal.records() if context.journal else []
         made = _made(context)
         with aws_errors(self.step.title):

@@ -61,7 +61,8 @@ class VpcDns(AwsOperation):
         return []  # it takes the VPC's id from the step that checked it
 
     def probe(self, context: Context) -> Probe:
-        vpc, aws = context.result("aws/vpc")["id"], context.connections.aws
+        vpc = context.result("aws/vpc")["id"]
+        aws = context.connections.aws
         with aws_errors(self.step.title):
             expect_recent(context)
             off = [
@@ -112,7 +113,8 @@ class Subnet(AwsOperation):
         thing = self.find(context)
         if thing is None:
             vpc = context.result("aws/vpc")["id"]
-            zone, cidr = str(self.settings["zone"]), str(self.settings["cidr"])
+            zone = str(self.settings["zone"])
+            cidr = str(self.settings["cidr"])
             thing = create_subnet(aws, vpc, zone, cidr, self.tags(context))
         set_public_addresses(aws, thing.id, bool(self.settings["public"]))
         return self.describe(thing)
@@ -164,7 +166,8 @@ class RouteTable(AwsOperation):
     removes = ("ec2:DisassociateRouteTable", "ec2:DeleteRouteTable")
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        gateway, default = context.known("aws/gateway", "id"), dict(thing.routes).get("0.0.0.0/0")
+        gateway = context.known("aws/gateway", "id")
+        default = dict(thing.routes).get("0.0.0.0/0")
         if gateway is None or default != gateway:
             yield Edit("default route", default, gateway or "the cluster's internet gateway")
         using = {subnet for _, subnet in thing.associations}
@@ -226,7 +229,8 @@ class SecurityGroup(AwsOperation):
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         for way, rules, held in self._ways(thing):
-            wanted, there = single_rules(rules), single_rules(held)
+            wanted = single_rules(rules)
+            there = single_rules(held)
             for rule in (_rule(one, way) for one in sorted(wanted - there)):
                 yield Edit(f"{way}bound rule", wanted=rule, words=f"missing {way}bound rule: {rule}")
             for rule in (_rule(one, way) for one in sorted(there - wanted)):
@@ -237,9 +241,11 @@ class SecurityGroup(AwsOperation):
         from meshlab.live.aws import network
         from meshlab.live.aws.objects import GroupRule
 
-        thing, tags = self.find(context), self.tags(context)
+        thing = self.find(context)
+        tags = self.tags(context)
         if thing is None:
-            vpc, said = context.result("aws/vpc")["id"], str(self.settings["description"])
+            vpc = context.result("aws/vpc")["id"]
+            said = str(self.settings["description"])
             group = network.create_security_group(aws, vpc, tags["Name"], said, tags)
         else:
             group = thing.id

@@ -155,7 +155,8 @@ class _Account:
         """A zone that already holds our subnet is accepted: the first release did not compare zone ids."""
         from meshlab.live.aws import compute, network
 
-        kind, problems = self.settings["instance_type"], {}
+        kind = self.settings["instance_type"]
+        problems = {}
         here = {zone.name: zone.id for zone in network.zones(self.aws)}
         offering = compute.zones_offering(self.aws, kind) if self.launches else tuple(here)
         for name, wanted in self.settings["zones"].items():
@@ -253,11 +254,14 @@ class _Account:
         """Check the plan's permissions; a launch is dry-run with the `template` step's settings."""
         from meshlab.live.aws.compute import LaunchSpec
 
-        cluster, settings, launch = self.context.cluster, self.settings, None
+        cluster = self.context.cluster
+        settings = self.settings
+        launch = None
         needed = statements(settings.get("rights", ()), cluster, self.aws.region, settings.get("name", ""))
         needed.append(lease_statement(cluster, self.aws.region))
         if self.image().status == "pass":
-            kind, hops = template["instance_type"], template["hop_limit"]
+            kind = template["instance_type"]
+            hops = template["hop_limit"]
             launch = LaunchSpec(self.ami.id, kind, (), volume_of(template), hop_limit=hops)
         return check_permissions(self.aws, self.identity, cluster, needed, launch)
 

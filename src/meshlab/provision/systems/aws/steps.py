@@ -107,7 +107,9 @@ def _preflight(draft: Draft) -> str:
 
 
 def _network(draft: Draft, checked: str) -> None:
-    topology, machines, site = draft.topology, draft.cloud, _site(draft)
+    topology = draft.topology
+    machines = draft.cloud
+    site = _site(draft)
     vpc = draft.add(
         "aws/vpc",
         "aws.vpc",
@@ -191,7 +193,9 @@ def _network(draft: Draft, checked: str) -> None:
 
 
 def _machines(draft: Draft) -> None:
-    machines, checked, group = draft.cloud, "aws/preflight", "aws/security-group"
+    machines = draft.cloud
+    checked = "aws/preflight"
+    group = "aws/security-group"
     key = disk_key_step(draft, checked)
     volumes = {machine.name: system_volume(machine) for machine in machines}
     sealed = seal_steps(draft, checked)
@@ -378,7 +382,8 @@ def _remove(draft: Draft, step: Step, takes: Takes, *needs: str) -> str:
 
 def _cost(machine: Machine, region: str, volume: Volume) -> Cost:
     """An instance with its address and its system disk, at the prices of its region where the table has them."""
-    table, kind = prices(), machine.instance_type
+    table = prices()
+    kind = machine.instance_type
     hourly = table["public-ipv4"].mid if machine.public_address else 0.0
     stored = monthly(volume, region)
     row = table.get(priced_in(kind, region), table.get(kind))

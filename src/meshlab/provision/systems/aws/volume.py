@@ -10,7 +10,8 @@ from meshlab.model import Disk, Machine
 from meshlab.planning.tables import priced_in, prices
 from meshlab.provision.plan.draft import CannotPlan
 
-GIB, MIB = 2**30, 2**20
+GIB = 2**30
+MIB = 2**20
 DEFAULT = Disk("xvda", 50 * GIB, "gp3", system=True)
 SOLD = ("gp3", "io2")
 
@@ -31,7 +32,8 @@ def system_volume(machine: Machine) -> dict[str, Any]:
         raise CannotPlan(
             f"{machine.name}: only one EBS volume per instance is supported; remove {', '.join(more)}"
         )
-    kind, iops = system.medium if system.medium in SOLD else "gp3", system.iops
+    kind = system.medium if system.medium in SOLD else "gp3"
+    iops = system.iops
     if kind == "io2" and not iops:  # it is sold by them, and none can be made without
         iops = round(prices()["io2-provisioned"].mid)
     throughput = round(system.throughput / MIB) if kind == "gp3" else 0
@@ -42,7 +44,8 @@ def system_volume(machine: Machine) -> dict[str, Any]:
 
 def volume_of(settings: Mapping[str, Any]) -> Volume:
     """Gives the volume that a step's settings say."""
-    iops, throughput = int(settings.get("volume_iops", 0)), int(settings.get("volume_throughput", 0))
+    iops = int(settings.get("volume_iops", 0))
+    throughput = int(settings.get("volume_throughput", 0))
     return Volume.of(int(settings["volume_gib"]), str(settings.get("volume_type", "gp3")), iops, throughput)
 
 

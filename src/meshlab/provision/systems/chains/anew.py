@@ -21,7 +21,8 @@ def begun_anew(plan: Plan, topology: Topology) -> list[str]:
     """Says of each chain node whose machine comes into a cluster that stands when it will be in step again."""
     if not _stands(plan, topology):
         return []
-    known, told = Parameters.defaults(), []
+    known = Parameters.defaults()
+    told = []
     for chain in topology.workloads:
         if chain.role not in _WAYS:
             continue

@@ -68,7 +68,8 @@ def following(
     if late:
         sleep(BETWEEN_LOOKS_S)
     for pod in late:
-        behind, before = _behind(kubernetes, pod, nodes[pod]), first[pod]
+        behind = _behind(kubernetes, pod, nodes[pod])
+        before = first[pod]
         if behind is not None and before[0] is not None:
             pace = (before[0] - behind) / (clock() - before[1])
             found[pod] = Following(behind, behind / pace if pace > 0 else None)

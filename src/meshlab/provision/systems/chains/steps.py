@@ -36,7 +36,8 @@ def chain_steps(draft: Draft) -> None:
     synced = State.SYNCING if draft.target.real else State.UP
     for workload in draft.chains():
         _insist(workload)
-        role, sizes = workload.role, size(workload)
+        role = workload.role
+        sizes = size(workload)
         service = apply(
             draft,
             f"{workload.name}-service",

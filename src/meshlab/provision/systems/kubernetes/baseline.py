@@ -44,7 +44,9 @@ class Baseline:
         """Record the workloads of these Nodes from a snapshot that covers `KINDS`."""
         boot_ids = {node.name: boot_id(node) for node in nodes}
         counts: Counter[str] = Counter()
-        affected, degraded, containers = set(), set(), []
+        affected = set()
+        degraded = set()
+        containers = []
         for workload, pod in _serving_pods(snapshot):
             if snapshot.health(pod).state != "up":
                 degraded.add(workload)
@@ -60,9 +62,11 @@ class Baseline:
         """Return the workloads that have not recovered, each with the reason."""
         names = {node.name for node in nodes}
         rebooted = {node.name for node in nodes if boot_id(node) != self.boot_ids.get(node.name)}
-        containers, degraded = set(self.containers), set(self.degraded)
+        containers = set(self.containers)
+        degraded = set(self.degraded)
         counts: Counter[str] = Counter()
-        reasons, missing = {}, {}
+        reasons = {}
+        missing = {}
         for workload, pod in _serving_pods(snapshot):
             health = snapshot.health(pod)
             # After a quick reboot, a pod stays Ready in the API until the kubelet reports it again.

@@ -43,12 +43,11 @@ def rolled_out(workload: Mapping[str, Any]) -> bool:
     if int(status.get("observedGeneration", 0)) < int(workload["metadata"].get("generation", 0)):
         return False
     if workload["kind"] == "DaemonSet":
-        wanted, counts = (
-            int(status.get("desiredNumberScheduled", 0)),
-            ("updatedNumberScheduled", "numberAvailable"),
-        )
+        wanted = int(status.get("desiredNumberScheduled", 0))
+        counts = ("updatedNumberScheduled", "numberAvailable")
     else:
-        wanted, counts = int(workload["spec"].get("replicas", 1)), ("updatedReplicas", "availableReplicas")
+        wanted = int(workload["spec"].get("replicas", 1))
+        counts = ("updatedReplicas", "availableReplicas")
         if int(status.get("replicas", 0)) > int(status.get("updatedReplicas", 0)):
             return False
     return min(int(status.get(count, 0)) for count in counts) >= wanted

@@ -23,7 +23,9 @@ MAX_BACKOFF_S = 300.0
 _PULL = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "RegistryUnavailable")
 _START = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError")
 _BACKOFF = ("CrashLoopBackOff", "ImagePullBackOff")
-_READ_LINES, _QUOTED_LINES, _LINE_LENGTH = 200, 15, 300
+_READ_LINES = 200
+_QUOTED_LINES = 15
+_LINE_LENGTH = 300
 _PULL_HINT = "Check it with `meshlab doctor`. A running node uses a new registry login only after a reboot"
 _FATAL = re.compile(r"panicked at|^panic:|^Fatal|^Exception in thread")
 _LOOKS_PER_GRACE = 24
@@ -95,10 +97,12 @@ class FailureWatch:
         return [container for container in containers(pods) if self._is_stuck(container, now)]
 
     def _is_stuck(self, container: ContainerState, now: float) -> bool:
-        metadata, restarts = container.pod["metadata"], container.restarts
+        metadata = container.pod["metadata"]
+        restarts = container.restarts
         key = metadata["name"], metadata.get("uid", ""), container.name
         seen = self._history.setdefault(key, _History(restarts, restarts, inherited=True))
-        restarted, seen.restarts = restarts > seen.restarts, restarts
+        restarted = restarts > seen.restarts
+        seen.restarts = restarts
         if restarted or container.failure not in _BACKOFF:
             seen.inherited = False
         if restarted or not container.status.get("ready"):
@@ -106,7 +110,8 @@ class FailureWatch:
         elif seen.ready_since is None:
             seen.ready_since = now
         elif now - seen.ready_since >= self._grace_s:
-            seen.failing_since, seen.first_restarts = None, restarts
+            seen.failing_since = None
+            seen.first_restarts = restarts
         # A container that runs for ten minutes before each crash is restarted without any back-off.
         looping = restarted and restarts - seen.first_restarts > 1 and not container.status.get("ready")
         if seen.failing_since is None and (container.failure or restarted):
@@ -129,7 +134,8 @@ def describe(
     context: Context, container: ContainerState, log: Callable[[Context, ContainerState], str] = container_log
 ) -> str:
     """Explain a container's failure with the kubelet's message or the end of its log, without secrets."""
-    metadata, reason = container.pod["metadata"], container.failure
+    metadata = container.pod["metadata"]
+    reason = container.failure
     subject = f"container {container.name} of pod {metadata['namespace']}/{metadata['name']}"
     if reason in (*_PULL, *_START):
         message = redacted(context, container.waiting.get("message", "no message"))[: 3 * _LINE_LENGTH]
@@ -152,7 +158,8 @@ def describe(
 
 def _excerpt(lines: list[str]) -> list[str]:
     """Return the last lines, preceded by a panic message that its stack trace has pushed out of them."""
-    earlier, last = lines[:-_QUOTED_LINES], lines[-_QUOTED_LINES:]
+    earlier = lines[:-_QUOTED_LINES]
+    last = lines[-_QUOTED_LINES:]
     fatal = next((number for number, line in enumerate(earlier) if _FATAL.search(line)), None)
     return last if fatal is None else [*earlier[fatal : fatal + 2], "...", *last]
 
@@ -177,11 +184,13 @@ def wait_for_pods(
     The grace period is the target's ``patience.retries``. Pods that cannot be listed do not end the wait.
     """
     grace_s = context.target.patience.retries
-    watch, looked = FailureWatch(grace_s), time.monotonic()
+    watch = FailureWatch(grace_s)
+    looked = time.monotonic()
 
     def watched() -> Probe:
         nonlocal looked
-        probe, now = look(), time.monotonic()
+        probe = look()
+        now = time.monotonic()
         if (isinstance(probe, Found) and not probe.differs) or now - looked < grace_s / _LOOKS_PER_GRACE:
             return probe
         looked = now

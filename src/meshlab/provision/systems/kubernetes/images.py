@@ -24,7 +24,8 @@ _ARCHITECTURE = "kubernetes.io/arch"
 _GRAVITON = re.compile(r"a1\.|[a-z]+\d+g")
 _FLANNEL = "ghcr.io/siderolabs/flannel"
 _POLICIES = "registry.k8s.io/networking/kube-network-policies"
-_COREDNS, _PAUSE = "registry.k8s.io/coredns/coredns", "registry.k8s.io/pause"
+_COREDNS = "registry.k8s.io/coredns/coredns"
+_PAUSE = "registry.k8s.io/pause"
 BUNDLED_TAGS = {
     "v1.12.6": {_COREDNS: "v1.13.2", _PAUSE: "3.10", _FLANNEL: "v0.27.4"},
     "v1.13.9": {_COREDNS: "v1.14.6", _PAUSE: "3.10.1", _FLANNEL: "0.28.8", _POLICIES: "v1.1.0"},
@@ -40,7 +41,8 @@ _FIXES = {
 
 def required_images(draft: Draft) -> dict[str, list[Machine]]:
     """Return the images that a bring-up pulls, each with the machines that may run it."""
-    topology, versions = draft.topology, draft.topology.versions
+    topology = draft.topology
+    versions = draft.topology.versions
     found: dict[str, list[Machine]] = {}
 
     def add(image: str, machines: Iterable[Machine]) -> None:
@@ -89,7 +91,8 @@ def image_checks(context: Context, draft: Draft) -> list[CheckResult]:
         results.append(
             CheckResult("image.credentials", "pass", f"every node gets logins for {', '.join(logins)}")
         )
-    images, offline = required_images(draft), _offline(target)
+    images = required_images(draft)
+    offline = _offline(target)
     with ThreadPoolExecutor(8, "registry") as pool:
         checked = list(pool.map(lambda image: _check(image, images[image], logins, target), images))
     results += filter(None, checked)

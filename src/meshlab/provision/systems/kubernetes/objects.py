@@ -90,7 +90,8 @@ class Apply(Operation):
 
     def _follow(self, context: Context, wanted: Mapping[str, Any]) -> None:
         """Ends the pods that the controller leaves behind, in their own time; it makes them anew."""
-        api, namespace = context.connections.kubernetes, wanted["metadata"]["namespace"]
+        api = context.connections.kubernetes
+        namespace = wanted["metadata"]["namespace"]
 
         def ended() -> Probe:
             with kubernetes_errors(self.step.title):
@@ -133,7 +134,8 @@ def _beside(wanted: Mapping[str, Any]) -> set[Right]:
 
     Nobody gives rights that he has not, unless he may `escalate` or `bind` (Kubernetes, "Using RBAC Authorization").
     """
-    own, kind = wanted["metadata"], wanted["kind"]
+    own = wanted["metadata"]
+    kind = wanted["kind"]
     namespace = own.get("namespace", "")
     if kind in ("Role", "ClusterRole"):
         return on_object("escalate", wanted)

@@ -26,7 +26,8 @@ def existing_object(context: Context, step: str, manifest: Mapping[str, Any]) ->
         found = context.connections.kubernetes.read(manifest)
     if found is None:
         return []
-    metadata, ownership = found["metadata"], context.ownership
+    metadata = found["metadata"]
+    ownership = context.ownership
     owner = (metadata.get("annotations") or {}).get(OWNER_ANNOTATION, "")
     # The server lists no manager that owns no field, as for a ServiceAccount or after `kubectl replace`.
     applied = any(entry.get("manager") == "meshlab" for entry in metadata.get("managedFields", ()))
@@ -37,7 +38,8 @@ def existing_object(context: Context, step: str, manifest: Mapping[str, Any]) ->
 
 def apply_owned(context: Context, manifest: Mapping[str, Any]) -> dict[str, Any]:
     """Apply a manifest with the owner annotation. The UID is recorded too, because an edit can drop annotations."""
-    metadata, ownership = manifest["metadata"], context.ownership
+    metadata = manifest["metadata"]
+    ownership = context.ownership
     annotations = {**metadata.get("annotations", {}), OWNER_ANNOTATION: ownership.owner_id()}
     marked = {**manifest, "metadata": {**metadata, "annotations": annotations}}
     applied = context.connections.kubernetes.apply(marked)
@@ -50,7 +52,8 @@ def kubernetes_cluster(context: Context) -> list[LiveResource]:
 
     A cluster is identified by the UIDs of its Nodes, which every plan's RBAC policy may list.
     """
-    connections, clients = context.connections, context.target.clients
+    connections = context.connections
+    clients = context.target.clients
     bound = clients is not None and clients.kubernetes is not None
     if not bound and (not context.target.kubeconfig or connections.named_kubeconfig_has_our_ca):
         return []

@@ -34,7 +34,8 @@ def taken_up(there: Mapping[str, Any]) -> bool:
 
 def left_behind(api: KubernetesApi, there: Mapping[str, Any]) -> list[str]:
     """Gives the pods of an earlier template that the controller will not replace, of a set that is `taken_up`."""
-    own, wanted = there["metadata"], there["status"]["updateRevision"]
+    own = there["metadata"]
+    wanted = there["status"]["updateRevision"]
     return sorted(
         pod["metadata"]["name"]
         for pod in api.list("v1", "Pod", own["namespace"])

@@ -86,7 +86,8 @@ def _pod_network(draft: Draft) -> list[str]:
 
 def apply(draft: Draft, name: str, manifest: vault.Manifest, why: str, *needs: str, title: str = "") -> str:
     """Adds a step that applies an object, and gives the step's id."""
-    kind, called = manifest["kind"], manifest["metadata"]["name"]
+    kind = manifest["kind"]
+    called = manifest["metadata"]["name"]
     return draft.add(
         f"kubernetes/{name}",
         "kubernetes.apply",

@@ -80,10 +80,12 @@ class ProgramVersion(ImageVersion):
         if program == "kubelet":
             with kubernetes_errors(self.step.title):
                 found = context.connections.kubernetes.get("v1", "Node", node)
-            runs, ready = str(found["status"]["nodeInfo"]["kubeletVersion"]), is_true(found, "Ready")
+            runs = str(found["status"]["nodeInfo"]["kubeletVersion"])
+            ready = is_true(found, "Ready")
         else:
             with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
-                runs, ready = own_pods(client).get(program, ""), True
+                runs = own_pods(client).get(program, "")
+                ready = True
         if runs != wanted:
             return Absent(f"{program} on {node} " + (f"is {runs}" if runs else "is not running"))
         return Found({"version": runs}) if ready else Absent(f"{program} {runs} on {node} is not ready yet")

@@ -43,7 +43,8 @@ def omni_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
         return
     yield CheckResult("omni.access", "pass", "Omni accepts the service account key")
     yield check_version("omni", version)
-    topology, versions = draft.topology, draft.topology.versions
+    topology = draft.topology
+    versions = draft.topology.versions
     with asking_omni(context, "checking the Omni account") as omni:
         tokens = (JoinToken(step) for step in draft.steps if step.operation == JoinToken.name)
         yield check_role(omni, "Admin" if any(one.creates(context, omni) for one in tokens) else "Operator")
@@ -109,7 +110,8 @@ def _check_releases(omni: OmniClient, cluster: str, talos: str, kubernetes: str)
 
 
 def _check_extensions(omni: OmniClient, talos: str, names: Sequence[str]) -> CheckResult:
-    check, number = "omni.extensions", talos.removeprefix("v")
+    check = "omni.extensions"
+    number = talos.removeprefix("v")
     catalog = omni.find(types.TALOS_EXTENSIONS, number)
     fix = f"choose `extensions` from `omnictl get talosextensions {number} -o yaml`"
     if catalog is None:

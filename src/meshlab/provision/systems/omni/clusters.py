@@ -35,7 +35,8 @@ if TYPE_CHECKING:
     from meshlab.live.omni.clusters import Change
     from meshlab.live.talos.resources import Resource
 
-TOKEN_LIFETIME, RENEWAL = timedelta(days=365), timedelta(days=30)
+TOKEN_LIFETIME = timedelta(days=365)
+RENEWAL = timedelta(days=30)
 ADMINISTRATORS = "system:masters"
 
 
@@ -244,7 +245,8 @@ class Cluster(Operation):
         from meshlab.live.omni import clusters
         from meshlab.live.omni import resources as types
 
-        left_out, cloud = self.settings.get("left_out", ()), self.settings.get("cloud", ())
+        left_out = self.settings.get("left_out", ())
+        cloud = self.settings.get("cloud", ())
         with asking_omni(context, self.step.title, changing=True) as omni:
             machines = [one for one in omni.machines() if one.spec.cluster == context.cluster]
             instances = [one for one in machines if any(is_at(one, address) for address in cloud)]

@@ -28,7 +28,8 @@ _SECRET_VALUE = re.compile(r"://\S*[@?]|\n|(?:token|secret|password)\S*\s*[=:]",
 def differences(change: Change) -> list[Edit]:
     """Return one edit for each setting that differs, or one for a resource that is created or deleted."""
     name = f"{change.kind.plural} {change.id}"
-    before, after = _settings(change.there), _settings(change.wanted)
+    before = _settings(change.there)
+    after = _settings(change.wanted)
     if change.there is None:
         return [Edit(name, None, _listing(after), f"{name} is missing")]
     if change.wanted is None:

@@ -57,7 +57,8 @@ def check_image(
     From Talos 1.13 it reboots unconfigured, with only the kernel arguments of its schematic (Omni v1.10.4,
     ``GetSchematicInfo`` and ``talos/lifecycle/decide.go``). `renewed` is a join token that the run will make valid.
     """
-    check, schematic = f"omni.image/{name}", machine.spec.schematic
+    check = f"omni.image/{name}"
+    schematic = machine.spec.schematic
     if machine.id in installed(omni):
         return CheckResult(check, "pass", f"Talos is already installed on {name}")
     tokens = [one for one in omni.resources(types.JOIN_TOKEN) if boots_with(machine, one)]
@@ -87,8 +88,11 @@ def check_image(
 
 def check_boot_version(omni: OmniClient, name: str, machine: Resource, wanted: str) -> CheckResult:
     """Check that Omni would add a machine to a cluster of the `wanted` version (v1.10.4 ``version_compat.go``)."""
-    check, booted = f"talos.version/{name}", machine.spec.talos_version
-    has, needs, fix = numbers(booted)[:2], numbers(wanted)[:2], f"boot an image of Talos {wanted}"
+    check = f"talos.version/{name}"
+    booted = machine.spec.talos_version
+    has = numbers(booted)[:2]
+    needs = numbers(wanted)[:2]
+    fix = f"boot an image of Talos {wanted}"
     if machine.spec.schematic.in_agent_mode:
         return CheckResult(check, "pass", "the infrastructure provider chooses the image")
     if not has:
@@ -184,7 +188,8 @@ def guard_installation(
     """
     names = {uuid_of(context, step): name for name, step in settings["joined_by"].items()}
     classes = {f"{context.cluster}-{group}" for group in settings.get("classes", {}).values()}
-    machines, on_disk = {one.id: one for one in omni.machines()}, installed(omni)
+    machines = {one.id: one for one in omni.machines()}
+    on_disk = installed(omni)
     for uuid, machine in machines.items():
         if uuid not in names and not machine.spec.cluster and machine.labels.get(labelled.CLASS) in classes:
             raise StepFailed(
@@ -263,7 +268,8 @@ class Inspected(Waiting):
             machine = known_as(to_be_had(context, omni), self.settings, "")
             if machine is None:
                 raise StepFailed(f"Omni has no machine at {self.settings['address']}: {USE_MEDIA}", "retry")
-            needs, talos = self.settings["disks"], self.settings.get("talos", "")
+            needs = self.settings["disks"]
+            talos = self.settings.get("talos", "")
             found = "" if machine.spec.cluster else inspect(context, omni, machine, needs, talos)
         return {"uuid": machine.id, "said": found}
 

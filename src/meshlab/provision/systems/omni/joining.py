@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.talos.resources import Resource
 
-LIFETIME, RENEWAL = timedelta(days=2), timedelta(hours=12)
+LIFETIME = timedelta(days=2)
+RENEWAL = timedelta(hours=12)
 
 
 class JoinToken(Operation):
@@ -80,7 +81,8 @@ class JoinToken(Operation):
 
     def _all_in(self, context: Context, omni: OmniClient) -> bool:
         """Whether nobody is still to join. An instance that is gone has to be replaced by one that is."""
-        machines, instances = to_be_had(context, omni), living(context) if self.settings["cloud"] else {}
+        machines = to_be_had(context, omni)
+        instances = living(context) if self.settings["cloud"] else {}
         return all(known_as(machines, {"address": one}, "") for one in self.settings["racked"]) and all(
             one in instances and known_as(machines, {"address": one}, instances[one])
             for one in self.settings["cloud"]
@@ -205,7 +207,8 @@ def valid_tokens(omni: OmniClient, cluster: str) -> list[str]:
 
 def own_tokens(context: Context, omni: OmniClient) -> list[str]:
     """Return the valid join tokens that this state created, including those whose response was lost."""
-    ownership, stored = context.ownership, context.strongbox.get(JOIN_TOKEN)
+    ownership = context.ownership
+    stored = context.strongbox.get(JOIN_TOKEN)
     names = {_token_name(context.cluster, owner) for owner in ownership.owner_ids}
 
     def owned(token: Resource) -> bool:

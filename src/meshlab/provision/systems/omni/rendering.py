@@ -90,7 +90,8 @@ def set_of(group: str) -> str:
 
 def beside(settings: Mapping[str, Any], machines: Mapping[str, str]) -> list[Wanted]:
     """Gives what the template needs and cannot say; the parameters are its own."""
-    cluster, classes = settings["cluster"]["name"], settings.get("classes", {})
+    cluster = settings["cluster"]["name"]
+    classes = settings.get("classes", {})
     found = [labelled.machine_class(cluster, f"{cluster}-{group}") for group in sorted(set(classes.values()))]
     for name, uuid in machines.items():
         if name in classes:

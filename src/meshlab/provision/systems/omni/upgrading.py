@@ -164,8 +164,10 @@ class Following:
         StepFailed
             A machine comes back again and again with the version that it had.
         """
-        talos, wanted = self.step.settings["software"] == "talos", str(self.step.settings["version"])
-        seen, machines = self._seen(context, talos), self.step.settings["machines"]
+        talos = self.step.settings["software"] == "talos"
+        wanted = str(self.step.settings["version"])
+        seen = self._seen(context, talos)
+        machines = self.step.settings["machines"]
         if talos:
             self._note(seen, wanted)
         over = [name for name in machines if seen.ready(name) and (not talos or seen.runs[name] == wanted)]
@@ -200,7 +202,8 @@ class Following:
 
     def _note(self, seen: _Seen, wanted: str) -> None:
         """Notes who is away, and who is back with which version."""
-        now, runs = self.clock(), seen.runs
+        now = self.clock()
+        runs = seen.runs
         for name, spec in seen.states.items():
             if spec.stage != RUNNING:
                 self._gone.setdefault(name, now)
@@ -226,7 +229,8 @@ def follow(step: Step, context: Context, meanwhile: Callable[[], str] | None = N
     meanwhile
         Called at every look; gives what else is missing, in words. Whoever asks that tells of nothing else.
     """
-    following, patience = Following(step), context.target.patience.machine_running
+    following = Following(step)
+    patience = context.target.patience.machine_running
     left = len(step.settings["machines"]) + 1
 
     def news() -> Probe:

@@ -35,7 +35,8 @@ class AdminTalosconfig(Operation):
         kept = context.connections.talosconfig
         if kept is None:
             return Absent()
-        there, wanted = sorted(kept.endpoints), sorted(self.settings["endpoints"])
+        there = sorted(kept.endpoints)
+        wanted = sorted(self.settings["endpoints"])
         moved = (Edit("talosconfig endpoint list", there, wanted),) if there != wanted else ()
         return Found({"kept": TALOSCONFIG}, (*renewal(kept.certificate), *moved))
 

@@ -46,7 +46,8 @@ class Turned(Operation):
         return Found({"turn": now}) if now == self.settings["turn"] else Absent(f"CA rotation stage: {now}")
 
     def perform(self, context: Context) -> Result:
-        which, turn = self.settings["authority"], self.settings["turn"]
+        which = self.settings["authority"]
+        turn = self.settings["turn"]
         try:
             bundle = turned(context.connections.talos_secrets, which, turn)
         except ValueError as error:
@@ -163,7 +164,8 @@ class Followed(Operation):
         from meshlab.live.talos.errors import TalosError
         from meshlab.live.talos.talosconfig import ADMIN_ROLE
 
-        bundle, kept = context.connections.talos_secrets, context.connections.talosconfig
+        bundle = context.connections.talos_secrets
+        kept = context.connections.talosconfig
         assert kept is not None
         address = str(self.settings["address"])
         own = pki.issue(newest(bundle, "os"), usage="client", organizations=[ADMIN_ROLE], lifetime=_TRIAL)
@@ -193,7 +195,8 @@ class Followed(Operation):
         from meshlab.live.kubernetes import KubernetesError, Timeouts, connect
 
         address = str(self.settings["address"])
-        bundle, reach = context.connections.talos_secrets, context.connections.reach
+        bundle = context.connections.talos_secrets
+        reach = context.connections.reach
         servers = reach.api_servers([address])
         if not servers:  # only where their kubeconfig says: nobody can choose a server there
             return (

@@ -51,7 +51,8 @@ def disks_of_member(context: Context, address: str) -> tuple[BlockDevice, ...]:
 
 def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
     """Check an unconfigured machine's disks against its `disk_needs`. The first result is for the install disk."""
-    machine, path = str(needs["hostname"]), str(needs["install_disk"])
+    machine = str(needs["hostname"])
+    path = str(needs["install_disk"])
     check = f"disk.install/{machine}"
     if system := next((disk for disk in disks if disk.system), None):
         installed = CheckResult(check, "pass", f"Talos is already installed on {system}; no disk is wiped")
@@ -118,12 +119,16 @@ def guard_data_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> 
 def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
     if failed := _check_overwrite(needs, disks):
         return [failed]
-    check, placed = f"disk.data/{needs['hostname']}", layout.allocate(needs, disks)
-    found, missing, undersized = [], [], False
+    check = f"disk.data/{needs['hostname']}"
+    placed = layout.allocate(needs, disks)
+    found = []
+    missing = []
+    undersized = False
     fix = "correct `disks` or `storage` in the spec"
     erasable: list[BlockDevice] = []
     for volume in needs.get("user_volumes", ()):
-        name, size = volume["name"], layout.size_of(volume["min_size"])
+        name = volume["name"]
+        size = layout.size_of(volume["min_size"])
         if (disk := placed[name]) is None:
             medium, matches = layout.SELECTORS[volume["disk_match"]]
             missing.append(f"{name} needs {size / GIB:,.0f} GiB on {medium}")

@@ -19,7 +19,8 @@ def fingerprint_of(context: Context, settings: Mapping[str, Any], what: str) -> 
     StepFailed
         We may not read the console of an instance, or it named no fingerprint in time.
     """
-    address, made_by = str(settings["address"]), settings["made_by"]
+    address = str(settings["address"])
+    made_by = settings["made_by"]
     named = context.target.fingerprints.get(address, "")
     if named or not made_by:
         return named

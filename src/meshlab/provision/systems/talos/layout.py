@@ -29,7 +29,8 @@ NVME = 'disk.transport == "nvme" && !system_disk'
 # Device-mapper and loop devices have no transport.
 _NOT_LOCAL = ("", "usb", "iscsi")
 LOCAL = " && ".join([*(f'disk.transport != "{name}"' for name in _NOT_LOCAL), "!disk.cdrom", "!system_disk"])
-SSD, HDD = f"!disk.rotational && {LOCAL}", f"disk.rotational && {LOCAL}"
+SSD = f"!disk.rotational && {LOCAL}"
+HDD = f"disk.rotational && {LOCAL}"
 
 
 def _local(disk: BlockDevice) -> bool:
@@ -84,7 +85,8 @@ def _selectors(draft: Draft, machine: Machine, sizes: Mapping[str, float]) -> di
     if not data:
         return dict.fromkeys(sizes, SYSTEM)
     data.sort(key=lambda disk: list(SELECTORS).index(_selector(draft, machine, disk)))
-    free, chosen = [disk.size for disk in data], {}
+    free = [disk.size for disk in data]
+    chosen = {}
     for name in sorted(sizes, key=lambda name: -sizes[name]):
         index = next((index for index, left in enumerate(free) if left >= sizes[name]), 0)
         free[index] -= sizes[name]
@@ -158,7 +160,8 @@ def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str
 
 def check_volume_sizes(draft: Draft, machine: Machine) -> CheckResult | None:
     """Check that a machine's user volumes fit on the disks in the spec; None if it has no user volumes."""
-    needs, data = disk_needs(draft, machine), _data_disks(draft, machine)
+    needs = disk_needs(draft, machine)
+    data = _data_disks(draft, machine)
     if not needs["user_volumes"]:
         return None
     check = f"volume.size/{machine.name}"

@@ -18,7 +18,8 @@ KUBESPAN_PORT = 51820
 
 def cluster_settings(draft: Draft) -> dict[str, Any]:
     """Gives what all machine configurations have in common."""
-    topology, overlay = draft.topology, draft.topology.overlay
+    topology = draft.topology
+    overlay = draft.topology.overlay
     addresses = [machine.address for machine in topology.control_plane]
     endpoint = topology.networks.endpoint or f"https://{addresses[0]}:6443"
     names = [urlsplit(endpoint).hostname or "", *addresses, *(draft.target.dial(a) for a in addresses)]

@@ -37,7 +37,8 @@ def talos_steps(draft: Draft) -> None:
             raise CannotPlan(f"{machine.name}: {sizes}")
     if draft.mode == "omni":
         return _volume_steps(draft)
-    topology, masters = draft.topology, draft.control_plane
+    topology = draft.topology
+    masters = draft.control_plane
     credentials = "strongbox/talosconfig"
     of_masters = [_configure(draft, machine, credentials) for machine in topology.control_plane]
     # A worker gets its certificate from a configured master; without one its own step could not end.

@@ -37,7 +37,8 @@ class Certificate(WaitsOnVault):
     def probe(self, context: Context) -> Probe:
         from meshlab.live.talos.pki import expiry
 
-        wanted, served = _newest(context), self._served(context)
+        wanted = _newest(context)
+        served = self._served(context)
         if not served:
             return Absent(f"{self.pods[0]} is not running yet")
         if _same(served, wanted):
@@ -64,7 +65,9 @@ class Certificate(WaitsOnVault):
         from meshlab.live.kubernetes_streams import run
         from meshlab.live.talos.pki import expiry, load_certificate
 
-        pod, api, wanted = self.pods[0], context.connections.kubernetes, _newest(context)
+        pod = self.pods[0]
+        api = context.connections.kubernetes
+        wanted = _newest(context)
         there = {
             "apiVersion": "v1",
             "kind": "Pod",

@@ -53,7 +53,8 @@ def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
         yield Claim.skipped("all Vault replicas vote", reason)
         yield Claim.skipped("Vault audit logging is enabled", reason)
         return
-    state, spare = autopilot(context, subject.parts["vault"]), (len(states) - 1) // 2
+    state = autopilot(context, subject.parts["vault"])
+    spare = (len(states) - 1) // 2
     yield Claim(
         f"all Vault replicas in the spec ({len(states)}) vote, with a failure tolerance of {spare}",
         f"voters {', '.join(state.voters)}; failure tolerance {state.failure_tolerance}",

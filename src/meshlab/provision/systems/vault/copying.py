@@ -111,7 +111,8 @@ class Restore(OnVault):
         """Puts the copy into the Vault that was begun for it; where it is in it already, these keys open nothing."""
         from meshlab.live.vault import InitKeys, VaultError
 
-        pod, passing = self.pods[0], InitKeys.parse(context.strongbox.need(FOR_A_MOMENT))
+        pod = self.pods[0]
+        passing = InitKeys.parse(context.strongbox.need(FOR_A_MOMENT))
 
         def leads() -> Probe:
             with vault_errors(self.step.title), context.connections.vault(pod) as client:

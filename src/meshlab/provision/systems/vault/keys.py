@@ -112,7 +112,8 @@ def migrated(box: Strongbox) -> None:
 
 def same_seal(box: Strongbox, name: str) -> bool:
     """Whether what was stored under a set of keys opens with the seal of now: not so under a key given up."""
-    then, now = _parsed(box, name), good(box)
+    then = _parsed(box, name)
+    now = good(box)
     return then.migrations == now.migrations or not (then.recovery_keys or now.recovery_keys)
 
 

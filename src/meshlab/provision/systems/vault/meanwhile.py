@@ -34,7 +34,8 @@ class KeptUnsealed(OnVault):
         return now.sealed or not now.initialized
 
     def perform(self, context: Context) -> Result:
-        shamir, unsealed = keys.shares(context.strongbox), []
+        shamir = keys.shares(context.strongbox)
+        unsealed = []
 
         def unseal() -> str:
             for pod in self.pods:

@@ -217,7 +217,8 @@ class Init(WaitsOnVault):
 
     def _states(self, context: Context) -> tuple[dict[str, bool], str]:
         """Gives which pods that answer are initialised, and why one did not answer."""
-        states, silent = {}, ""
+        states = {}
+        silent = ""
         for pod in self.pods:
             try:
                 states[pod] = health(context, pod).initialized
@@ -278,7 +279,8 @@ class Init(WaitsOnVault):
                 permission.insist()
             context.strongbox.put(INIT_REPLY, reply, replace=anew)
 
-        shares, threshold = int(self.settings["shares"]), int(self.settings["threshold"])
+        shares = int(self.settings["shares"])
+        threshold = int(self.settings["threshold"])
         auto = self.settings["seal"] != "shamir"
         with vault_errors(self.step.title), context.connections.vault(self.pods[0]) as client:
             client.initialize(keep, shares=shares, threshold=threshold, auto_unseal=auto)
@@ -375,7 +377,8 @@ class Restart(WaitsOnVault):
         return Absent()  # it is for what the pod reads as it starts
 
     def perform(self, context: Context) -> Result:
-        pod, api = self.pods[0], context.connections.kubernetes
+        pod = self.pods[0]
+        api = context.connections.kubernetes
 
         def uid() -> str:
             with kubernetes_errors(self.step.title):

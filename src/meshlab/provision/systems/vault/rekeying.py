@@ -60,7 +60,8 @@ class Rekey(OnVault):
                     raise
                 why = "the Vault leader changed, which cancelled the rekey"
                 raise StepFailed(f"{self.step.title}: {error}; {why}", "retry") from None
-        shares, threshold = int(self.settings["shares"]), int(self.settings["threshold"])
+        shares = int(self.settings["shares"])
+        threshold = int(self.settings["threshold"])
         return {
             "shares": shares,
             "threshold": threshold,
@@ -76,7 +77,8 @@ class Rekey(OnVault):
 
     def _tidied(self, context: Context, work: Rekeying) -> None:
         """Ends what an earlier attempt left: then it is known which keys are good, and no change of them is begun."""
-        box, begun = context.strongbox, work.begun()
+        box = context.strongbox
+        begun = work.begun()
         if keys.TO_COME not in box:
             if begun.nonce and not self._tried_before(context):
                 raise StepFailed(
@@ -107,7 +109,8 @@ class Rekey(OnVault):
         """Whether the journal tells of an attempt before this one that did not end."""
         if context.journal is None:
             return False
-        life, open_ones = context.journal.life(), 0
+        life = context.journal.life()
+        open_ones = 0
         for row in context.journal.records():
             if row.step == self.step.id and row.life == life:
                 open_ones = 0 if row.kind in SETTLED else open_ones + (row.kind is Kind.INTENT)

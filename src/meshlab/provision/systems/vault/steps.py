@@ -39,7 +39,8 @@ def is_openbao(draft: Draft, workload: Workload) -> bool:
     CannotPlan
         `versions` does, and the image is one of OpenBao.
     """
-    name, said = image(workload.image)[0], draft.topology.versions.vault
+    name = image(workload.image)[0]
+    said = draft.topology.versions.vault
     if "bao" in name and said != "openbao":
         raise CannotPlan(f"`versions.vault` is {said}, but {workload.image} is OpenBao: make them match")
     return "bao" in name or ("vault" not in name and said == "openbao")
@@ -69,7 +70,8 @@ def configured(draft: Draft, workload: Workload, *, leaves_kms: bool = False) ->
 
 def pod_set(draft: Draft, workload: Workload) -> vault.Manifest:
     """Gives the StatefulSet of the servers."""
-    openbao, keeper = is_openbao(draft, workload), Keeper.of(workload)
+    openbao = is_openbao(draft, workload)
+    keeper = Keeper.of(workload)
     return vault.stateful_set(workload.replicas, openbao=openbao, keeper=keeper, **size(workload))
 
 
@@ -127,7 +129,8 @@ def _kept_volumes(draft: Draft, workload: Workload) -> list[str]:
     """Adds the volumes for the audit log and for snapshots, with their classes; gives the volumes' steps."""
     added = []
     for name, mib in Keeper.of(workload).volumes.items():
-        of, called = vault.class_of(name), f"{workload.role}-{name}"
+        of = vault.class_of(name)
+        called = f"{workload.role}-{name}"
         sort = apply(
             draft,
             f"{called}-class",

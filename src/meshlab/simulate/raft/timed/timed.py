@@ -406,7 +406,8 @@ class TimedGroup:
         if not self.has_a_chance(host):
             member.become_pre_candidate()
             host.node.resume()
-            host.asleep, host.asked = True, now
+            host.asleep = True
+            host.asked = now
             self.stirred = True
             member.election_elapsed = 0
             return

@@ -20,7 +20,8 @@ class Restart(OfMachine):
         return None if fields is None else {**fields, "lasts": 0.0}
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        name, window = fault.targets[0], self.window(fault, "was restarted")
+        name = fault.targets[0]
+        window = self.window(fault, "was restarted")
         if fault.machine:
             effects.ended.setdefault(process_of(name, fault.machine, topology), []).append(window)
             return

@@ -32,7 +32,9 @@ class Later(Generic[Asked, Drawn]):
         turn: threading.RLock | None = None,
         fail: Callable[[Exception], None] = lambda _: None,
     ) -> None:
-        self._draw, self._show, self._fail = draw, show, fail
+        self._draw = draw
+        self._show = show
+        self._fail = fail
         self._changed = threading.Condition(turn or threading.RLock())
         self._asked: list[Asked] = []
         self._busy = False

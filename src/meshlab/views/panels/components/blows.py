@@ -49,7 +49,8 @@ def blows(topology: Topology, victim: str) -> tuple[Blow, ...]:
     for link in topology.of(Link):
         if link.a == link.b:
             continue
-        ends, way = {"a": link.a, "b": link.b}, f"{link.a} - {link.b}"
+        ends = {"a": link.a, "b": link.b}
+        way = f"{link.a} - {link.b}"
         found += [
             Blow(f"link {way} is cut", f"cut {way}", f"{way} is cut", {"fault": "partition"} | ends),
             Blow(

@@ -25,7 +25,10 @@ class Lanes:
         self.picture = sharp_html(figure, said)  # which settles the layout
         (axes,) = figure.axes
         box = axes.get_position()
-        self.left, self.width, self.top, self.height = box.x0, box.width, 1 - box.y1, box.height
+        self.left = box.x0
+        self.width = box.width
+        self.top = 1 - box.y1
+        self.height = box.height
         self.start, self.end = axes.get_xlim()
 
     def place(self, time: float) -> float | None:

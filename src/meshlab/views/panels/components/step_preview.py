@@ -52,7 +52,8 @@ class Consequences:
 
     def meanwhile(self, step: Step) -> tuple[Change, ...]:
         """Gives the services that are in another state while the step works, or in one of its turns."""
-        before, found = self._before[step.id], dict[Change, None]()
+        before = self._before[step.id]
+        found = dict[Change, None]()
         for turn in _resolved(step, self._topology).turns:
             taken = disturbed(turn)
             found |= dict.fromkeys(self._changes(before, before | taken)) if taken - before else {}
@@ -69,7 +70,8 @@ class Consequences:
         return [str(margin) for margin in self._verdicts[step.id].margins]
 
     def _changes(self, before: frozenset[str], then: frozenset[str]) -> tuple[Change, ...]:
-        old, new = standing(self._topology, before), standing(self._topology, then)
+        old = standing(self._topology, before)
+        new = standing(self._topology, then)
         # Planned work does not wait for evictions, so `drains` covers ordinary workloads instead.
         services = new.keys() - {workload.name for workload in self._topology.applications}
         return tuple((name, old[name], new[name]) for name in sorted(services) if old[name] != new[name])

@@ -41,12 +41,15 @@ def masked(parts: Iterable[bytes], found: Counter[str]) -> Iterator[bytes]:
         size += len(part)
         if len(held) + size - begin < _AT_ONCE:
             continue
-        held, come, size = b"".join((held, *come)), [], 0
+        held = b"".join((held, *come))
+        come = []
+        size = 0
         end, spans = _secrets(held, begin, found, ended=False)
         if end > begin:
             yield _with(held, begin, end, spans)
             keep = max(held.rfind(b"\n", 0, end) + 1, end - _NEAR)
-            held, begin = held[keep:], end - keep
+            held = held[keep:]
+            begin = end - keep
     held = b"".join((held, *come))
     end, spans = _secrets(held, begin, found, ended=True)
     if end > begin:
@@ -105,5 +108,6 @@ def _prefilter() -> Any:
     import re2
 
     options = re2.Options()
-    options.encoding, options.never_nl = re2.Options.Encoding.LATIN1, True
+    options.encoding = re2.Options.Encoding.LATIN1
+    options.never_nl = True
     return re2.compile(b"(?im)" + LINES, options)

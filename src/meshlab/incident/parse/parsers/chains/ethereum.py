@@ -152,9 +152,11 @@ def _dated(text: str) -> LogRecord | None:
     """Reads what begins with a date in figures: Reth, Nethermind, Besu, Teku with a date."""
     match = _TRACING.match(text)
     if match:
-        target, message = match[3], match[4]
+        target = match[3]
+        message = match[4]
         if "{" in message and (spans := _SPANS.match(message)):
-            target, message = spans[1], message[spans.end() :]
+            target = spans[1]
+            message = message[spans.end() :]
         program = "reth" if target is None or _RETH.match(target) else target.split("::")[0]
         return _said(program, full(match[1]), level_of(match[2].strip()), message)
     match = _BESU.match(text)
@@ -274,19 +276,29 @@ def _logged(item: Item) -> LogRecord | None:
     """Gives what a line of a client's JSON log says."""
     fields = item.get("fields")
     if "timestamp" in item and isinstance(fields, dict) and "message" in fields:
-        program, stamp, level, text = "reth", item["timestamp"], item.get("level"), fields["message"]
+        program = "reth"
+        stamp = item["timestamp"]
+        level = item.get("level")
+        text = fields["message"]
         rest = {key: value for key, value in fields.items() if key != "message"}
     elif "msg" not in item:
         return None
     elif "lvl" in item:
         program, stamp = ("nimbus", item["ts"]) if "ts" in item else ("geth", item.get("t"))
-        level, text = item["lvl"], item["msg"]
+        level = item["lvl"]
+        text = item["msg"]
         rest = {key: value for key, value in item.items() if key not in ("lvl", "t", "ts", "msg")}
     elif "ts" in item and item.get("level") in ("TRCE", "DEBG", "INFO", "WARN", "ERRO", "CRIT"):
-        program, stamp, level, text = "lighthouse", item["ts"], item["level"], item["msg"]
+        program = "lighthouse"
+        stamp = item["ts"]
+        level = item["level"]
+        text = item["msg"]
         rest = {key: value for key, value in item.items() if key not in ("level", "ts", "msg")}
     elif "prefix" in item and "time" in item:
-        program, stamp, level, text = "prysm", item["time"], item.get("level"), item["msg"]
+        program = "prysm"
+        stamp = item["time"]
+        level = item.get("level")
+        text = item["msg"]
         rest = {key: value for key, value in item.items() if key not in ("level", "time", "msg", "prefix")}
     else:
         return None
@@ -300,7 +312,8 @@ def _answered(item: Item) -> LogRecord | None:
     """Gives what an answer of the JSON-RPC says; it does not say what was asked, so a bare number is only that."""
     result = item.get("result")
     if isinstance(result, dict) and "currentBlock" in result and "highestBlock" in result:
-        block, head = number(result["currentBlock"]), number(result["highestBlock"])
+        block = number(result["currentBlock"])
+        head = number(result["highestBlock"])
         fields = {"block": block, "head": head, "behind": head - block}
         text = f"syncing: at block {block} of {head}"
         return LogRecord(text, None, "warning" if head > block else "info", "", "", "chain-behind", fields)
@@ -317,7 +330,8 @@ def _answered(item: Item) -> LogRecord | None:
 def _beacon(data: Mapping[str, Any]) -> LogRecord | None:
     """Gives what the beacon API answers to /eth/v1/node/syncing and /eth/v1/node/peer_count."""
     if "sync_distance" in data and "head_slot" in data:
-        slot, behind = number(data["head_slot"]), number(data["sync_distance"])
+        slot = number(data["head_slot"])
+        behind = number(data["sync_distance"])
         offline = data.get("el_offline") is True
         fields = {
             "slot": slot,

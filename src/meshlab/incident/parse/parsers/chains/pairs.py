@@ -44,7 +44,9 @@ def pairs(text: str) -> dict[str, Plain]:
 
 def entries(text: str) -> dict[str, Plain]:
     """Gives the ``key: value, key: value`` of a text; commas within brackets and quotes part nothing."""
-    parts, begin, depth = [], 0, 0
+    parts = []
+    begin = 0
+    depth = 0
     for match in _INSIDE.finditer(text):
         sign = match[0][0]
         if sign in "([{":

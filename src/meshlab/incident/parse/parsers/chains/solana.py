@@ -95,7 +95,8 @@ def _logged(stamp: str, level: str, module: str, text: str) -> LogRecord:
         text = text.strip()
         kind, severity, fields = _WORDS.of(text)
         if not kind and level in ("WARN", "ERROR") and "o space left on device" in text:
-            kind, severity = "nospace", "critical"
+            kind = "nospace"
+            severity = "critical"
     if kind in ("overload", "crash") and (reached := limit(text)):
         fields = {**fields, "limit": reached}
     took = spelled_span(str(fields.get("took", ""))) or 0.0

@@ -71,7 +71,8 @@ def _said(stamp: Stamp | None, level: str, text: str) -> LogRecord:
     if level in ("warning", "error") and kind in ("", "bad-block"):
         for part, its_kind, its_severity in _ANYWHERE:
             if part in text:
-                kind, severity = its_kind, its_severity
+                kind = its_kind
+                severity = its_severity
                 break
     if causes:
         fields = {**fields, "cause": causes[-1]}

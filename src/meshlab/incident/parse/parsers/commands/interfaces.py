@@ -82,7 +82,8 @@ def link(text: str) -> LogRecord | None:
         return LogRecord(told, None, "info", "ip", "", "mtu", {"interfaces": each, "mtu": min(each.values())})
     brief = _BRIEF.match(text)
     if brief:
-        name, stands = brief[1].partition("@")[0], brief[2]
+        name = brief[1].partition("@")[0]
+        stands = brief[2]
         kind = "link" if "DOWN" in stands else "state"
         seen = {"interface": name, "state": stands, "addresses": brief[3] or ""}
         return LogRecord(f"{name} is {stands} {brief[3] or ''}".strip(), None, "info", "ip", name, kind, seen)
@@ -100,7 +101,8 @@ def packet(text: str) -> LogRecord | None:
         stamp = full(text)
     else:
         stamp = dateless(time_of_day(match["h"], match["m"], match["s"], match["f"]), match["f"])
-    said, ends = match["said"], _ENDS.search(match["said"])
+    said = match["said"]
+    ends = _ENDS.search(match["said"])
     fields = {"source": ends[1], "target": ends[2]} if ends else {}
     if big := _TOO_BIG.search(said):
         return LogRecord(
@@ -125,7 +127,8 @@ def rule(text: str) -> LogRecord | None:
     """Gives a rule of nft or iptables; one that kept packets out is of note."""
     match = _RULE.match(text) or _LISTED.match(text) or _APPENDED.match(text)
     if match:
-        packets, verdict = _count(match["packets"]), match["verdict"]
+        packets = _count(match["packets"])
+        verdict = match["verdict"]
         blocks = bool(packets) and verdict.lower().startswith(("drop", "reject"))
         fields = {"packets": packets, "bytes": _count(match["bytes"]), "verdict": verdict.lower()}
         told = " ".join(f"{match['rule']} {verdict}".split())

@@ -65,7 +65,8 @@ def ping(text: str) -> LogRecord | None:
     match = _PING.match(text)
     if match is None:
         return _ping_alone(text)
-    target, size = match["address"] or match["name"], int(match["size"])
+    target = match["address"] or match["name"]
+    size = int(match["size"])
     counted = _COUNTED.search(text)
     replies = len(_REPLY.findall(text))
     sent, received = (int(counted[1]), int(counted[2])) if counted else (replies, replies)
@@ -90,10 +91,12 @@ def ping(text: str) -> LogRecord | None:
         )
     if unreachable := _UNREACHABLE.search(text):
         fields["error"] = unreachable[0]
-        kind, level = "timeout", "error"
+        kind = "timeout"
+        level = "error"
         passed += f": {unreachable[0]}"
     elif size != _USUAL or most:
-        kind, level = "mtu", "info" if received else "warning"
+        kind = "mtu"
+        level = "info" if received else "warning"
         passed += f"; the path has MTU {most[1]}" if most else ""
     else:
         kind, level = ("healthy", "info") if received == sent else ("timeout", "warning")
@@ -108,7 +111,8 @@ def _ping_alone(text: str) -> LogRecord | None:
         target = statistics[1] if statistics else ""
         if counted is None:
             return LogRecord(f"pings to {target}", None, "info", "ping", target, more=_PING_MORE)
-        sent, received = int(counted[1]), int(counted[2])
+        sent = int(counted[1])
+        received = int(counted[2])
         kind, level = ("healthy", "info") if received == sent else ("timeout", "warning")
         fields = {"target": target, "sent": sent, "received": received, "passed": received > 0}
         text = f"{received} of {sent} pings to {target or 'an unknown host'} were answered"
@@ -161,7 +165,8 @@ def report(text: str) -> LogRecord | None:
     match = _MTR.match(text)
     if match is None or not match[0]:
         return None
-    hops, start = _MTR_HOP.findall(text), match["start"] or ""
+    hops = _MTR_HOP.findall(text)
+    start = match["start"] or ""
     stamp = full(start) or ctime(start)
     if stamp is None and not match["host"]:
         return None
@@ -199,7 +204,8 @@ def curl(text: str) -> LogRecord | None:
             if _CURL_BEGIN.match(text)
             else None
         )
-    code, words = int(ended[1]), ended[2]
+    code = int(ended[1])
+    words = ended[2]
     kind, level = _CURL_KINDS.get(code, ("unhealthy", "error"))
     if code == 7:
         kind = "timeout" if re.search(r"timed out|No route|unreachable", text) else "refused"

@@ -28,7 +28,8 @@ def setting(text: str) -> LogRecord | None:
     """Gives a setting of the kernel, or a limit of a shell and what it starts."""
     match = _SYSCTL.match(text)
     if match:
-        name, value = match[1].replace("/", "."), match[2].strip()
+        name = match[1].replace("/", ".")
+        value = match[2].strip()
         fields = {"limit": name, "current": int(value) if re.fullmatch(r"\d{1,18}", value) else value}
         return LogRecord(
             f"{name} is {value}", None, "info", "sysctl", "", "state" if name in _DECIDE else "", fields

@@ -284,7 +284,8 @@ def said_by(
 def _kernel(text: str, stamp: Stamp | None, level: str, of: str, fields: Mapping[str, Any]) -> LogRecord:
     match = _UPTIME.match(text) if text[:1] == "[" else None
     if match:
-        text, fields = match["text"], {**fields, "uptime": float(match["uptime"])}
+        text = match["text"]
+        fields = {**fields, "uptime": float(match["uptime"])}
     if text[:8] == "[talos] ":
         return LogRecord(text, stamp, level, "kernel", of, fields=fields, inner=text)
     other = _IN_KERNEL_LOG.match(text)

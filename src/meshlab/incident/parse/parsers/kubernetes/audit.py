@@ -42,18 +42,24 @@ _PATH = re.compile(
 
 def entry(item: Item) -> LogRecord:
     """Gives an entry; of one that was cut, what is whole."""
-    user, concerned, answer = part(item, "user"), part(item, "objectRef"), part(item, "responseStatus")
+    user = part(item, "user")
+    concerned = part(item, "objectRef")
+    answer = part(item, "responseStatus")
     path = _PATH.match(str(item.get("requestURI", "")))
     told: Mapping[str, Any] = {**(path.groupdict() if path else {}), **concerned}
-    verb, stage = str(item.get("verb", "")), str(item.get("stage", ""))
-    resource, name = str(told.get("resource") or ""), str(told.get("name") or "")
+    verb = str(item.get("verb", ""))
+    stage = str(item.get("stage", ""))
+    resource = str(told.get("resource") or "")
+    name = str(told.get("name") or "")
     within = str(told.get("subresource") or "")
     actor = str(user.get("username") or item.get("username") or "somebody")
     code = number(answer.get("code") or item.get("code")) or 0
-    asked, ended = when(item.get("requestReceivedTimestamp")), when(item.get("stageTimestamp"))
+    asked = when(item.get("requestReceivedTimestamp"))
+    ended = when(item.get("stageTimestamp"))
     took = ended.seconds - asked.seconds if asked and ended and verb != "watch" else 0.0
 
-    kind, level = "", "info"
+    kind = ""
+    level = "info"
     refused = code >= 400
     reason = str(answer.get("message") or answer.get("reason") or "")
     if stage == "RequestReceived":
@@ -65,13 +71,17 @@ def entry(item: Item) -> LogRecord:
             "overload" if code == 429 else "timeout" if code == 504 else failure.kind if code >= 500 else ""
         )
     elif within in ("exec", "attach", "portforward"):
-        kind, level = "command", "notice"
+        kind = "command"
+        level = "notice"
     elif within == "eviction":
-        kind, level = "evicted", "notice"
+        kind = "evicted"
+        level = "notice"
     elif verb in ("delete", "deletecollection") and resource not in _QUIET:
-        kind, level = "deleted", "notice"
+        kind = "deleted"
+        level = "notice"
     elif verb in _WRITES and resource not in _QUIET and within not in _REPORTS:
-        kind, level = "change", "notice"
+        kind = "change"
+        level = "notice"
 
     single = resource.removesuffix("s")
     what = f"{single} {name}" if name else resource or str(item.get("requestURI", ""))

@@ -33,10 +33,13 @@ def drained(text: str, stamp: Stamp) -> LogRecord | None:
     """Gives a node that the handler empties because its instance ends soon."""
     match = _DRAIN.match(text)
     if match:
-        event, pairs = match["event"], dict(_PAIR.findall(match["rest"]))
-        instance, node = pairs.get("instance-id", ""), pairs.get("node-name", "")
+        event = match["event"]
+        pairs = dict(_PAIR.findall(match["rest"]))
+        instance = pairs.get("instance-id", "")
+        node = pairs.get("node-name", "")
     elif _TOLD.match(text) and "EventID" in (told := dict(_NAMED.findall(text))):
-        event, instance = told["EventID"], told.get("InstanceID", "")
+        event = told["EventID"]
+        instance = told.get("InstanceID", "")
         node = told.get("NodeName") or told.get("LocalHostname", "")
     else:
         return None

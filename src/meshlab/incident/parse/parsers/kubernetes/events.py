@@ -95,7 +95,8 @@ def told(
     if reason == "BackOff" and "pull" in message:
         what = "pending"
     elif reason == "Killing" and "probe" in message:
-        what, level = "killed", "warning"
+        what = "killed"
+        level = "warning"
     named = FAILURES.of(message).fields if what in ("unhealthy", "pending", "nospace", "") else {}
     if what == "pending" and "runtime" in named:
         what = "unhealthy"
@@ -121,7 +122,8 @@ def told(
 def event(item: Item) -> Iterator[LogRecord]:
     """Gives an Event object: when it was last seen, and before that when it was first, where it came again."""
     concerned = part(item, "involvedObject") or part(item, "regarding")
-    series, meta = part(item, "series"), part(item, "metadata")
+    series = part(item, "series")
+    meta = part(item, "metadata")
     source = part(item, "source") or part(item, "deprecatedSource")
     count = number(item.get("count") or item.get("deprecatedCount") or series.get("count"))
     first = when(item.get("firstTimestamp") or item.get("deprecatedFirstTimestamp") or item.get("eventTime"))
@@ -171,7 +173,8 @@ def logged(text: str) -> LogRecord | None:
         return None
     concerned = dict(_FIELD.findall(match["about"]))
     fields = {"namespace": concerned["Namespace"]} if concerned.get("Namespace") else {}
-    kind, name = concerned.get("Kind", ""), concerned.get("Name", "")
+    kind = concerned.get("Kind", "")
+    name = concerned.get("Name", "")
     return told(match["reason"], match["text"], kind, name, warning=match["type"] == "Warning", fields=fields)
 
 

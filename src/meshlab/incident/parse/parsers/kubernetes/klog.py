@@ -73,7 +73,9 @@ def text_line(text: str) -> LogRecord | None:
     match = match if stamp else _KLOG_CUT.match(text)
     if match is None:
         return None
-    level, file, message = match[1], match[2], match[3]
+    level = match[1]
+    file = match[2]
+    message = match[3]
     fields: Mapping[str, Any] = NOTHING
     if "\n" in message:
         message, panic = _STACK.split(message, 1)[0], _PANIC.search(message)
@@ -121,7 +123,8 @@ def console_line(text: str) -> LogRecord | None:
     columns = re.split(r"\t| {4}", match["rest"].split("\n", 1)[0])
     fields: Mapping[str, Any] = {}
     if (found := json_object(columns[-1])) is not None:
-        fields, columns = found, columns[:-1]
+        fields = found
+        columns = columns[:-1]
     message = columns[-1] if columns else ""
     if len(columns) > 1:
         fields = {**fields, "controller": columns[-2].rpartition(".")[2]}
@@ -159,9 +162,11 @@ def go_line(text: str) -> LogRecord | None:
     stamp = match and slashed(match["stamp"])
     if match is None or stamp is None or (not match["level"] and SERVICE_LOG.match(match["text"])):
         return None
-    level, text = match["level"] or "", match["text"]
+    level = match["level"] or ""
+    text = match["text"]
     if behind := _GO_LEVEL.match(text):
-        level, text = behind[1], text[behind.end() :]
+        level = behind[1]
+        text = text[behind.end() :]
     return drained(text, stamp) or _said(text, {}, stamp, level_of(level), "")
 
 
@@ -229,9 +234,11 @@ def _meaning(whole: str, fields: Mapping[str, Any], level: str) -> Meaning:
 
 def _event(message: str, fields: Mapping[str, Any], stamp: Stamp | None, program: str) -> LogRecord:
     concerned = fields["object"]
-    kind, name = str(fields.get("kind", "")), str(concerned)
+    kind = str(fields.get("kind", ""))
+    name = str(concerned)
     if isinstance(concerned, Mapping):
-        kind, name = str(concerned.get("kind", "")), str(concerned.get("name", ""))
+        kind = str(concerned.get("kind", ""))
+        name = str(concerned.get("name", ""))
     text = str(fields.get("message") or fields.get("note") or message)
     said = events.told(
         str(fields["reason"]),
@@ -270,7 +277,8 @@ def pairs(text: str, at: int) -> dict[str, Any]:
             found[match[1]], at = _unquoted(quoted[0]), quoted.end()
             continue
         if text.startswith("<\n", at) and (end := text.find("\n >", at)) > 0:
-            found[match[1]], at = text[at + 2 : end].replace("\n\t", "\n").strip(), end + 3
+            found[match[1]] = text[at + 2 : end].replace("\n\t", "\n").strip()
+            at = end + 3
             continue
         if first in ("{", "["):
             try:
@@ -280,7 +288,8 @@ def pairs(text: str, at: int) -> dict[str, Any]:
                 pass
         after = _NEXT.search(text, at)
         end = after.start() if after else len(text)
-        found[match[1]], at = text[at:end], end
+        found[match[1]] = text[at:end]
+        at = end
     if remainder := text[at:].rstrip():  # after an unescaped quote, or free text
         last = next(reversed(found), "")
         if isinstance(found.get(last), str) and not remainder[0].isspace():

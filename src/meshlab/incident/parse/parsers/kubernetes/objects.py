@@ -37,7 +37,9 @@ _CONDITION = re.compile(
 
 def stated(item: Item) -> Iterable[LogRecord] | None:
     """Gives what an object says; None where it is no object of Kubernetes, or a list of them."""
-    meta, spec, status = part(item, "metadata"), part(item, "spec"), part(item, "status")
+    meta = part(item, "metadata")
+    spec = part(item, "spec")
+    status = part(item, "status")
     if not meta.get("name") or isinstance(item.get("items"), list):
         return None
     kind = str(item.get("kind") or "")
@@ -93,7 +95,8 @@ def watched(change: str, item: Item) -> Iterable[LogRecord] | None:
     found = stated(item)
     if change != "DELETED" or found is None:
         return found
-    kind, name = str(item.get("kind", "")), str(part(item, "metadata").get("name", ""))
+    kind = str(item.get("kind", ""))
+    name = str(part(item, "metadata").get("name", ""))
     return (
         LogRecord(
             f"{kind.lower()} {name} was deleted", None, "notice", "kubectl", about(kind, name), "deleted"
@@ -102,8 +105,11 @@ def watched(change: str, item: Item) -> Iterable[LogRecord] | None:
 
 
 def _pod(pod: Record) -> Iterator[LogRecord]:
-    meta, spec, status = part(pod.data, "metadata"), part(pod.data, "spec"), pod.status
-    name, of = pod.name, about("Pod", pod.name)
+    meta = part(pod.data, "metadata")
+    spec = part(pod.data, "spec")
+    status = pod.status
+    name = pod.name
+    of = about("Pod", pod.name)
     containers = parts(status, "containerStatuses")
     ready = sum(one.get("ready") is True for one in containers)
     restarts = sum(number(one.get("restartCount")) or 0 for one in containers)
@@ -160,15 +166,18 @@ def _ended(pod: str, of: str, container: str, end: Item, fields: Mapping[str, An
     """Gives how a container ended, at the time at which it did."""
     if not end:
         return
-    code, reason = number(end.get("exitCode")) or 0, str(end.get("reason") or "")
+    code = number(end.get("exitCode")) or 0
+    reason = str(end.get("reason") or "")
     kind, level = ("stopped", "notice") if code == 0 else ("crash", "error")
     if reason == "OOMKilled":
-        kind, level = "oom-kill", "critical"
+        kind = "oom-kill"
+        level = "critical"
     elif code == 137 or number(end.get("signal")) == 9:
         kind = "killed"
     text = f"pod {pod}: container {container} terminated: {reason or 'no reason'}, exit code {code}"
     text += f", {end['message']}" if end.get("message") else ""
-    begun, ended = when(end.get("startedAt")), when(end.get("finishedAt"))
+    begun = when(end.get("startedAt"))
+    ended = when(end.get("finishedAt"))
     ran = {"ran": ended.seconds - begun.seconds} if begun and ended else {}
     yield LogRecord(
         text,
@@ -182,9 +191,13 @@ def _ended(pod: str, of: str, container: str, end: Item, fields: Mapping[str, An
 
 
 def _node(node: Record) -> Iterator[LogRecord]:
-    meta, spec, status = part(node.data, "metadata"), part(node.data, "spec"), node.status
-    name, state = node.name, node.condition("Ready")
-    ready, cordoned = str(state.get("status") or "Unknown"), spec.get("unschedulable") is True
+    meta = part(node.data, "metadata")
+    spec = part(node.data, "spec")
+    status = node.status
+    name = node.name
+    state = node.condition("Ready")
+    ready = str(state.get("status") or "Unknown")
+    cordoned = spec.get("unschedulable") is True
     heard = when(state.get("lastHeartbeatTime"))
     info = part(status, "nodeInfo")
     taints = [f"{one.get('key')}:{one.get('effect')}" for one in parts(spec, "taints")]
@@ -218,7 +231,8 @@ def _node(node: Record) -> Iterator[LogRecord]:
 
 
 def _lease(meta: Item, spec: Item) -> Iterator[LogRecord]:
-    name, holder = str(meta["name"]), str(spec["holderIdentity"] or "nobody")
+    name = str(meta["name"])
+    holder = str(spec["holderIdentity"] or "nobody")
     of = name if meta.get("namespace") == "kube-node-lease" else about("Lease", name)
     fields = _known(
         meta,
@@ -226,7 +240,8 @@ def _lease(meta: Item, spec: Item) -> Iterator[LogRecord]:
         transitions=number(spec.get("leaseTransitions")),
         seconds=spec.get("leaseDurationSeconds"),
     )
-    renewed, taken = when(spec.get("renewTime")), when(spec.get("acquireTime"))
+    renewed = when(spec.get("renewTime"))
+    taken = when(spec.get("acquireTime"))
     yield LogRecord(
         f"lease {name} was last renewed, by {holder}", renewed, "info", "kubectl", of, "state", fields
     )
@@ -255,11 +270,14 @@ def _any(kind: str, meta: Item, status: Item) -> Iterator[LogRecord]:
 def _conditions(kind: str, name: str, status: Item) -> Iterator[LogRecord]:
     """Gives when an object became ready or not, and since when it has what it should not have."""
     for one in parts(status, "conditions"):
-        what, state, stamp = str(one.get("type")), str(one.get("status")), when(one.get("lastTransitionTime"))
+        what = str(one.get("type"))
+        state = str(one.get("status"))
+        stamp = when(one.get("lastTransitionTime"))
         as_it_should = (what in _GOOD) == (state == "True") and state != "Unknown"
         if stamp is None or what in _GOOD_OF_PODS or (as_it_should and what != "Ready"):
             continue
-        reason, message = str(one.get("reason") or ""), str(one.get("message") or "")
+        reason = str(one.get("reason") or "")
+        message = str(one.get("message") or "")
         well = what in _GOOD and state == "True"
         said = events.told(reason, message or reason, kind, name, stamp, warning=not well)
         named = MESSAGES.of(message) if what == "Ready" and not well else NO_MEANING

@@ -143,7 +143,9 @@ def printed(text: str) -> LogRecord | None:
         return LogRecord(
             text, None, "notice", "kubectl", about("Pod", match["evicted"].rsplit("/", 1)[-1]), "evicted"
         )
-    kind, name, did = match["kind"] or match["kind2"], match["name"] or match["name2"], match["did"]
+    kind = match["kind"] or match["kind2"]
+    name = match["name"] or match["name2"]
+    did = match["did"]
     what = "" if did in ("unchanged", "condition met") else _KINDS.get(did, "change")
     return LogRecord(
         text, None, "notice" if what else "info", "kubectl", about(kind, name), what, {"did": did}

@@ -94,7 +94,8 @@ _COLUMNS = {
     "healthunknown": "unknown",
 }
 """Headings of tables that are not called as the field is."""
-_HOSTNAME, _CLUSTER = "omni.sidero.dev/hostname", "omni.sidero.dev/cluster"
+_HOSTNAME = "omni.sidero.dev/hostname"
+_CLUSTER = "omni.sidero.dev/cluster"
 
 
 def resource(item: Item, domain: str) -> LogRecord | None:
@@ -108,7 +109,8 @@ def resource(item: Item, domain: str) -> LogRecord | None:
     if isinstance(network := known.get("network"), Mapping):  # Omni's MachineStatus
         known.setdefault("hostname", network.get("hostname"))
     labels = within(metadata.get("labels"))
-    name, identity = singular(kind.split(".")[0]), str(metadata.get("id", ""))
+    name = singular(kind.split(".")[0])
+    identity = str(metadata.get("id", ""))
     of = str(item.get("node") or labels.get(_HOSTNAME) or "")
     changed = rfc3339(str(metadata.get("updated") or "")) or rfc3339(str(metadata.get("created") or ""))
     more: dict[str, Any] = {"cluster": labels[_CLUSTER]} if labels.get(_CLUSTER) else {}
@@ -184,10 +186,12 @@ def _peer(
     of: str, identity: str, spec: Mapping[str, Any], changed: Stamp | None, fields: dict[str, Any]
 ) -> LogRecord:
     """Gives how one machine sees its tunnel to another. The year 1 means never."""
-    peer, state = str(spec.get("label") or identity), str(spec.get("state", ""))
+    peer = str(spec.get("label") or identity)
+    state = str(spec.get("state", ""))
     shaken = rfc3339(str(spec.get("lasthandshaketime") or ""))
     moved = rfc3339(str(spec.get("lastendpointchange") or ""))
-    received, sent = _whole(spec.get("receivebytes")), _whole(spec.get("transmitbytes"))
+    received = _whole(spec.get("receivebytes"))
+    sent = _whole(spec.get("transmitbytes"))
     fields |= {
         "pair": [of, peer],
         "peer": peer,

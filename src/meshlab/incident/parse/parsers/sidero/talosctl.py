@@ -48,7 +48,9 @@ def row(cells: Mapping[str, str]) -> LogRecord | None:
 
 def form(item: Item) -> Iterator[LogRecord]:
     """Gives how a service stands and what happened to it, from ``talosctl service etcd``."""
-    name, node, state = str(item["ID"]), str(item.get("NODE", "")), str(item.get("STATE", ""))
+    name = str(item["ID"])
+    node = str(item.get("NODE", ""))
+    state = str(item.get("STATE", ""))
     health = {"OK": "OK", "Fail": "Fail"}.get(str(item.get("HEALTH", "")), "?")
     last = str(item.get("LAST HEALTH MESSAGE", ""))
     if state:
@@ -85,7 +87,8 @@ def _standing(node: str, name: str, state: str, health: str, last: str, ago: flo
 
 def _clocks(cells: Mapping[str, str]) -> LogRecord | None:
     """Gives how far a machine's clock is from a time server's: measured by the machine, so to the microsecond."""
-    own, true = full(cells.get("node-time", "")), full(cells["ntp-server-time"])
+    own = full(cells.get("node-time", ""))
+    true = full(cells["ntp-server-time"])
     if own is None or true is None:
         return None
     off = round(own.seconds - true.seconds, 6)
@@ -100,7 +103,9 @@ def _clocks(cells: Mapping[str, str]) -> LogRecord | None:
 
 def _happened(cells: Mapping[str, str]) -> LogRecord:
     """Gives an event of ``talosctl events``, whose columns hold its fields in a few words."""
-    kind, source, message = cells["event"], cells["source"], cells.get("message", "")
+    kind = cells["event"]
+    source = cells["source"]
+    message = cells.get("message", "")
     data: dict[str, Any] = {"source": source, "message": message}
     if kind.endswith("ServiceStateEvent"):
         action, _, message = message.partition(": ")
@@ -122,7 +127,8 @@ def _happened(cells: Mapping[str, str]) -> LogRecord:
 
 
 def _alarm(cells: Mapping[str, str]) -> LogRecord:
-    alarm, member = cells["alarm"], hexadecimal(cells["member"])
+    alarm = cells["alarm"]
+    member = hexadecimal(cells["member"])
     kind = {"NOSPACE": "nospace", "CORRUPT": "corrupt"}.get(alarm, "state")
     fields = {"member": member, "alarm": alarm}
     level = "info" if kind == "state" else "critical"

@@ -76,7 +76,8 @@ class Key(AwsOperation):
     def classify(self, thing: Any, context: Context) -> LiveResource:
         from meshlab.live.aws import keys
 
-        ownership, tags = context.ownership, keys.key_tags(context.connections.aws, thing.id)
+        ownership = context.ownership
+        tags = keys.key_tags(context.connections.aws, thing.id)
         # Earlier releases journaled any key that had the alias, but tagged only their own.
         legacy = tags.get(TAG) == context.cluster and self.in_journal(thing.id, ownership)
         description = f"AWS KMS key {self.settings['alias']} ({thing.id})"

@@ -149,8 +149,10 @@ def _of_ec2(actions: Collection[str], cluster: str, region: str) -> Iterator[Sta
     def arns(*kinds: str) -> tuple[str, ...]:
         return tuple(f"arn:aws:ec2:{region}:*:{kind}/*" for kind in kinds)
 
-    tagged, ours = {f"aws:RequestTag/{TAG}": (cluster,)}, {f"aws:ResourceTag/{TAG}": (cluster,)}
-    listings, making = _among(actions, *_LISTINGS, "tag:*"), _among(actions, *_MADE)
+    tagged = {f"aws:RequestTag/{TAG}": (cluster,)}
+    ours = {f"aws:ResourceTag/{TAG}": (cluster,)}
+    listings = _among(actions, *_LISTINGS, "tag:*")
+    making = _among(actions, *_MADE)
     yield Statement("List", listings, ("*",), {"aws:RequestedRegion": (region,)})
     yield Statement("MakeVpc", _among(actions, "ec2:CreateVpc"), arns("vpc"), tagged)
     yield Statement("MakeWithOurTag", making, arns(*(kind for one in making for kind in _MADE[one])), tagged)
@@ -197,14 +199,16 @@ def _of_groups(actions: Collection[str], cluster: str, region: str) -> Iterator[
 
 def _global(actions: Collection[str], cluster: str, name: str) -> Iterator[Statement]:
     role, profile = (f"arn:aws:iam::*:{kind}/{cluster}-vault" for kind in ("role", "instance-profile"))
-    of_profile, passing = _among(actions, "iam:*InstanceProfile"), _among(actions, "iam:PassRole")
+    of_profile = _among(actions, "iam:*InstanceProfile")
+    passing = _among(actions, "iam:PassRole")
     of_role = tuple(
         one for one in _among(actions, "iam:*") if one not in (*of_profile, *passing, LINKED_ROLE)
     )
     yield Statement("VaultRole", of_role, (role,))
     yield Statement("VaultProfile", of_profile, (profile,))
     yield Statement("PassVaultRole", passing, (role,), {"iam:PassedToService": ("ec2.amazonaws.com",)})
-    zones, change = ("arn:aws:route53:::hostedzone/*",), "route53:ChangeResourceRecordSets"
+    zones = ("arn:aws:route53:::hostedzone/*",)
+    change = "route53:ChangeResourceRecordSets"
     anywhere = _among(actions, "route53:ListHostedZones", "route53:CreateHostedZone")
     yield Statement("ListAndMakeZones", anywhere, ("*",))
     yield Statement(

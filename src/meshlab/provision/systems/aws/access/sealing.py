@@ -157,7 +157,8 @@ class SealRole(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys
 
-        name, tags = str(self.settings["name"]), self.tags(context)
+        name = str(self.settings["name"])
+        tags = self.tags(context)
         if self.find(context) is None:
             keys.create_role(aws, name, tags)
         keys.allow_unseal(aws, name, context.result("aws/vault-key")["arn"])
@@ -207,7 +208,8 @@ class SealAccess(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys
 
-        thing, name = self.find(context), str(self.settings["name"])
+        thing = self.find(context)
+        name = str(self.settings["name"])
         if thing is None:
             raise StepFailed(f"{self.step.title}: instance not found; run `meshlab apply` first")
         if thing.access.profile not in ("", name):

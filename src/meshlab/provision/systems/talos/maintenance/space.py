@@ -49,7 +49,8 @@ def room(context: Context, address: str) -> Room:
     """
     what = f"reading the etcd database size on {address}"
     with talos_errors(what), context.connections.talos(address, timeout_s=LOOK_S) as client:
-        status, alarms = client.etcd_status(), client.etcd_alarms()
+        status = client.etcd_status()
+        alarms = client.etcd_alarms()
     full = any(int(alarm.alarm) == NOSPACE for alarm in alarms)
     return Room(int(status.db_size), int(status.db_size_in_use), full)
 
