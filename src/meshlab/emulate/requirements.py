@@ -87,7 +87,7 @@ def _kubernetes_problems(topology: Topology) -> Iterator[str]:
         if not re.fullmatch(rf"{_LABEL}(\.{_LABEL})*", machine.name):
             yield f"{machine.name} is not a valid node name: use lowercase letters, digits, '-' and '.'"
     for workload in topology.workloads:
-        if workload.role != "vault" and not re.fullmatch(_LABEL, workload.name):
+        if workload.is_blockchain and not re.fullmatch(_LABEL, workload.name):
             yield f"{workload.name} is not a valid StatefulSet name: use lowercase letters, digits and '-'"
         if not workload.image:
             yield f"workload {workload.name} has no container image: set its `image`"

@@ -8,6 +8,7 @@ from typing import ClassVar, Literal
 
 from meshlab.model.constraints import DisruptionBudget, Labels, PodAffinity, TopologySpread, Volume, tolerates
 from meshlab.model.distribution import Distribution
+from meshlab.model.profiles import PROFILES
 
 Medium = Literal["nvme", "ssd", "hdd", "gp2", "gp3", "io1", "io2", "st1", "sc1", "standard", "unknown"]
 Controller = Literal["deployment", "statefulset", "daemonset", "job", "static", "none"]
@@ -314,6 +315,11 @@ class Workload(Component):
     min_ready: int = 1
     eviction_delay: float = 300.0
     startup: float = 0.0
+
+    @property
+    def is_blockchain(self) -> bool:
+        """Whether its profile describes a blockchain node."""
+        return self.role in PROFILES and PROFILES[self.role].block_interval > 0
 
     @property
     def bound(self) -> tuple[str, ...]:

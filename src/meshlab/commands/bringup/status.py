@@ -186,9 +186,7 @@ def _chains(topology: Topology, where: Target) -> dict[str, Following]:
     from meshlab.provision.systems.chains.pods import pods_of
     from meshlab.provision.systems.session import opened
 
-    nodes = {
-        pod: chain.role for chain in topology.workloads if chain.role != "vault" for pod in pods_of(chain)
-    }
+    nodes = {pod: chain.role for chain in topology.workloads if chain.is_blockchain for pod in pods_of(chain)}
     with opened(where, topology.name) as context:
         try:
             kubernetes = context.connections.kubernetes

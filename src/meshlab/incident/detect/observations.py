@@ -77,7 +77,7 @@ def _by_itself(one: Event, watch: Timeline, pairs: list[set[str]]) -> bool:
 
 def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
     machines = {machine.name for machine in topology.machines}
-    chains = {one.name for one in topology.workloads if one.role != "vault"}
+    chains = {one.name for one in topology.workloads if one.is_blockchain}
     for one in watch.intervals:
         if one.state is State.UP or one.length <= LASTING_S:
             continue

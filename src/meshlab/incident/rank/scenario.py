@@ -179,7 +179,7 @@ def _moved(example: Fault, word: str, component: str, rows: list[Row], topology:
     if example.groups:
         return replace(example, groups=_sides(example, component, topology))
     (target,) = example.targets
-    chains = {one.name: one for one in topology.workloads if one.role != "vault"}
+    chains = {one.name: one for one in topology.workloads if one.is_blockchain}
     if word in OF_ANY_PROGRAM and component not in chains:
         machine = _machine(component, topology)
         return replace(example, targets=(_service(_program(rows), topology),), machine=machine)

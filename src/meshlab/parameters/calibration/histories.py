@@ -104,7 +104,7 @@ def learn_histories(
         what = "time with quorum but no leader (informational; not used by the simulator)"
         yield from _duration(f"raft.{group.name}.leaderless", seen, table, "leaderless periods", what)
     for workload in topology.workloads:
-        if workload.role != "vault":
+        if workload.is_blockchain:
             yield from _catch_up(histories, workload.name, workload.role, table)
     for component in topology:
         if component.reliability is not None:

@@ -87,4 +87,4 @@ class Draft:
         return next((w for w in self.topology.workloads if w.role == "vault"), None)
 
     def chains(self) -> tuple[Workload, ...]:
-        return tuple(w for w in self.topology.workloads if w.role != "vault")
+        return tuple(w for w in self.topology.workloads if w.is_blockchain)

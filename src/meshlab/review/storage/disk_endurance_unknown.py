@@ -13,7 +13,7 @@ SOURCES = ("https://docs.anza.xyz/operations/requirements",)
 
 def look(topology: Topology) -> Iterator[Finding]:
     for workload in topology.workloads:
-        if workload.role == "vault" or workload.volume != "local":
+        if not workload.is_blockchain or workload.volume != "local":
             continue
         for name in (m for m in workload.machines if m in topology):
             machine = topology.machine(name)

@@ -15,7 +15,7 @@ SOURCES = (
 
 
 def look(topology: Topology) -> Iterator[Finding]:
-    writers = [(w.name, w.machines) for w in topology.workloads if w.role != "vault" and w.volume == "local"]
+    writers = [(w.name, w.machines) for w in topology.workloads if w.is_blockchain and w.volume == "local"]
     writers += [(a.name, a.machines) for a in topology.applications if a.local_storage()]
     for group in etcd_groups(topology):
         for voter in (name for name in group.voters if name in topology):

@@ -172,7 +172,7 @@ def _without_disks(
     found: dict[str, list[Window]] = {}
     for machine, at, lasts in done.disks:
         if lasts == FOREVER:
-            own = (one.name for one in topology.workloads if one.role != "vault" and machine in one.machines)
+            own = (one.name for one in topology.workloads if one.is_blockchain and machine in one.machines)
             stream = streams.of(f"{next(own, machine)}/disk")
             lasts = float(parameters.distribution("disk.replace").sample(stream))
         found.setdefault(machine, []).append(

@@ -47,7 +47,7 @@ def run_chains(
     """Gives the chain nodes' histories."""
     found: list[Interval] = []
     for workload in topology.workloads:
-        if workload.role != "vault":
+        if workload.is_blockchain:
             lanes = _chain(workload, topology, parameters, faults, control, streams, horizon)
             found += _halted(workload, lanes, faults, horizon)
     return found

@@ -189,7 +189,7 @@ def _dependencies(topology: Topology) -> Iterator[Candidate]:
 def _processes(topology: Topology) -> Iterator[Candidate]:
     """Programs that exit or stall on running machines. A chain node with a stalled disk looks like a crashed one."""
     yield from (
-        _candidate("crash", Fault.fail(one.name, 0.0)) for one in topology.workloads if one.role != "vault"
+        _candidate("crash", Fault.fail(one.name, 0.0)) for one in topology.workloads if one.is_blockchain
     )
     services = [(one.name, one.voters, _SORTS[one.engine]) for one in topology.raft_groups]
     services += [(one.name, one.members, "api") for one in topology.services if one.role == "api"]
@@ -234,7 +234,7 @@ def _members(topology: Topology) -> Iterator[Candidate]:
 
 def _chains(topology: Topology) -> Iterator[Candidate]:
     """Chain halts, and latency and MTU faults. Only the paths to chain nodes are probed for those."""
-    chains = [one for one in topology.workloads if one.role != "vault" and one.machines]
+    chains = [one for one in topology.workloads if one.is_blockchain and one.machines]
     yield from (_candidate("halt", Fault.halt(one.name, 0.0), one.name) for one in chains)
     sites = dict.fromkeys(machine.site for machine in topology.control_plane)
     probed = dict.fromkeys((one.machines[0] for one in chains), "worker-mtu")

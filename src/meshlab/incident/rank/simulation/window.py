@@ -100,7 +100,7 @@ def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
     """
     names = (one.name for one in topology.machines)
     of = {lane: name for name in names for lane in (name, *(Part.of(one, name).name for one in _ASKED))}
-    of |= {one.name: one.machines[0] for one in topology.workloads if one.role != "vault" and one.machines}
+    of |= {one.name: one.machines[0] for one in topology.workloads if one.is_blockchain and one.machines}
     brief = [one for one in observed.intervals if one.state is not State.UP and one.length <= STALL_S]
     silent = sorted(
         (one for one in brief if one.state is State.UNREACHABLE and one.component in of),

@@ -14,7 +14,7 @@ class Halt(FaultKind):
     def objection(self, component: Component, topology: Topology) -> Objection | None:
         if isinstance(component, Workload) and component.role not in ("", "vault"):
             return None
-        chains = [w.name for w in topology.workloads if w.role != "vault"]
+        chains = [w.name for w in topology.workloads if w.is_blockchain]
         return (
             f"only a blockchain can halt; {component.name!r} is a {component.kind}",
             f"blockchains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",

@@ -33,7 +33,7 @@ class Rewind(FaultKind):
     def objection(self, component: Component, topology: Topology) -> Objection | None:
         if isinstance(component, Workload) and component.role not in ("", "vault"):
             return None
-        chains = [w.name for w in topology.workloads if w.role != "vault"]
+        chains = [w.name for w in topology.workloads if w.is_blockchain]
         return (
             f"'rewind' applies only to a blockchain node, not to {component.name!r}",
             f"blockchains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",
