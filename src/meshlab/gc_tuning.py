@@ -1,4 +1,4 @@
-"""How often a process of meshlab's own looks for garbage. As a library, meshlab leaves that to its caller."""
+"""Garbage collector settings for meshlab's own processes. As a library, meshlab does not change them."""
 
 from __future__ import annotations
 
@@ -6,11 +6,12 @@ import atexit
 import gc
 
 _YOUNG_OBJECTS = 100_000
-"""Before Python looks for garbage. Imports make some hundred thousand that stay: with its own 700, and a last look at
-the end, a command that loads kernels takes a fifth longer."""
+"""Allocations between collections. Imports create several hundred thousand long-lived objects. With Python's
+default of 700 and a final collection at exit, a command that loads kernels takes 20 % longer.
+"""
 
 
 def look_seldom() -> None:
-    """Has this process look for garbage seldom, and not once more when it ends."""
+    """Collect garbage less often, and skip the final collection at exit."""
     gc.set_threshold(_YOUNG_OBJECTS)
     atexit.register(gc.freeze)
