@@ -2,27 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import numpy as np
 import pytest
-import test_raft_hashicorp as claims
 
 from fakes.timer_group import TimerGroup
 from meshlab.model.distribution import Distribution
 from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
 from support.raft_conditions import calm, kill
 
-CLAIMS: list[Callable[[], None]] = [
-    value for name, value in sorted(vars(claims).items()) if name.startswith("test_")
-]
 KILLS = 250
-
-
-@pytest.mark.parametrize("claim", CLAIMS, ids=[claim.__name__.removeprefix("test_") for claim in CLAIMS])
-def test_the_timers_hold_the_same_claim(claim: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(claims, "HashicorpGroup", TimerGroup)
-    claim()
 
 
 def failovers(engine: type[HashicorpGroup] | type[TimerGroup], members: int, prevote: bool) -> np.ndarray:

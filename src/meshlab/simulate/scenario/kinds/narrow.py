@@ -1,22 +1,133 @@
-"""The way between two places loses large packets and passes small ones: a black hole of the path's MTU (RFC 2923).
-
-Handshakes of WireGuard are small, so every tunnel stays up. A connection of TCP stands still from its first large
-segment on, and one of TLS is not made anew. A kubelet has one for all that it says, and the status of its node is
-large: so it is silent to its control plane from its next report on.
-"""
+"""Network faults: partitions, degraded paths and MTU black holes."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
 
+from meshlab.model.components import Component, Host, Machine, MachineGroup, Site, Zone
 from meshlab.model.topology import Topology
 from meshlab.model.units import duration
-from meshlab.simulate.scenario.kinds.interface import Effects, Given, Item, Objection
-from meshlab.simulate.scenario.kinds.paths import OfPaths, Place
+from meshlab.simulate.scenario.kinds.interface import Effects, FaultKind, Given, Item, Objection, Path
+
+Place = (Site, Zone, Host, Machine, MachineGroup)
+
+
+class OfPaths(FaultKind):
+    """A fault of the ways between places."""
+
+    def objection(self, component: Component, topology: Topology) -> Objection | None:
+        if isinstance(component, Place):
+            return None
+        return (
+            f"{component.name!r} is a {component.kind}, not a network location",
+            "name sites, zones, hosts, machines or groups",
+        )
+
+
+class Partition(OfPaths):
+    """Groups of places cannot reach each other; one way: only what the first sends to the second is lost."""
+
+    name = "partition"
+    keys = ("direction", "for")
+
+    def read(self, item: Item) -> dict[str, Any] | None:
+        groups = self._groups(item)
+        direction = str(item.values.get("direction", "both"))
+        if direction not in ("both", "forward"):
+            near = "; did you mean 'forward'?" if direction in ("one-way", "forwards") else ""
+            item.problem("direction", f"direction must be both or forward, got {direction!r}{near}")
+        if direction == "forward" and len(groups) != 2:
+            item.problem(self.name, "a one-way partition needs two sides", "name two groups of machines")
+        return {"groups": groups, "direction": "forward" if direction == "forward" else "both"}
+
+    def _groups(self, item: Item) -> tuple[tuple[str, ...], ...]:
+        given = item.values[self.name]
+        if not isinstance(given, list) or len(given) < 2:
+            item.problem(
+                self.name,
+                "a partition needs at least two groups of machines",
+                "write partition: [[us-east-1], [dc-1]]",
+            )
+            return ()
+        return tuple(
+            tuple(str(name) for name in group) if isinstance(group, list) else (str(group),)
+            for group in given
+        )
+
+    def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
+        if not all(fault.groups):
+            yield "a side of the partition is empty", "name a site, zone or machine"
+        sides = [{m for place in group for m in _machines(topology, place)} for group in fault.groups]
+        for i, first in enumerate(sides):
+            for second in sides[i + 1 :]:
+                if first & second:
+                    both = ", ".join(sorted(first & second))
+                    yield f"both sides of the partition contain {both}", "put each machine on one side"
+
+    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+        forward = fault.direction == "forward"
+        sides = [", ".join(group) for group in fault.groups]
+        if forward:
+            text = f"one-way partition from {sides[0]} to {' and '.join(sides[1:])}"
+        else:
+            text = f"partition between {' and '.join(sides)}"
+        window = (fault.at, fault.until, f"{text} since {duration(fault.at)}")
+        effects.paths.append(Path(fault.groups, forward, 0.0, 1.0, window))
+
+    def says(self, fault: Given) -> str:
+        sides = " | ".join(", ".join(group) for group in fault.groups)
+        arrow = " (one-way, from the first to the second)" if fault.direction == "forward" else ""
+        return f"partition between {sides}{arrow}"
+
+
+def _machines(topology: Topology, place: str) -> tuple[str, ...]:
+    if isinstance(topology[place], Place):
+        return tuple(machine.name for machine in topology.machines_in(place))
+    return ()
+
+
+class Degrade(OfPaths):
+    """The way between two places is slow or loses packets, both ways."""
+
+    name = "degrade"
+    keys = ("latency", "loss", "for")
+
+    def read(self, item: Item) -> dict[str, Any] | None:
+        ends = item.values[self.name]
+        if not isinstance(ends, list) or len(ends) != 2:
+            item.problem(self.name, "'degrade' needs two endpoints", "write degrade: [us-east-1, dc-1]")
+            return None
+        latency = item.duration("latency") if "latency" in item.values else 0.0
+        loss = item.share("loss") if "loss" in item.values else 0.0
+        if not latency and not loss and not {"latency", "loss"} & set(item.values):
+            item.problem("", "'degrade' needs latency or loss", "add latency: +50ms or loss: 2%")
+        return {"groups": ((str(ends[0]),), (str(ends[1]),)), "latency": latency, "loss": loss}
+
+    def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
+        if len(set(fault.groups)) == 1:
+            text = f"both endpoints of the network path are {fault.groups[0][0]!r}"
+            yield text, "name two different sites, zones or machines"
+
+    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+        why = f"slow path since {duration(fault.at)}: +{duration(fault.latency)}, {fault.loss:.3g} loss"
+        effects.paths.append(
+            Path(fault.groups, False, fault.latency, fault.loss, (fault.at, fault.until, why))
+        )
+
+    def says(self, fault: Given) -> str:
+        sides = " | ".join(", ".join(group) for group in fault.groups)
+        return f"slow path {sides} (+{duration(fault.latency)}, {fault.loss:.3g} loss)"
 
 
 class Narrow(OfPaths):
+    """The way between two places loses large packets and passes small ones: a black hole of the path's MTU (RFC 2923).
+
+    Handshakes of WireGuard are small, so every tunnel stays up. A connection of TCP stands still from its first large
+    segment on, and one of TLS is not made anew. A kubelet has one for all that it says, and the status of its node is
+    large: so it is silent to its control plane from its next report on.
+    """
+
     name = "narrow"
 
     def read(self, item: Item) -> dict[str, Any] | None:

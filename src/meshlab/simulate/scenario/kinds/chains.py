@@ -1,8 +1,4 @@
-"""A chain node is killed before it has written its state: it starts anew from an older block, and replays from there.
-
-How far back it goes hangs on the client and on how it stores its state, from minutes to days (ethereum/go-ethereum,
-issue 26493); its log says it. So the scenario must.
-"""
+"""Faults of blockchain networks and nodes."""
 
 from __future__ import annotations
 
@@ -14,7 +10,35 @@ from meshlab.model.units import duration
 from meshlab.simulate.scenario.kinds.interface import Effects, FaultKind, Given, Item, Objection
 
 
+class Halt(FaultKind):
+    """The whole network of a chain stops making blocks; our nodes of it are well."""
+
+    name = "halt"
+
+    def objection(self, component: Component, topology: Topology) -> Objection | None:
+        if isinstance(component, Workload) and component.role not in ("", "vault"):
+            return None
+        chains = [w.name for w in topology.workloads if w.is_blockchain]
+        return (
+            f"only a blockchain can halt; {component.name!r} is a {component.kind}",
+            f"blockchains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",
+        )
+
+    def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
+        why = f"the {fault.targets[0]} blockchain halted at {duration(fault.at)}"
+        effects.halted.setdefault(fault.targets[0], []).append((fault.at, fault.until, why))
+
+    def says(self, fault: Given) -> str:
+        return f"the {fault.targets[0]} blockchain halts"
+
+
 class Rewind(FaultKind):
+    """A chain node is killed before it has written its state: it starts anew from an older block, and replays from there.
+
+    How far back it goes hangs on the client and on how it stores its state, from minutes to days (ethereum/go-ethereum,
+    issue 26493); its log says it. So the scenario must.
+    """
+
     name = "rewind"
     keys = ("by",)
     stops = True
