@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import pytest
@@ -13,7 +14,8 @@ from examples import design, examples
 from meshlab.importers import import_design
 from meshlab.model import Discovery, Distribution, Firewall, FirewallRule, Link, Machine, Topology
 from meshlab.model.spec import reference
-from meshlab.review import RULES, Finding, review, rule_id
+from meshlab.review import RULES, Finding, review, rule_id, table
+from meshlab.review.quorum import check_even_voters
 
 FIXED = (
     "overlay-slash-24",
@@ -214,3 +216,24 @@ def test_an_nlb_of_which_nothing_is_said_may_keep_the_clients_address() -> None:
     (doubt,) = found("aws-nlb")
     assert "may get" in doubt.message
     assert not found("haproxy")
+
+
+def test_decorated_rule_offers_the_module_interface() -> None:
+    topology = design(EXAMPLES["even-voters"]["warning"])
+
+    (finding,) = check_even_voters.check(topology)
+
+    assert list(check_even_voters.look(topology)) == list(check_even_voters(topology)) == [finding]
+    assert check_even_voters.sources == check_even_voters.SOURCES
+    assert check_even_voters.__name__ == "check_even_voters"
+
+
+def test_rule_written_as_a_module_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    finding = Finding("one-switch", "warning", ("master-1",), "message", "reason", "evidence", "fix")
+    module: Any = ModuleType("custom_rules.one_switch")
+    module.SOURCES = ("https://example.org/switches",)
+    module.look = lambda topology: iter([finding])
+    monkeypatch.setattr(table, "RULES", (*RULES, module))
+
+    assert rule_id(module) == "one-switch"
+    assert finding in review(CLUSTER)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Literal, Protocol, Self
 
@@ -17,9 +17,10 @@ ORDER: tuple[Severity, ...] = ("error", "warning", "info")
 
 
 class Rule(Protocol):
-    """A rule is a file: its name is the rule's fixed id, its first words are the reason.
+    """What `review` requires of a rule. Create one with `review_rule`.
 
-    `SOURCES` are the public documents or issues that it rests on; `look` gives what it finds in a design.
+    A module also qualifies if it defines `look`, which yields the findings, and `SOURCES`, the URLs of the public
+    documents behind the rule. Its name is then the rule's id.
     """
 
     __name__: str
@@ -59,6 +60,43 @@ class Finding:
     def as_json(self) -> dict[str, Any]:
         """Return the finding as ``meshlab review --json`` prints it."""
         return asdict(self) | {"components": list(self.components)}
+
+
+RuleFunction = Callable[[Topology], Iterator[Finding]]
+
+
+class ReviewRule:
+    """A rule function with its permanent id and the URLs of the public documents behind it."""
+
+    def __init__(self, rule_id: str, sources: Iterable[str], function: RuleFunction) -> None:
+        self.id = rule_id
+        self.sources = tuple(sources)
+        self._function = function
+        self.__name__ = function.__name__
+        self.__doc__ = function.__doc__
+
+    def __repr__(self) -> str:
+        return f"<ReviewRule {self.id}>"
+
+    def check(self, topology: Topology, /) -> Iterator[Finding]:
+        """Yield the rule's findings for a design."""
+        return self._function(topology)
+
+    __call__ = check
+
+    def look(self, topology: Topology) -> Iterator[Finding]:
+        """Alias of `check` for the `Rule` protocol."""
+        return self.check(topology)
+
+    @property
+    def SOURCES(self) -> tuple[str, ...]:
+        """Alias of `sources` for the `Rule` protocol."""
+        return self.sources
+
+
+def review_rule(rule_id: str, *, sources: Iterable[str]) -> Callable[[RuleFunction], ReviewRule]:
+    """Return a decorator that turns a function into a rule. The rule runs once it is listed in `RULES`."""
+    return lambda function: ReviewRule(rule_id, sources, function)
 
 
 def whereabouts(topology: Topology, machine: Machine) -> tuple[Ground, ...]:

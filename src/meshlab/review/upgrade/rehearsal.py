@@ -12,8 +12,8 @@ from meshlab.review.upgrade.interface import Change, Concern, Foreseen, Step
 from meshlab.review.upgrade.software import SOFTWARE
 from meshlab.review.upgrade.table import CHANGES
 from meshlab.review.upgrade.way import asked, moved, way
-from meshlab.review.versions import kubernetes_talos_mismatch
 from meshlab.review.versions.compatibility import span, written
+from meshlab.review.versions.rules import check_kubernetes_talos_mismatch
 
 CLASH = "kubernetes-talos-mismatch"
 
@@ -100,8 +100,8 @@ def _finding(change: Change, concern: Concern, step: int) -> Foreseen:
 
 def _clashes(design: Topology, step: int) -> Iterator[Foreseen]:
     """What does not go together after a step, by the review's own rule."""
-    for finding in kubernetes_talos_mismatch.look(design):
-        yield Foreseen(**asdict(finding), source=kubernetes_talos_mismatch.SOURCES[0], step=step)
+    for finding in check_kubernetes_talos_mismatch(design):
+        yield Foreseen(**asdict(finding), source=check_kubernetes_talos_mismatch.sources[0], step=step)
 
 
 def _beyond_meshlab(design: Topology, step: Step, number: int) -> Iterator[Foreseen]:

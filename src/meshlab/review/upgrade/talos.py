@@ -6,7 +6,7 @@ import re
 
 from meshlab.model.topology import Topology
 from meshlab.model.units import size
-from meshlab.review.firewall.ingress import opens, port_range, walls_around
+from meshlab.review.ingress import opens, port_range, walls_around
 from meshlab.review.interface import names
 from meshlab.review.upgrade.configured import configured
 from meshlab.review.upgrade.interface import Change, Concern

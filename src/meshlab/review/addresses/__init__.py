@@ -1,1 +1,0 @@
-"""Rules about address ranges and the names that clients use."""

@@ -1,0 +1,203 @@
+"""Review rules for the Kubernetes API endpoint: load balancers, DNS names and virtual IPs."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator
+from urllib.parse import urlsplit
+
+from meshlab.model.components import LoadBalancer, Machine
+from meshlab.model.topology import Topology
+from meshlab.review.endpoint.host import Address, address, balancer_at, host, machine_at
+from meshlab.review.interface import Finding, Severity, names, review_rule, stated, whereabouts
+
+
+@review_rule(
+    "endpoint-is-one-machine",
+    sources=[
+        "https://docs.siderolabs.com/talos/v1.13/getting-started/prodnotes",
+        "https://github.com/rancher-archives/rke/issues/381",
+    ],
+)
+def check_single_machine_endpoint(topology: Topology) -> Iterator[Finding]:
+    """An endpoint that is one master's own goes with that master, however many there are."""
+    masters = topology.control_plane
+    at = host(topology)
+    balancer = balancer_at(topology, at)
+    machine = machine_at(topology, at)
+    if balancer is not None:
+        behind = [m for m in masters if m.name in balancer.targets]
+        machine = behind[0] if len(behind) == 1 and len(balancer.targets) == 1 else None
+    if machine is None or len(masters) < 2:
+        return
+    yield Finding(
+        "endpoint-is-one-machine",
+        "warning" if machine.role == "control-plane" else "error",
+        (machine.name, *([balancer.name] if balancer else [])),
+        f"the API endpoint {topology.networks.endpoint} points only to {machine.name}"
+        + ("" if machine.role == "control-plane" else ", a worker, which has no API server"),
+        "Every kubeconfig and every joining or booting node uses this address. If that machine is down, clients "
+        "cannot find the other API servers. Replacing or renaming it means reconfiguring all nodes.",
+        f"networks: endpoint {topology.networks.endpoint}; "
+        + (f"load-balancers {balancer.name}: targets" if balancer else f"machines {machine.name}"),
+        "Use a load balancer, a shared virtual IP, or a DNS name for all control-plane nodes.",
+    )
+
+
+@review_rule(
+    "endpoint-of-nobody", sources=["https://docs.siderolabs.com/talos/v1.13/getting-started/prodnotes"]
+)
+def check_endpoint_owner(topology: Topology) -> Iterator[Finding]:
+    """An endpoint at which no API server can answer leaves every machine and person outside."""
+    endpoint = topology.networks.endpoint
+    at = host(topology)
+    if not endpoint or machine_at(topology, at) or balancer_at(topology, at):
+        wrong = None
+    elif at == "localhost":
+        wrong = _at(topology, ipaddress.ip_address("127.0.0.1"))
+    else:
+        found = address(at)
+        wrong = _at(topology, found) if found else None
+    if endpoint and urlsplit(endpoint).scheme != "https":
+        wrong = ("error", "is not an https URL, which the API server requires")
+    if wrong is None:
+        return
+    severity, what = wrong
+    yield Finding(
+        "endpoint-of-nobody",
+        severity,
+        tuple(machine.name for machine in topology.control_plane),
+        f"the endpoint {endpoint} {what}",
+        "Talos writes the endpoint into every kubeconfig and machine configuration. If the endpoint "
+        "is unreachable, workers "
+        "cannot join and kubectl fails.",
+        f"networks: endpoint {endpoint}; no machine and no load balancer has that address",
+        "Use the name or address of the control plane's load balancer, and add it to `load-balancers`.",
+    )
+
+
+def _at(topology: Topology, found: Address) -> tuple[Severity, str] | None:
+    """What is wrong with an address that no part of the design has."""
+    networks = topology.networks
+    if found.is_loopback or found.is_link_local or found.is_multicast or found.is_unspecified:
+        return "error", "is not a routable host address"
+    for what, text in (("pods", networks.pods), ("services", networks.services)):
+        if found in ipaddress.ip_network(text):
+            return "error", f"is in the {what} network, which is unreachable from outside the cluster"
+    sites = [site.network if stated(site, "network") else "" for site in topology.sites]
+    if found.is_global or any(found in ipaddress.ip_network(text) for text in sites if text):
+        return "info", "matches no component; is a load balancer missing from the spec?"
+    if all(sites):
+        return "warning", "is a private address that matches no site or component"
+    return None
+
+
+@review_rule(
+    "load-balancer-hairpin",
+    sources=[
+        "https://docs.aws.amazon.com/elasticloadbalancing/latest/network/load-balancer-troubleshooting.html",
+        "https://github.com/kubernetes/cloud-provider-aws/issues/1160",
+        "https://github.com/NVIDIA/holodeck/issues/760",
+    ],
+)
+def check_load_balancer_hairpin(topology: Topology) -> Iterator[Finding]:
+    """A machine that reaches itself through a load balancer that keeps its address gets no answer."""
+    for balancer in topology.of(LoadBalancer):
+        # An NLB keeps the address unless it is told not to, or has its targets by address.
+        unsaid = balancer.keeps_client_address is None and balancer.technology == "aws-nlb"
+        keeps = balancer.keeps_client_address or unsaid
+        if not keeps or not balancer.targets or balancer.technology in ("vip", "dns"):
+            continue
+        said = "is not set (AWS enables it for instance targets)" if unsaid else "true"
+        yield Finding(
+            "load-balancer-hairpin",
+            "warning",
+            (balancer.name, *balancer.targets),
+            f"{names(balancer.targets)} {'may get' if unsaid else 'get'} no response when {balancer.name} routes "
+            "their requests back to themselves (hairpinning)",
+            "With client IP preservation, a node drops the packet because it comes from its own address. With three "
+            "control-plane nodes, about one request in three fails, affecting joins, first boots and webhooks. "
+            "KubeSpan workers also fail to join, because replies take a different route.",
+            f"load-balancers {balancer.name}: keeps-client-address {said}, targets {names(balancer.targets)}",
+            "Disable client IP preservation (AWS: preserve_client_ip.enabled=false on an IP target group) and set "
+            "`keeps-client-address: false`. Use KubePrism on nodes to bypass the load balancer.",
+        )
+
+
+@review_rule(
+    "vip-across-networks", sources=["https://docs.siderolabs.com/talos/v1.13/networking/advanced/vip"]
+)
+def check_vip_across_networks(topology: Topology) -> Iterator[Finding]:
+    """A virtual address moves by ARP, which ends at the first router."""
+    subnets = {site.name: site.network for site in topology.sites if stated(site, "network")}
+    subnets |= {zone.name: zone.subnet for zone in topology.zones if stated(zone, "subnet")}
+    for balancer in topology.of(LoadBalancer):
+        targets = [topology.machine(name) for name in balancer.targets if name in topology]
+        if balancer.technology != "vip":
+            continue
+        known = all(stated(*ground) for machine in targets for ground in whereabouts(topology, machine))
+        places = sorted({machine.place for machine in targets}) if known else []
+        subnet = subnets.get(places[0], "") if len(places) == 1 else ""
+        outside = bool(
+            subnet
+            and balancer.address
+            and ipaddress.ip_address(balancer.address) not in ipaddress.ip_network(subnet)
+        )
+        far = [] if subnet else [m.name for m in targets if _is_far(balancer.address, m)]
+        if len(places) < 2 and not outside and not far:
+            continue
+        yield Finding(
+            "vip-across-networks",
+            "error",
+            (balancer.name, *balancer.targets),
+            f"virtual IP {balancer.address or balancer.name} spans {names(places)}, which share no layer-2 network"
+            if len(places) > 1
+            else f"virtual IP {balancer.address} cannot fail over to {names(far)}: different subnet"
+            if far
+            else f"virtual IP {balancer.address} is outside {subnet}, the network of {names(places)}",
+            "A virtual IP is announced by ARP, which does not cross zones, subnets or sites. The IP works in at most "
+            "one of them and is lost on failover.",
+            f"load-balancers {balancer.name}: technology vip, address {balancer.address or 'not given'}, targets "
+            f"{names(balancer.targets)}",
+            "Keep the control plane and its virtual IP on one layer-2 network, or use a load balancer or a DNS name "
+            "for all control-plane nodes. For a BGP address, set `technology: other`.",
+        )
+
+
+def _is_far(address: str, machine: Machine) -> bool:
+    """Whether a machine cannot be on the wire of an address: nobody has one of more than 65,536 addresses."""
+    if not address or not machine.address or not stated(machine, "address"):
+        return False
+    one = ipaddress.ip_address(address)
+    other = ipaddress.ip_address(machine.address)
+    return one.version == other.version == 4 and int(one) >> 16 != int(other) >> 16
+
+
+@review_rule(
+    "vip-is-taken",
+    sources=[
+        "https://docs.siderolabs.com/talos/v1.13/networking/advanced/vip",
+        "https://github.com/siderolabs/talos/issues/12410",
+    ],
+)
+def check_vip_conflict(topology: Topology) -> Iterator[Finding]:
+    """A virtual address that a machine has for its own is answered for by two, and moves to nobody."""
+    owners = {
+        address: machine
+        for machine in topology.machines
+        if stated(machine, "address")
+        for address in (machine.address, *machine.other_addresses)
+        if address
+    }
+    for balancer in topology.of(LoadBalancer):
+        if balancer.technology == "vip" and (owner := owners.get(balancer.address)):
+            yield Finding(
+                "vip-is-taken",
+                "error",
+                (balancer.name, owner.name),
+                f"the virtual IP {balancer.address} is also the address of {owner.name}",
+                "Two machines can answer for this address, so packets may reach either. etcd may also advertise it as "
+                "a peer address and lose it on failover.",
+                f"load-balancers {balancer.name}: address; machines {owner.name}: address",
+                "Choose an unused address in the same subnet, outside the DHCP range.",
+            )

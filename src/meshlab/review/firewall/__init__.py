@@ -1,1 +1,0 @@
-"""Rules about what is let in: the API never from everywhere, WireGuard always."""

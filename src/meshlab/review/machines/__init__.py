@@ -1,1 +1,0 @@
-"""Rules about machines: what runs on them fits, and they are up."""

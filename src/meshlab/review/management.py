@@ -1,0 +1,132 @@
+"""Review rules for the cluster's dependence on Omni and the discovery service."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from meshlab.model.topology import Topology
+from meshlab.review.interface import Finding, review_rule, stated
+
+
+@review_rule(
+    "discovery-down-reboot",
+    sources=[
+        "https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/discovery"
+    ],
+)
+def check_discovery_down_reboot(topology: Topology) -> Iterator[Finding]:
+    """A machine that boots while discovery is away learns of no peers, and joins no mesh."""
+    discovery = topology.discovery
+    overlay = topology.overlay
+    if overlay is not None and discovery is None:
+        yield Finding(
+            "discovery-down-reboot",
+            "error",
+            (overlay.name,),
+            "KubeSpan needs a discovery service, but the spec has none",
+            "KubeSpan gets peer keys and addresses from discovery; Talos rejects KubeSpan without it.",
+            f"overlay {overlay.name}: discovery is not set",
+            "Add a `discovery` section and set `overlay.discovery` to its name.",
+        )
+    elif overlay is not None and discovery is not None:
+        yield Finding(
+            "discovery-down-reboot",
+            "info",
+            (discovery.name,),
+            f"a node that reboots while {discovery.name} is down finds no KubeSpan peers until discovery recovers",
+            "A node loses its list of KubeSpan peers when it reboots. Running nodes keep their tunnels.",
+            f"discovery {discovery.name}: endpoint {discovery.endpoint}",
+            "Do not reboot control-plane nodes during a discovery outage; `meshlab simulate` shows the impact.",
+        )
+
+
+@review_rule(
+    "discovery-embedded",
+    sources=[
+        "https://docs.siderolabs.com/talos/v1.13/configure-your-talos-cluster/system-configuration/discovery"
+    ],
+)
+def check_discovery_embedded(topology: Topology) -> Iterator[Finding]:
+    """With the discovery service inside Omni, one outage takes management and the meeting of peers."""
+    discovery = topology.discovery
+    if discovery is not None and discovery.within:
+        yield Finding(
+            "discovery-embedded",
+            "warning",
+            (discovery.name, discovery.within),
+            f"the discovery service is embedded in {discovery.within}, so they fail together",
+            "Existing tunnels keep working, but a node that reboots or changes address finds no peers, and cannot be "
+            "inspected without Omni. The embedded service also does not report public addresses for peers behind NAT.",
+            f"discovery {discovery.name}: within {discovery.within}",
+            "Use the public discovery service, or host one separately from Omni.",
+        )
+
+
+@review_rule(
+    "omni-is-the-only-door",
+    sources=["https://docs.siderolabs.com/omni/security-and-authentication/break-glass-emergency-access"],
+)
+def check_omni_only_access(topology: Topology) -> Iterator[Finding]:
+    """kubectl and talosctl go through Omni; without it there must be another way in, prepared before."""
+    omni = topology.orchestrator
+    if omni is None:
+        return
+    yield Finding(
+        "omni-is-the-only-door",
+        "info",
+        (omni.name,),
+        "an Omni outage blocks kubectl, talosctl, scaling, upgrades and joins; workloads keep running",
+        "Omni proxies all access. Break-glass credentials must be downloaded while Omni is up. They grant only the "
+        "Talos operator role, and Omni marks the cluster as tainted, so the CAs must be rotated afterwards.",
+        f"orchestrator {omni.name}: hosted {omni.hosted}",
+        "Store break-glass credentials securely (omnictl talosconfig --break-glass, kubeconfig --break-glass) and "
+        "practise using them.",
+    )
+
+
+@review_rule(
+    "omni-kms-reboot",
+    sources=[
+        "https://docs.siderolabs.com/omni/security-and-authentication/omni-kms-disk-encryption",
+        "https://github.com/siderolabs/talos/issues/13383",
+    ],
+)
+def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
+    """Disks encrypted with keys that Omni holds cannot be opened while Omni is away."""
+    omni = topology.orchestrator
+    if omni is None:
+        return
+    why = (
+        "With Omni as the disk encryption KMS, a node fetches its key at every boot. If Omni is unreachable, the node "
+        "cannot unlock its disk partitions, so a power failure during an Omni outage keeps the cluster down."
+    )
+    if not stated(omni, "disk-encryption"):
+        yield Finding(
+            "omni-kms-reboot",
+            "warning",
+            (omni.name,),
+            "the design does not specify whether Omni holds disk encryption keys",
+            why,
+            f"orchestrator {omni.name}: disk-encryption is assumed",
+            "Set `orchestrator.disk-encryption`. For encrypted disks, add a TPM or static key in a second key slot.",
+        )
+    elif omni.disk_encryption:
+        yield Finding(
+            "omni-kms-reboot",
+            "error" if omni.hosted == "saas" else "warning",
+            (omni.name, *(m.name for m in topology.machines)),
+            "nodes cannot boot while Omni is unreachable, because it holds their disk encryption keys",
+            why,
+            f"orchestrator {omni.name}: disk-encryption true, hosted {omni.hosted}",
+            "Add a second key slot that works offline (TPM), or disable Omni's disk encryption.",
+        )
+    else:
+        yield Finding(
+            "omni-kms-reboot",
+            "info",
+            (omni.name,),
+            "checked: Omni holds no disk encryption keys, so nodes can reboot without it",
+            why,
+            f"orchestrator {omni.name}: disk-encryption false",
+            "No action needed unless you enable disk encryption in the Omni cluster template.",
+        )

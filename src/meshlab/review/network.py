@@ -1,0 +1,329 @@
+"""Review rules for links between sites, KubeSpan and the pod network."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import combinations
+
+from meshlab.model.components import Machine
+from meshlab.model.reachability import meet, reached
+from meshlab.model.topology import Topology
+from meshlab.review.interface import Finding, names, review_rule, stated, whereabouts
+
+LOSS = 0.2
+VXLAN = 50
+"""Bytes that VXLAN adds to a packet (outer Ethernet, IPv4, UDP, VXLAN)."""
+_POD_MTU = {"flannel": 1450, "cilium": 1450, "calico": 1450}
+WIREGUARD = 80
+"""Bytes that WireGuard adds over IPv6, the worse case: what KubeSpan's documentation subtracts."""
+
+
+@review_rule(
+    "cilium-past-kubespan",
+    sources=[
+        "https://github.com/siderolabs/talos/issues/9043",
+        "https://github.com/siderolabs/talos/issues/11235",
+    ],
+)
+def check_cilium_bypasses_kubespan(topology: Topology) -> Iterator[Finding]:
+    """Cilium sends packets past the kernel's routes, and with them past KubeSpan."""
+    if topology.overlay is None or topology.versions.cni != "cilium":
+        return
+    yield Finding(
+        "cilium-past-kubespan",
+        "info",
+        (topology.overlay.name,),
+        "Cilium with KubeSpan needs `bpf.hostLegacyRouting: true`, which cannot be checked from the spec",
+        "With eBPF host routing (enabled by eBPF masquerading), pod traffic bypasses the KubeSpan tunnel. Pods behind "
+        "NAT are then unreachable, or reached unencrypted.",
+        "versions: cni cilium; overlay",
+        "Check Cilium's Helm values. With native routing, also set overlay.advertise-kubernetes-networks.",
+    )
+
+
+@review_rule(
+    "clear-text-bypass",
+    sources=["https://docs.siderolabs.com/talos/v1.13/reference/configuration/network/kubespanconfig"],
+)
+def check_clear_text_bypass(topology: Topology) -> Iterator[Finding]:
+    """With the bypass, traffic to a peer that is down leaves the tunnel and travels in clear text."""
+    overlay = topology.overlay
+    if overlay is not None and overlay.allow_down_peer_bypass:
+        yield Finding(
+            "clear-text-bypass",
+            "warning",
+            (overlay.name,),
+            "traffic to a peer is sent unencrypted while its KubeSpan tunnel is down",
+            "allowDownPeerBypass routes traffic for down or unknown peers outside the tunnel.",
+            f"overlay {overlay.name}: allow-down-peer-bypass true",
+            "Disable allow-down-peer-bypass, or document the risk and block unencrypted ports in the firewall.",
+        )
+
+
+@review_rule(
+    "doubly-wrapped-pods",
+    sources=["https://docs.siderolabs.com/talos/v1.13/reference/configuration/network/kubespanconfig"],
+)
+def check_double_encapsulation(topology: Topology) -> Iterator[Finding]:
+    """Advertising pod networks is for CNIs that route natively; with an encapsulating one it overlaps."""
+    overlay = topology.overlay
+    if overlay is not None and overlay.advertise_kubernetes_networks and topology.versions.cni == "flannel":
+        yield Finding(
+            "doubly-wrapped-pods",
+            "warning",
+            (overlay.name,),
+            "KubeSpan advertises pod networks although flannel already encapsulates pod traffic",
+            "advertiseKubernetesNetworks is for native routing; with flannel's VXLAN it creates competing routes.",
+            f"overlay {overlay.name}: advertise-kubernetes-networks true; versions cni flannel",
+            "Disable advertise-kubernetes-networks, or use a CNI with native routing.",
+        )
+
+
+@review_rule("link-loses-much", sources=["https://etcd.io/docs/v3.6/tuning/"])
+def check_link_packet_loss(topology: Topology) -> Iterator[Finding]:
+    """A link that loses a fifth of its packets carries no TCP worth the name."""
+    for link in topology.links:
+        if link.loss > LOSS and stated(link, "loss"):
+            yield Finding(
+                "link-loses-much",
+                "warning",
+                (link.name,),
+                f"{link.name} has a permanent packet loss of {link.loss:.0%}",
+                "A link's `loss` is its packet loss in normal operation. At 20 % loss, TCP stalls "
+                "and etcd cannot keep a leader.",
+                f"links {link.name}: loss {link.loss:g}",
+                "Set `loss` to its normal value; model temporary loss with a `degrade` fault in a scenario.",
+            )
+
+
+@review_rule("mtu-pod-overlay", sources=["https://github.com/siderolabs/talos/issues/13457"])
+def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
+    """A pod's packet in VXLAN must fit the tunnel, or every large packet is fragmented or lost."""
+    overlay = topology.overlay
+    if overlay is None or topology.versions.cni not in _POD_MTU:
+        return
+    chosen = topology.networks.pod_mtu
+    pod_mtu = chosen or _POD_MTU[topology.versions.cni]
+    most = overlay.mtu - VXLAN
+    if not chosen and topology.versions.cni == "flannel" and _minor(topology.versions.talos) >= (1, 14):
+        pod_mtu = min(pod_mtu, 1370)  # Talos PR 13547
+    how = f"{topology.versions.cni} defaults to {pod_mtu}" if not chosen else f"pod-mtu is {chosen}"
+    if not all(stated(part, "cni") for part in topology):
+        how += " (assuming the default Talos CNI)"
+    unfixed = f"Talos issue 13457, not fixed in {topology.versions.talos}"
+    evidence = f"overlay {overlay.name}: mtu {overlay.mtu}; {how}; VXLAN adds {VXLAN}"
+    why = (
+        "Pod traffic between sites is encapsulated in both VXLAN and WireGuard. Oversized packets are fragmented or "
+        "dropped, so small requests work and large responses hang. KubeSpan does not clamp TCP MSS for pods."
+    )
+    if pod_mtu > most:
+        yield Finding(
+            "mtu-pod-overlay",
+            "warning",
+            (overlay.name,),
+            f"the pod MTU is {pod_mtu}, but only {most} bytes fit the KubeSpan tunnel after VXLAN overhead",
+            why,
+            evidence + ("" if chosen or topology.versions.cni != "flannel" else f"; {unfixed}"),
+            f"Set networks.pod-mtu and the CNI's MTU to {most} (flannel: net-conf Backend MTU).",
+        ).on((overlay, "overlay"))
+    else:
+        yield Finding(
+            "mtu-pod-overlay",
+            "info",
+            (overlay.name,),
+            f"checked: the pod MTU of {pod_mtu} fits the KubeSpan tunnel (maximum {most})",
+            why,
+            evidence,
+            "No action needed unless you raise the CNI's MTU or lower the KubeSpan tunnel's MTU.",
+        )
+
+
+def _minor(version: str) -> tuple[int, int]:
+    match = re.match(r"v?(\d+)\.(\d+)", version)
+    return (int(match[1]), int(match[2])) if match else (0, 0)
+
+
+@review_rule(
+    "nat-peers-cannot-meet",
+    sources=[
+        "https://github.com/siderolabs/talos/issues/12897",
+        "https://github.com/siderolabs/talos/issues/9038",
+    ],
+)
+def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
+    """Two peers that are both behind a NAT never find each other: KubeSpan punches no holes."""
+    if topology.overlay is None:
+        return
+    hidden = [m for m in topology.machines if m.nat]
+    known = [m for m in hidden if all(stated(*g) for g in ((m, "nat"), *whereabouts(topology, m)))]
+    apart = [(a, b) for a, b in combinations(known, 2) if a.site != b.site]
+    why = (
+        "KubeSpan has no hole punching or relay: one peer of each pair must accept inbound UDP 51820 (Talos issues "
+        "12897, 9038). Otherwise they cannot connect, although discovery lists both."
+    )
+    if apart:
+        sites = sorted({m.site for pair in apart for m in pair})
+        yield Finding(
+            "nat-peers-cannot-meet",
+            "error",
+            tuple(sorted({m.name for pair in apart for m in pair})),
+            f"{len(apart)} node pairs in {names(sites)} cannot connect because both ends are behind NAT",
+            why,
+            "nat: true on both, in different sites: "
+            + "; ".join(f"{a.name} - {b.name}" for a, b in apart[:4]),
+            "Forward UDP 51820 to the machines of one site and announce the public address "
+            "(KubeSpanEndpointsConfig extraAnnouncedEndpoints), or give them public addresses.",
+        )
+        return
+    closed = [
+        (a, b)
+        for a in known
+        for b in topology.machines
+        if b.site != a.site and not b.nat and not b.public_address and _is_cloud(topology, b)
+    ]
+    if closed:
+        yield Finding(
+            "nat-peers-cannot-meet",
+            "warning",
+            tuple(sorted({m.name for pair in closed for m in pair})),
+            f"nodes behind NAT in {names(sorted({a.site for a, _ in closed}))} cannot reach "
+            f"{names(sorted({b.name for _, b in closed}))}: no public address",
+            why,
+            "nat: true on one side, no public-address on the other",
+            "Set public-address: true and open UDP 51820, or connect the sites with a private link.",
+        )
+    elif any(not stated(m, "nat") for m in topology.machines):
+        unknown = tuple(m.name for m in topology.machines if not stated(m, "nat"))
+        yield Finding(
+            "nat-peers-cannot-meet",
+            "warning",
+            unknown,
+            f"the design does not specify whether other sites can reach {names(unknown)} on UDP 51820",
+            why,
+            "`nat` is assumed: the imported files do not specify it",
+            "Check whether the site is behind NAT and set `nat`. If it is, nodes in other sites need public addresses.",
+        )
+    elif hidden:
+        sites = sorted({m.site for m in hidden})
+        yield Finding(
+            "nat-peers-cannot-meet",
+            "info",
+            tuple(m.name for m in hidden),
+            f"checked: only {names(sites)} is behind NAT; its nodes reach each other locally and other sites by "
+            "public address",
+            why,
+            f"nat: true on {names([m.name for m in hidden])}; public-address: true on the others",
+            "No action needed unless you add a second site behind NAT or remove the public addresses.",
+        )
+
+
+def _is_cloud(topology: Topology, machine: Machine) -> bool:
+    return any(site.name == machine.site and site.place == "aws-region" for site in topology.sites)
+
+
+@review_rule(
+    "overlay-slash-24",
+    sources=["https://github.com/siderolabs/talos/blob/v1.13.9/pkg/machinery/resources/network/ula.go"],
+)
+def check_overlay_subnet(topology: Topology) -> Iterator[Finding]:
+    """KubeSpan has no /24 and no IPv4 at all: an address plan that counts on one is void."""
+    overlay = topology.overlay
+    if overlay is None or not overlay.claimed_prefix or overlay.claimed_prefix == 64:
+        return
+    yield Finding(
+        "overlay-slash-24",
+        "warning",
+        (overlay.name,),
+        f"the design expects a /{overlay.claimed_prefix} overlay subnet, which KubeSpan does not provide",
+        "KubeSpan has only an IPv6 ULA /64, derived from the cluster ID, with a /128 per node. It routes the nodes' "
+        "real addresses through WireGuard, so these must be unique across sites (a duplicate is dropped with 'peer "
+        "address overlap'). Rules or routes for an overlay /24 match nothing.",
+        f"overlay {overlay.name}: claimed-prefix {overlay.claimed_prefix}; Talos v1.13, network/ula.go",
+        "Give each site a unique private range and write firewall rules for those. The only /24 involved is each "
+        "node's pod CIDR.",
+    )
+
+
+@review_rule(
+    "pods-reach-all-pods",
+    sources=[
+        "https://kubernetes.io/docs/concepts/services-networking/network-policies/#prerequisites",
+        "https://pkg.go.dev/github.com/flannel-io/flannel@v0.28.11",
+    ],
+)
+def check_pod_isolation(topology: Topology) -> Iterator[Finding]:
+    """A network policy is kept by the CNI or by nobody; the API takes it either way."""
+    guarded = tuple(w.name for w in topology.workloads if w.role)
+    if guarded and not topology.versions.keeps_policies:
+        yield Finding(
+            "pods-reach-all-pods",
+            "info",
+            guarded,
+            f"pods are not isolated: {topology.versions.without_policies}",
+            "A compromised pod can reach unauthenticated blockchain APIs and Vault's Raft port. NetworkPolicy objects "
+            "are accepted but have no effect.",
+            f"versions: cni {topology.versions.cni}",
+            "Set versions.flannel-policies (Talos 1.13+), or use Cilium or Calico. Bring-up then creates network "
+            "policies for Vault and the blockchain nodes.",
+        )
+
+
+@review_rule(
+    "sites-cannot-meet",
+    sources=[
+        "https://github.com/siderolabs/talos/issues/9038",
+        "https://github.com/siderolabs/talos/issues/9395",
+        "https://kubernetes.io/docs/concepts/architecture/control-plane-node-communication/",
+    ],
+)
+def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
+    """Without an overlay, machines with private addresses in two sites have no way to each other."""
+    if topology.overlay is not None:
+        return
+    for a, b in combinations(topology.sites, 2):
+        here = [machine for machine in topology.machines if machine.site == a.name]
+        there = [machine for machine in topology.machines if machine.site == b.name]
+        if all(meet(topology, one, other) for one in here for other in there):
+            continue
+        hidden = [machine for machine in (*here, *there) if not reached(machine)]
+        walled = [machine.name for machine in hidden if machine.nat and stated(machine, "nat")]
+        yield Finding(
+            "sites-cannot-meet",
+            "error" if walled else "warning",
+            (a.name, b.name, *(machine.name for machine in hidden)),
+            f"{a.name} and {b.name} cannot form one cluster: without an overlay, the other site cannot reach "
+            f"{names([machine.name for machine in hidden])}",
+            "API server, kubelet and pod traffic needs every node to reach every other node. Private addresses are "
+            "not routed between sites" + (", and NAT blocks inbound connections." if walled else "."),
+            "overlay: not set; "
+            + (f"nat true on {names(walled)}" if walled else "private addresses, and no link is `routed`"),
+            "Enable KubeSpan (`overlay`), or set `routed: true` on the link if it is a VPN, peering or leased line.",
+        )
+
+
+@review_rule(
+    "underlay-mtu-too-small", sources=["https://docs.siderolabs.com/talos/v1.13/networking/kubespan"]
+)
+def check_underlay_mtu_too_small(topology: Topology) -> Iterator[Finding]:
+    """The tunnel's packets must fit the links they travel on."""
+    overlay = topology.overlay
+    if overlay is None:
+        return
+    for link in topology.links:
+        if link.mtu < overlay.mtu + WIREGUARD:
+            yield Finding(
+                "underlay-mtu-too-small",
+                "warning",
+                (link.name, overlay.name),
+                f"tunnel packets of up to {overlay.mtu + WIREGUARD} bytes exceed the MTU of {link.name} ({link.mtu})",
+                "WireGuard adds up to 80 bytes. Oversized packets are fragmented or lost, so connections hang on "
+                "their first large packet, such as a TLS certificate or a snapshot.",
+                f"link {link.name}: mtu {link.mtu}; overlay {overlay.name}: mtu {overlay.mtu}",
+                f"Set overlay mtu to {link.mtu - WIREGUARD}"
+                + (
+                    " - but KubeSpan needs at least 1280, so raise the link's MTU."
+                    if link.mtu - WIREGUARD < 1280
+                    else "."
+                ),
+            ).on((link, "mtu"))

@@ -1,1 +1,0 @@
-"""Rules about the ways between machines: mesh, NAT, packet sizes."""

@@ -1,0 +1,320 @@
+"""Review rules for the number and placement of Raft voters."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from itertools import combinations
+
+from meshlab.model.components import MachineGroup
+from meshlab.model.topology import Topology
+from meshlab.review.interface import Finding, names, review_rule, stated, whereabouts
+from meshlab.review.voting import etcd_groups
+
+MOST_VOTERS = 7
+
+
+@review_rule(
+    "asg-around-etcd",
+    sources=[
+        "https://github.com/quentin-m/etcd-cloud-operator/issues/45",
+        "https://docs.aws.amazon.com/autoscaling/ec2/userguide/ec2-auto-scaling-benefits.html",
+    ],
+)
+def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
+    """An Auto Scaling group replaces machines by EC2's idea of health, and knows nothing of a quorum."""
+    for group in topology.of(MachineGroup):
+        voters = [v for raft in etcd_groups(topology) for v in raft.voters if v in group.machines]
+        if group.technology != "autoscaling-group" or not voters:
+            continue
+        if group.provision:
+            yield Finding(
+                "asg-around-etcd",
+                "warning",
+                (group.name, *voters),
+                f"the suspended Auto Scaling groups of {group.name} do not replace or recover {names(voters)}",
+                "With scaling and health checks suspended, a group cannot terminate a voter, but it repairs nothing "
+                "either, and EC2's simplified automatic recovery does not apply to members of a group. Availability "
+                "estimates use only each machine's `repair` time.",
+                f"groups {group.name}: provision true; raft-groups etcd: voters {names(voters)}",
+                "Alert on failed status checks, and set `repair` to the time it takes an operator to restart the "
+                "instance or replace it with `meshlab apply`.",
+            )
+            continue
+        yield Finding(
+            "asg-around-etcd",
+            "error",
+            (group.name, *voters),
+            f"the Auto Scaling group {group.name} can terminate the etcd voters {names(voters)} at any time",
+            "An ASG terminates before it replaces, and volumes and addresses are not carried over. AZRebalance can "
+            "terminate healthy voters, scale-in protection does not stop health-check replacement, and instance "
+            "refresh ignores etcd health. Dead members stay registered, so two replacements in a row lose quorum.",
+            f"groups {group.name}: technology autoscaling-group; raft-groups etcd: voters {names(voters)}",
+            "Use three standalone instances from a launch template, with termination protection and fixed private "
+            "addresses. If you need ASGs, use one per voter and suspend AZRebalance, ReplaceUnhealthy and Terminate; "
+            "`provision: true` on the group makes meshlab create them that way.",
+        )
+
+
+@review_rule(
+    "control-plane-without-vote",
+    sources=[
+        "https://github.com/siderolabs/talos/issues/9276",
+        "https://docs.siderolabs.com/talos/v1.13/learn-more/control-plane",
+    ],
+)
+def check_control_plane_without_vote(topology: Topology) -> Iterator[Finding]:
+    """Talos makes every control-plane machine a member of etcd, whatever a list of voters says."""
+    groups = etcd_groups(topology)
+    voters = {voter for group in groups for voter in group.voters}
+    masters = tuple(machine.name for machine in topology.control_plane)
+    silent = [name for name in masters if name not in voters]
+    if not silent or len(groups) != 1 or not stated(groups[0], "voters"):
+        return
+    (group,) = groups
+    yield Finding(
+        "control-plane-without-vote",
+        "warning",
+        (group.name, *silent),
+        f"{names(silent)} will also join {group.name}, giving it {len(masters)} voters, not {len(group.voters)}",
+        f"Talos makes every control-plane node an etcd voter. With {len(masters)} voters, quorum is "
+        f"{len(masters) // 2 + 1}, so results computed from the listed voters are wrong.",
+        f"raft-groups {group.name}: voters {names(group.voters)}; machines {names(silent)}: role control-plane",
+        "List all control-plane nodes in etcd's `voters`, or make the unlisted nodes workers.",
+    )
+
+
+@review_rule(
+    "etcd-edge-to-workers", sources=["https://docs.siderolabs.com/talos/v1.13/learn-more/control-plane"]
+)
+def check_etcd_edge_to_workers(topology: Topology) -> Iterator[Finding]:
+    """A drawing that joins workers to the etcd quorum is read as if they were members."""
+    voters = {v for group in etcd_groups(topology) for v in group.voters}
+    for edge in topology.drawn:
+        if not re.search(r"etcd|quorum", edge.label, re.IGNORECASE):
+            continue
+        strangers = [
+            machine.name
+            for end in (edge.source, edge.target)
+            if end in topology
+            for machine in topology.machines_in(end)
+            if machine.name not in voters
+        ]
+        if strangers:
+            yield Finding(
+                "etcd-edge-to-workers",
+                "warning",
+                (edge.source, edge.target, *strangers),
+                f"the diagram's arrow {edge.label!r} points to {names(strangers)}, which are not etcd members",
+                "Workers connect to the API server (6443, through KubePrism), never to etcd. Readers of the diagram "
+                "may open 2379-2380 to workers, miscount voters, or put a voter behind the slow link.",
+                f"drawn: {edge.source} -> {edge.target}; etcd voters: {names(sorted(voters)) or 'none'}",
+                f"Label the arrow between {edge.source} and {edge.target} 'Kubernetes API, kubelet', and draw 'etcd "
+                "quorum' inside the control plane.",
+            )
+
+
+@review_rule("etcd-over-slow-link", sources=["https://etcd.io/docs/v3.6/tuning/"])
+def check_etcd_over_slow_link(topology: Topology) -> Iterator[Finding]:
+    """etcd wants a heartbeat of about one round trip and an election time-out of ten (etcd tuning guide)."""
+    for group in topology.raft_groups:
+        slow = []
+        for a, b in combinations([v for v in group.voters if v in topology], 2):
+            link = topology.link_between(a, b)
+            if link is not None:
+                round_trip = 2 * link.latency.quantile(0.99)
+                if group.election < 10 * round_trip or group.heartbeat < round_trip:
+                    slow.append((round_trip, link))
+        if not slow:
+            continue
+        round_trip, link = max(slow, key=lambda pair: pair[0])
+        hard = group.election < 10 * round_trip
+        said = "" if stated(link, "latency") else " (assumed)"
+        yield Finding(
+            "etcd-over-slow-link",
+            "error" if hard else "warning",
+            (group.name, link.name),
+            f"{group.name} replicates over {link.name} with a round trip of {round_trip * 1000:.3g} ms (p99){said}; "
+            f"its heartbeat is {group.heartbeat * 1000:.4g} ms and its election timeout {group.election * 1000:.4g} ms",
+            "Late heartbeats trigger needless elections, which pause writes. The heartbeat should be about one round "
+            "trip, and the election timeout at least ten.",
+            f"link {link.name}: latency; raft-groups {group.name}: heartbeat, election; etcd tuning guide",
+            f"Keep voters in one region, or set the heartbeat to {round_trip * 1000:.0f} ms and the election timeout "
+            f"to at least {10 * round_trip * 1000:.0f} ms.",
+        )
+
+
+@review_rule(
+    "etcd-voter-on-worker", sources=["https://docs.siderolabs.com/talos/v1.13/learn-more/control-plane"]
+)
+def check_etcd_voter_on_worker(topology: Topology) -> Iterator[Finding]:
+    """Talos runs etcd on control-plane machines only."""
+    for group in etcd_groups(topology):
+        strangers = [v for v in group.voters if v in topology and topology.machine(v).role == "worker"]
+        if strangers:
+            yield Finding(
+                "etcd-voter-on-worker",
+                "error",
+                (group.name, *strangers),
+                f"workers are listed as {group.name} voters: {names(strangers)}",
+                "Talos runs etcd only on control-plane nodes, so these voters never start or help form a quorum.",
+                f"raft-groups {group.name}: voters; machines {names(strangers)}: role worker",
+                "Make these machines control-plane nodes, or remove them from `voters`.",
+            ).on(*((topology.machine(name), "role") for name in strangers))
+
+
+@review_rule("even-voters", sources=["https://etcd.io/docs/v3.6/faq/#why-an-odd-number-of-cluster-members"])
+def check_even_voters(topology: Topology) -> Iterator[Finding]:
+    """An even number of voters tolerates no more than one fewer, and has one more that can fail."""
+    for group in topology.raft_groups:
+        count = len(group.voters)
+        if count and count % 2 == 0:
+            yield Finding(
+                "even-voters",
+                "warning",
+                (group.name, *group.voters),
+                f"{group.name} has {count} voters and tolerates losing {group.tolerance}, the same as with {count - 1}",
+                f"{count} voters need {group.quorum} for quorum. The extra voter adds a point of failure, and an even "
+                "split leaves neither side with quorum.",
+                f"raft-groups {group.name}: voters {names(group.voters)}",
+                f"Use {count + 1} voters, or {count - 1}, so that the count is odd.",
+            )
+
+
+@review_rule(
+    "quorum-in-one-site",
+    sources=[
+        "https://github.com/etcd-io/etcd/issues/11836",
+        "https://etcd.io/docs/v3.6/faq/#does-etcd-work-in-cross-region-or-cross-data-center-deployments",
+    ],
+)
+def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
+    """Voters over two sites go with the one that holds most of them."""
+    for group in topology.raft_groups:
+        voters = [topology.machine(name) for name in group.voters if name in topology]
+        sites = Counter(machine.site for machine in voters)
+        places = Counter(machine.place for machine in voters)
+        # All in one site is a choice, and a single zone with the quorum is another rule's.
+        if len(sites) < 2 or max(places.values()) > group.tolerance:
+            continue
+        decisive = sorted(site for site, count in sites.items() if count > group.tolerance)
+        if not decisive:
+            continue
+        (most, first), *others = sorted((-count, site) for site, count in sites.items())
+        spread = names([f"{-most} are in {first}", *(f"{-count} in {site}" for count, site in others)])
+        yield Finding(
+            "quorum-in-one-site",
+            "warning",
+            (group.name, *decisive),
+            f"of the {len(voters)} voters of {group.name}, {spread}: losing {' or '.join(decisive)} loses quorum",
+            "With two sites, quorum always depends on at least one of them. Voters in the other site add write latency "
+            "without protecting against the loss of the first.",
+            f"raft-groups {group.name}: voters {names(group.voters)}, quorum {group.quorum}",
+            "Add a voter in a third site so that no site has a majority, or keep all voters in one site's zones and "
+            "store snapshots in the other.",
+        ).on(*(ground for m in voters if m.site in decisive for ground in whereabouts(topology, m)))
+
+
+@review_rule(
+    "quorum-in-one-zone", sources=["https://kubernetes.io/docs/setup/best-practices/multiple-zones/"]
+)
+def check_quorum_in_one_zone(topology: Topology) -> Iterator[Finding]:
+    """A zone that holds so many voters that losing it loses the quorum makes the zones useless."""
+    for group in topology.raft_groups:
+        if len(group.voters) < 3:
+            continue
+        voters = [topology.machine(name) for name in group.voters if name in topology]
+        places = Counter(machine.place for machine in voters)
+        for place, count in sorted(places.items()):
+            if len(group.voters) - count < group.quorum:
+                yield Finding(
+                    "quorum-in-one-zone",
+                    "warning",
+                    (group.name, place),
+                    f"{place} hosts {count} of the {len(group.voters)} voters of {group.name}: losing it loses quorum",
+                    "A power, cooling or network failure in this one location stops the whole Raft group.",
+                    f"raft-groups {group.name}: {count} voters in {place}, quorum {group.quorum}",
+                    "Spread the voters across three zones or three nearby sites.",
+                ).on(*(ground for m in voters if m.place == place for ground in whereabouts(topology, m)))
+
+
+@review_rule("shared-fate-vault-etcd", sources=["https://etcd.io/docs/v3.6/op-guide/hardware/"])
+def check_shared_fate_vault_etcd(topology: Topology) -> Iterator[Finding]:
+    """Two raft groups on the same machines fall together, and each is the other's noisy neighbour."""
+    for etcd in etcd_groups(topology):
+        for other in (g for g in topology.raft_groups if g.engine == "hashicorp"):
+            shared = [v for v in etcd.voters if v in other.voters]
+            if not shared:
+                continue
+            whole = len(shared) >= other.quorum and len(shared) >= etcd.quorum
+            known = [topology.machine(v) for v in shared if v in topology]
+            disks = [m.name for m in known if len(m.disks) == 1 and stated(m, "disks")]
+            yield Finding(
+                "shared-fate-vault-etcd",
+                "warning",
+                (etcd.name, other.name, *shared),
+                f"{other.name} and {etcd.name} share {len(shared)} machines, {names(shared)}"
+                + (", so they lose quorum together" if whole else ""),
+                "Vault and the control plane fail together, when each is needed to repair the other. Every "
+                "control-plane reboot takes a voter from both groups. On a shared disk, their fsyncs delay each other.",
+                f"raft-groups {etcd.name} and {other.name}: voters {names(shared)}"
+                + (f"; one disk each on {names(disks)}" if disks else ""),
+                "Reboot one node at a time and wait until both Raft groups are healthy. Give "
+                f"{other.name} its own disk or three "
+                "dedicated nodes, or spread the groups differently over five control-plane nodes.",
+            )
+
+
+@review_rule("single-voter", sources=["https://etcd.io/docs/v3.6/faq/#what-is-failure-tolerance"])
+def check_single_voter(topology: Topology) -> Iterator[Finding]:
+    """One voter is no high availability: its machine's reboot is an outage, its disk's loss a data loss."""
+    for group in topology.raft_groups:
+        if len(group.voters) == 1:
+            machine = next((m for m in topology.machines if m.name == group.voters[0]), None)
+            finding = Finding(
+                "single-voter",
+                "error",
+                (group.name, *group.voters),
+                f"{group.name} has only one voter, {group.voters[0]}, a single point of failure",
+                "Without a replica, every reboot is an outage and a disk failure loses the data.",
+                f"raft-groups {group.name}: voters {group.voters[0]}",
+                "Use three voters in three zones, and store snapshots on another machine.",
+            )
+            yield finding.on((machine, "machines")) if machine else finding
+
+
+@review_rule("too-many-voters", sources=["https://etcd.io/docs/v3.6/faq/#what-is-maximum-cluster-size"])
+def check_too_many_voters(topology: Topology) -> Iterator[Finding]:
+    """More voters than seven make writes slower, and nothing safer that a site can lose."""
+    for group in topology.raft_groups:
+        if len(group.voters) <= MOST_VOTERS:
+            continue
+        yield Finding(
+            "too-many-voters",
+            "warning",
+            (group.name,),
+            f"{group.name} has {len(group.voters)} voters; each write waits for {group.quorum} of them",
+            "More voters mean more replication traffic and slower writes. The etcd FAQ recommends at most seven; five "
+            "already tolerate two failures.",
+            f"raft-groups {group.name}: {len(group.voters)} voters",
+            "Use five voters, and make the other machines clients or learners.",
+        )
+
+
+@review_rule("quorum-on-one-host", sources=["https://etcd.io/docs/v3.6/faq/#what-is-failure-tolerance"])
+def check_quorum_on_one_host(topology: Topology) -> Iterator[Finding]:
+    """Voters that share a node or a hypervisor fail together."""
+    for group in topology.raft_groups:
+        voters = [topology.machine(name) for name in group.voters if name in topology]
+        for host, count in sorted(Counter(machine.host or machine.name for machine in voters).items()):
+            if count > max(1, group.tolerance):
+                yield Finding(
+                    "quorum-on-one-host",
+                    "warning",
+                    (group.name, host),
+                    f"{host} runs {count} of the {len(group.voters)} voters of {group.name}: losing it loses quorum",
+                    "One reboot or hardware failure stops the whole Raft group.",
+                    f"raft-groups {group.name}: {count} voters on {host}, quorum {group.quorum}",
+                    "Run each voter on its own physical machine; for pods, use required anti-affinity.",
+                ).on((group, "voters"), *((machine, "host") for machine in voters))

@@ -1,1 +1,0 @@
-"""Rules about raft groups: who votes, where, over which links."""

@@ -1,0 +1,154 @@
+"""Review rules for Vault's seal, autopilot, audit devices and pods."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from meshlab.model.components import Machine
+from meshlab.model.topology import Topology
+from meshlab.model.units import duration
+from meshlab.review.interface import Finding, names, review_rule, stated
+
+
+@review_rule(
+    "autopilot-removes-too-soon",
+    sources=[
+        "https://developer.hashicorp.com/vault/docs/concepts/integrated-storage/autopilot",
+        "https://github.com/hashicorp/vault/pull/22040",
+    ],
+)
+def check_autopilot_removes_too_soon(topology: Topology) -> Iterator[Finding]:
+    """An autopilot that removes a voter which only reboots makes the next loss the last."""
+    for group in topology.raft_groups:
+        voters = [topology.machine(name) for name in group.voters if name in topology]
+        if not group.dead_server_after or not voters or not stated(group, "dead-server-after"):
+            continue
+        away, slowest = max((_away(machine), machine.name) for machine in voters)
+        if group.dead_server_after >= away:
+            continue
+        yield Finding(
+            "autopilot-removes-too-soon",
+            "warning",
+            (group.name, slowest),
+            f"{group.name} removes voters unreachable for {duration(group.dead_server_after)}, but {slowest} can take "
+            f"{duration(away)} to recover",
+            "After autopilot's dead-server cleanup, a returning pod must be wiped before it can rejoin. Until then, "
+            "the group tolerates fewer failures.",
+            f"raft-groups {group.name}: dead-server-after; machines {slowest}: boot, repair",
+            "Set dead_server_last_contact_threshold to 24h (the default) and min_quorum to 3.",
+        )
+
+
+def _away(machine: Machine) -> float:
+    """Seconds that a machine is away for a reboot, or for an ordinary repair."""
+    repair = machine.reliability.repair.quantile(0.5) if machine.reliability else 0.0
+    return max(machine.boot.quantile(0.99), repair)
+
+
+@review_rule(
+    "shamir-seal-needs-people",
+    sources=[
+        "https://developer.hashicorp.com/vault/docs/concepts/seal",
+        "https://github.com/hashicorp/vault/issues/17470",
+    ],
+)
+def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
+    """With Shamir shares, Vault stays sealed after every restart until enough people come."""
+    for workload in (w for w in topology.workloads if w.role == "vault"):
+        why = (
+            "A restarted Vault pod stays sealed until enough key holders enter their shares. After a rolling reboot "
+            "or a zone power failure, Vault can be down until they respond, and automatic upgrades cannot finish."
+        )
+        fix = (
+            "Use auto-unseal (seal: awskms) with a deletion-protected KMS key in the control plane's region, and "
+            "distribute recovery keys. Otherwise document who is paged and how long unsealing takes."
+        )
+        known = stated(workload, "seal") and workload.seal != ""
+        if known and workload.seal == "shamir":
+            yield Finding(
+                "shamir-seal-needs-people",
+                "warning",
+                (workload.name, *workload.machines),
+                f"Vault must be unsealed manually after every reboot of {names(workload.machines)}",
+                why,
+                f"workloads {workload.name}: seal shamir",
+                fix,
+            )
+        elif not known:
+            yield Finding(
+                "shamir-seal-needs-people",
+                "warning",
+                (workload.name,),
+                f"the seal type of {workload.name} is not specified; Vault defaults to manual Shamir unsealing",
+                why,
+                f"workloads {workload.name}: seal " + ("is assumed" if workload.seal else "is not set"),
+                fix,
+            )
+
+
+@review_rule(
+    "vault-audit-device-alone",
+    sources=[
+        "https://developer.hashicorp.com/vault/docs/audit",
+        "https://developer.hashicorp.com/vault/tutorials/monitoring/blocked-audit-devices",
+    ],
+)
+def check_single_audit_device(topology: Topology) -> Iterator[Finding]:
+    """Vault answers nobody whose request it cannot write down."""
+    for workload in (w for w in topology.workloads if w.role == "vault" and len(w.audit_devices) == 1):
+        if not stated(workload, "audit-devices"):
+            continue
+        (device,) = workload.audit_devices
+        yield Finding(
+            "vault-audit-device-alone",
+            "warning",
+            (workload.name,),
+            f"{workload.name} has only one audit device ({device}); Vault is down if it cannot write to that device",
+            "Vault rejects requests that it cannot audit. A full disk or unreachable log server blocks all secrets.",
+            f"workloads {workload.name}: audit-devices {device}",
+            "Use two different audit devices, such as a file on its own volume and the pod's stdout.",
+        )
+
+
+@review_rule("vault-pods-unprotected", sources=["https://github.com/hashicorp/vault-helm/issues/430"])
+def check_vault_pods_unprotected(topology: Topology) -> Iterator[Finding]:
+    """What the spec cannot say of Vault's pods, and the common defaults get wrong."""
+    for workload in (w for w in topology.workloads if w.role == "vault" and w.replicas > 1):
+        yield Finding(
+            "vault-pods-unprotected",
+            "info",
+            (workload.name,),
+            f"when deploying {workload.name}, check its probes, disruption budget, anti-affinity and Service",
+            "A liveness probe that fails while sealed restarts the pod before it can be unsealed. Without a "
+            "disruption budget, a drain can evict two voters; without anti-affinity, two can share a node. A Service "
+            "that publishes unready pods sends a third of requests to a sealed one (the chart's default, vault-helm "
+            "issue 430).",
+            f"workloads {workload.name}: the spec has no fields for these Kubernetes settings",
+            "Use the liveness probe /v1/sys/health?standbyok=true&sealedcode=204&uninitcode=204, a "
+            "PodDisruptionBudget with maxUnavailable 1, required podAntiAffinity on hostname, "
+            "publishNotReadyAddresses only on the headless Service, and updateStrategy OnDelete.",
+        )
+
+
+@review_rule(
+    "vault-voters-elsewhere",
+    sources=["https://developer.hashicorp.com/vault/docs/concepts/integrated-storage"],
+)
+def check_vault_voter_placement(topology: Topology) -> Iterator[Finding]:
+    """Vault votes where its pods run: a list that names other machines describes another cluster."""
+    for group in (g for g in topology.raft_groups if g.engine == "hashicorp"):
+        pods = [w for w in topology.workloads if w.role == "vault" and w.group == group.name]
+        machines = sorted({name for workload in pods for name in workload.machines})
+        assumed = not stated(group, "voters") or not all(stated(workload, "machines") for workload in pods)
+        if not pods or assumed or set(machines) == set(group.voters):
+            continue
+        yield Finding(
+            "vault-voters-elsewhere",
+            "error",
+            (group.name, *(workload.name for workload in pods), *sorted(set(machines) ^ set(group.voters))),
+            f"{group.name} lists voters on {names(sorted(group.voters))}, but its pods run on {names(machines)}",
+            "Each Vault voter is a pod. Availability is computed from `voters` and pods are deployed to `machines`, "
+            "so the lists must match.",
+            f"raft-groups {group.name}: voters; workloads {names([workload.name for workload in pods])}: machines",
+            "List the same machines in the Raft group and the workload.",
+        )

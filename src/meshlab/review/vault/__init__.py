@@ -1,1 +1,0 @@
-"""Rules about Vault and OpenBao."""

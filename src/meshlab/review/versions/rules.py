@@ -1,0 +1,206 @@
+"""Review rules for outdated or incompatible software versions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from meshlab.model.components import RaftGroup
+from meshlab.model.topology import Topology
+from meshlab.review.interface import Finding, review_rule, stated
+from meshlab.review.versions.compatibility import image, numbers, span, spans, written
+from meshlab.review.voting import etcd_groups
+
+ITSELF = (1, 7)
+
+
+@review_rule(
+    "chain-client-too-old",
+    sources=[
+        "https://github.com/anza-xyz/agave/wiki/version-floor.json",
+        "https://github.com/ethereum/go-ethereum/releases/tag/v1.16.7",
+        "https://github.com/tronprotocol/java-tron/issues/3964",
+    ],
+)
+def check_chain_client_too_old(topology: Topology) -> Iterator[Finding]:
+    """A chain's client that is older than the last fork stops at it."""
+    for workload in topology.workloads:
+        name, version = image(workload.image)
+        row = span(workload.role, name)
+        if row is None or not version or row.has(version) or not stated(workload, "image"):
+            continue
+        yield Finding(
+            "chain-client-too-old",
+            "error",
+            (workload.name,),
+            f"{workload.name} runs {name} {written(version)}, but mainnet has required {written(row.lowest)} since "
+            f"{row.since}",
+            "An outdated client rejects the first block after a hard fork: it keeps responding but stops syncing, and "
+            "may need a full resync.",
+            f"workloads {workload.name}: image {workload.image}; source: {row.source}",
+            f"Upgrade to {name} {written(row.lowest)} or later, and watch its releases for fork dates.",
+        )
+
+
+@review_rule("image-not-published", sources=["https://github.com/anza-xyz/agave/pull/10479"])
+def check_image_not_published(topology: Topology) -> Iterator[Finding]:
+    """An image that its vendor does not publish cannot be pulled: the pod waits for ever."""
+    for workload in topology.workloads:
+        repository = workload.image.partition("@")[0].rpartition(":")[0].removeprefix("docker.io/")
+        version = image(workload.image)[1]
+        row = span("image", repository)
+        if row is None or not version or row.has(version) or not stated(workload, "image"):
+            continue
+        yield Finding(
+            "image-not-published",
+            "error",
+            (workload.name,),
+            f"{workload.name} uses {workload.image}, but {repository} has no images after {written(row.highest)}",
+            "The pod will be stuck in ImagePullBackOff, which blocks bring-up.",
+            f"workloads {workload.name}: image {workload.image}; source: {row.source}",
+            "Build the image, push it to your registry and update `image`; see docs/bring-up.md.",
+        )
+
+
+@review_rule(
+    "etcd-too-old",
+    sources=[
+        "https://kubernetes.io/docs/tasks/administer-cluster/configure-upgrade-etcd/",
+        "https://github.com/kubernetes/kubernetes/pull/124465",
+        "https://docs.siderolabs.com/talos/v1.14/getting-started/what's-new-in-talos",
+    ],
+)
+def check_etcd_too_old(topology: Topology) -> Iterator[Finding]:
+    """An etcd of one's own choice must be one that Kubernetes and Talos still take."""
+    given = numbers(topology.versions.etcd)
+    talos = numbers(topology.versions.talos)
+    rows = [row for row in spans() if row.needs == "etcd" and row.version <= talos and not row.has(given)]
+    if not given or not rows:
+        return
+    row = max(rows, key=lambda row: row.lowest)
+    who = f"Talos {written(row.version)}" if row.what == "talos" else "Kubernetes"
+    for group in etcd_groups(topology):
+        yield Finding(
+            "etcd-too-old",
+            "warning",
+            (group.name,),
+            f"etcd {topology.versions.etcd} is older than {written(row.lowest)}, the minimum for {who}",
+            "Older etcd releases lack features that Talos and the API server need; some lose or corrupt data.",
+            f"versions: etcd {topology.versions.etcd}; source: {row.source}",
+            "Remove `versions.etcd` to use the version bundled with Talos.",
+        )
+
+
+@review_rule(
+    "kubernetes-talos-mismatch",
+    sources=[
+        "https://docs.siderolabs.com/talos/v1.13/getting-started/support-matrix",
+        "https://github.com/siderolabs/terraform-provider-talos/issues/228",
+        "https://github.com/siderolabs/talos/issues/11198",
+    ],
+)
+def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
+    """Each Talos runs six Kubernetes releases, and refuses the others."""
+    given = topology.versions
+    talos = numbers(given.talos)[:2]
+    kubernetes = numbers(given.kubernetes)[:2]
+    rows = {row.version: row for row in spans() if (row.what, row.needs) == ("talos", "kubernetes")}
+    machines = tuple(machine.name for machine in topology.machines)
+    why = "Talos checks the Kubernetes version before starting or upgrading it, and supports only tested releases."
+    evidence = f"versions: talos {given.talos}, kubernetes {given.kubernetes}; "
+    row = rows.get(talos)
+    if row is None:
+        yield Finding(
+            "kubernetes-talos-mismatch",
+            "info",
+            machines,
+            f"meshlab has no Kubernetes compatibility data for Talos {given.talos}",
+            why,
+            evidence + f"meshlab has data for Talos {written(min(rows))} to {written(max(rows))}",
+            "Check the support matrix in the documentation of that Talos release.",
+        )
+    elif not row.has(kubernetes):
+        # An import writes what it had to assume of a version into the gaps of some component.
+        assumed = any(
+            not stated(part, key) for part in topology for key in ("talos", "kubernetes", "versions")
+        )
+        fitting = [written(version) for version, other in sorted(rows.items()) if other.has(kubernetes)]
+        yield Finding(
+            "kubernetes-talos-mismatch",
+            "info" if assumed else "error",
+            machines,
+            f"Talos {given.talos} does not support Kubernetes {given.kubernetes}, only {written(row.lowest)} to "
+            f"{written(row.highest)}" + ("; one of the two versions is assumed" if assumed else ""),
+            why,
+            evidence + f"data/versions.csv: {row.source}",
+            f"Use Kubernetes {written(row.highest)}"
+            + (f", or Talos {fitting[0]} to {fitting[-1]}." if fitting else "."),
+        )
+
+
+@review_rule(
+    "omni-asks-through-masters",
+    sources=[
+        "https://github.com/siderolabs/omni/issues/2256",
+        "https://github.com/siderolabs/omni/pull/2507",
+    ],
+)
+def check_omni_worker_access(topology: Topology) -> Iterator[Finding]:
+    """An Omni of one's own must be one that asks each machine itself."""
+    omni = topology.orchestrator
+    version = topology.versions.omni
+    given = numbers(version)
+    if omni is None or not given or given >= ITSELF:
+        return
+    yield Finding(
+        "omni-asks-through-masters",
+        "warning",
+        (omni.name,),
+        f"Omni {version} proxies through control-plane nodes in turn; if one is down, healthy nodes appear down",
+        "Requests through the failed node time out, so operations that need the healthy nodes are refused.",
+        f"versions: omni {version}; since 1.7 Omni contacts each machine directly",
+        "Upgrade Omni to 1.7 or later; `meshlab review --to omni=1.7` lists the steps.",
+    )
+
+
+@review_rule(
+    "raft-without-pre-vote",
+    sources=[
+        "https://github.com/hashicorp/raft/pull/530",
+        "https://github.com/hashicorp/vault/pull/28218",
+        "https://blog.cloudflare.com/a-byzantine-failure-in-the-real-world/",
+    ],
+)
+def check_raft_without_pre_vote(topology: Topology) -> Iterator[Finding]:
+    """Without pre-vote, a member that comes back from a lost link deposes a leader that is well."""
+    for group in topology.raft_groups:
+        reason = "" if group.prevote else "prevote false"
+        reason = reason or _old_vault(topology, group)
+        if not reason or len(group.voters) < 2:
+            continue
+        yield Finding(
+            "raft-without-pre-vote",
+            "warning",
+            (group.name, *group.voters),
+            f"{group.name} runs without Raft pre-vote: {reason}",
+            "Without pre-vote, a partitioned member keeps raising its Raft term, and forces a "
+            "healthy leader to step down when it returns. "
+            "One bad link out of three can prevent stable leadership.",
+            f"raft-groups {group.name}: {reason}",
+            "Use a version with pre-vote enabled: OpenBao 2.1+, Vault 1.18+ or etcd 3.5+.",
+        )
+
+
+def _old_vault(topology: Topology, group: RaftGroup) -> str:
+    """The image of a Vault that is older than pre-vote, and since when there is one."""
+    for workload in topology.workloads:
+        name, version = image(workload.image)
+        row = span("pre-vote", name)
+        if (
+            workload.group == group.name
+            and row
+            and version
+            and not row.has(version)
+            and stated(workload, "image")
+        ):
+            return f"{workload.image} is older than {name} {written(row.lowest)}"
+    return ""

@@ -1,0 +1,191 @@
+"""Review rules for pod scheduling, replica placement and disruption budgets."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from meshlab.model.topology import Topology
+from meshlab.review.interface import Finding, names, review_rule
+
+
+@review_rule(
+    "budget-allows-outage", sources=["https://kubernetes.io/docs/tasks/run-application/configure-pdb/"]
+)
+def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
+    """A disruption budget should keep as many pods as the workload needs to serve."""
+    for workload in topology.all_workloads:
+        budget = workload.disruption_budget
+        replicas = len(workload.bound)
+        needed = topology.pods_needed(workload)
+        if budget and replicas - budget.allowed(replicas) < needed < replicas:
+            yield Finding(
+                "budget-allows-outage",
+                "warning",
+                (workload.name,),
+                f"the disruption budget of {workload.name} allows evicting {budget.allowed(replicas)} of {replicas} "
+                f"pods, but it needs {needed} to serve",
+                "Draining several nodes at once can stop the workload without violating its budget.",
+                f"workloads {workload.name}: disruption-budget, replicas {replicas}",
+                f"Set `min-available` to at least {needed}.",
+            )
+
+
+@review_rule(
+    "budget-blocks-drain", sources=["https://kubernetes.io/docs/tasks/run-application/configure-pdb/"]
+)
+def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
+    """A disruption budget that allows no eviction blocks the drain of every node that runs one of its pods."""
+    from meshlab.model.scheduling import place
+
+    for workload in topology.all_workloads:
+        budget = workload.disruption_budget
+        if not budget or workload.controller in ("daemonset", "static"):
+            continue
+        replicas = len(workload.bound)
+        running = place(topology).running(workload.name)
+        if running and not budget.allowed(replicas, running):
+            yield Finding(
+                "budget-blocks-drain",
+                "warning",
+                (workload.name,),
+                f"the disruption budget of {workload.name} allows no eviction with {running} of {replicas} pods ready",
+                "Draining its nodes for an upgrade or reboot waits until it times out.",
+                f"workloads {workload.name}: disruption-budget, replicas {replicas}",
+                "Add a replica, or relax the budget so that one pod may be unavailable.",
+            )
+
+
+@review_rule(
+    "placement-violates-constraints",
+    sources=["https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/"],
+)
+def check_placement_violates_constraints(topology: Topology) -> Iterator[Finding]:
+    """A pod that runs where its constraints do not allow cannot be scheduled there again."""
+    from meshlab.model.scheduling import place
+    from meshlab.model.scheduling.placement import CAUSES
+
+    for workload, machines, cause in place(topology).violations():
+        yield Finding(
+            "placement-violates-constraints",
+            "warning",
+            (workload, *machines),
+            f"{workload} is placed on {'a node' if len(machines) == 1 else 'nodes'} {CAUSES[cause]}: {names(machines)}",
+            "kube-scheduler will not put a replacement pod there. A pod with a local volume then stays Pending.",
+            f"workloads {workload}: machines, {cause}",
+            "Correct `machines`, the constraint, or the node's labels and taints.",
+        ).on((topology[workload], "machines"))
+
+
+@review_rule(
+    "pods-pending-after-loss", sources=["https://kubernetes.io/docs/setup/best-practices/multiple-zones/"]
+)
+def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
+    """The remaining nodes should accept the pods of any one lost node, host or zone (N+1)."""
+    from meshlab.model.scheduling import Loss, Pending, losses
+    from meshlab.model.scheduling.placement import place_on_ready_nodes
+    from meshlab.model.scheduling.redundancy import first_few
+
+    if all(workload.mobility == "none" for workload in topology.all_workloads):
+        return
+    # Other rules report pods that are already Pending and losses of quorum.
+    earlier = set(place_on_ready_nodes(topology, reschedule=True).pending)
+    failed: dict[tuple[str, bool], list[tuple[Loss, list[Pending]]]] = {}
+    for loss in losses(topology):
+        pending = [one for one in loss.pending if one not in earlier]
+        if pending and loss.quorum:
+            short = any(one.insufficient for one in pending)
+            failed.setdefault((loss.domain, short), []).append((loss, pending))
+    for (domain, short), rows in failed.items():
+        worst, pending = max(rows, key=lambda row: sum(one.pods for one in row[1]))
+        lost = [loss.name for loss, _ in rows]
+        workloads = sorted({one.workload for _, pods in rows for one in pods})
+        others = [name for name in lost if name != worst.name]
+        yield Finding(
+            "pods-pending-after-loss",
+            "warning",
+            (*lost, *workloads),
+            f"losing {domain} {worst.name} leaves pods Pending: {first_few(pending)}"
+            + (f"; so does losing {first_few(others)}" if others else ""),
+            f"These workloads run with fewer replicas until the {domain} is back.",
+            f"the N+1 table of `meshlab capacity`: {first_few(lost)}",
+            f"Add capacity outside that {domain}, or lower the requests."
+            if short
+            else "Add a suitable node or relax the constraint. Topology spread counts a lost node's domain "
+            "unless nodeTaintsPolicy is Honor.",
+        ).on(*((topology[one.workload], resource) for one in pending for resource in one.insufficient))
+
+
+@review_rule(
+    "pods-unschedulable", sources=["https://kubernetes.io/docs/concepts/scheduling-eviction/kube-scheduler/"]
+)
+def check_pods_unschedulable(topology: Topology) -> Iterator[Finding]:
+    """Every pod needs a node that meets its requests and constraints."""
+    from meshlab.model.scheduling import place
+
+    for pending in place(topology).pending:
+        workload = topology.workload(pending.workload)
+        yield Finding(
+            "pods-unschedulable",
+            "error",
+            (workload.name,),
+            f"cannot schedule {pending}",
+            "These pods stay Pending even when every node is up.",
+            f"workloads {workload.name}: {', '.join(cause for cause, _ in pending.causes)}",
+            "Add a node, or lower the requests."
+            if pending.insufficient
+            else "Add a suitable node, or relax the constraint.",
+        ).on(*((workload, resource) for resource in pending.insufficient))
+
+
+@review_rule(
+    "replicas-share-failure-domain",
+    sources=["https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/"],
+)
+def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]:
+    """Replicas give no redundancy against the loss of a node, host or zone that they share."""
+    zones = {machine.place for machine in topology.workers or topology.machines}
+    domains = {"node": "name", "host": "host"} | ({"zone": "zone"} if len(zones) > 1 else {})
+    for workload in topology.all_workloads:
+        spare = len(workload.bound) - workload.min_ready
+        if spare < 1 or workload.group or workload.controller not in ("deployment", "statefulset"):
+            continue
+        machines = [topology.machine(name) for name in workload.bound if name in topology]
+        for domain, field in domains.items():
+            counts = Counter(getattr(machine, field) for machine in machines)
+            if shared := next((name for name, count in counts.items() if name and count > spare), ""):
+                yield Finding(
+                    "replicas-share-failure-domain",
+                    "warning",
+                    (workload.name, shared),
+                    f"{domain} {shared} runs {counts[shared]} of the {len(workload.bound)} pods of {workload.name}",
+                    f"Losing that {domain} stops the workload until its pods are evicted and replaced.",
+                    f"workloads {workload.name}: machines, min-ready {workload.min_ready}",
+                    f"Spread the pods across {domain}s with a topology spread constraint or pod anti-affinity.",
+                ).on((workload, "machines"), *((machine, domain) for machine in machines))
+                break
+
+
+@review_rule(
+    "tolerates-lost-node",
+    sources=["https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/"],
+)
+def check_tolerates_lost_node(topology: Topology) -> Iterator[Finding]:
+    """A blanket toleration also matches the taints that keep pods off an unreachable node."""
+    for workload in topology.all_workloads:
+        if (
+            workload.mobility == "none"
+            or not workload.replicas
+            or (workload.evictable and not workload.tolerates_lost_node)
+        ):
+            continue
+        effect = "can be scheduled onto" if workload.evictable else "are never evicted from"
+        yield Finding(
+            "tolerates-lost-node",
+            "warning" if workload.replicas <= workload.min_ready else "info",
+            (workload.name,),
+            f"the pods of {workload.name} {effect} an unreachable node",
+            "They do not run until the node recovers or is deleted, even if other nodes have free capacity.",
+            f"workloads {workload.name}: tolerations {', '.join(workload.tolerations)}",
+            "Tolerate only the taints that the workload needs, by key.",
+        )

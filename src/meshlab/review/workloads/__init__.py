@@ -1,1 +1,0 @@
-"""Review rules for pod placement, disruption budgets and spare capacity."""
