@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterator
 
 from meshlab.incident.parse.multiline.interface import Block, Record
+from meshlab.model.parsing.columns import split_cells
 
 _BEGIN = re.compile(r"Name:(?: {2,}|\t+)\S")
 _KEY = re.compile(r"\s*(?P<key>[^\s:][^:]{0,80}):(?:\s+(?P<value>.*))?$")
-_GAP = re.compile(r"\s{2,}|\t+")
 _EVENTS = re.compile(r"Events:\s*$")
 
 
@@ -26,10 +26,10 @@ class Description(Block):
         if events + 1 >= len(self._lines):
             return
         yield Record(events, min(3, len(self._lines) - events))  # the key, the headings and their underlines
-        heads = [head.lower() for head in _GAP.split(self._lines[events + 1].strip())]
+        heads = [head.lower() for head in split_cells(self._lines[events + 1])]
         subject = {"object": self._lines[0].removeprefix("Name:").strip(), "of": _kind(self._lines)}
         for number in range(events + 3, len(self._lines)):
-            cells = _GAP.split(self._lines[number].strip(), maxsplit=len(heads) - 1)
+            cells = split_cells(self._lines[number], maxsplit=len(heads) - 1)
             if len(cells) == len(heads):
                 named = dict(zip(heads, cells, strict=True))
                 yield Record(number, 1, cells=named | subject)

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 
 from meshlab.incident.parse.multiline.interface import Block, Record
+from meshlab.model.parsing.columns import ColumnHeader, split_cells
 
-_GAP = re.compile(r"\s{2,}|\t+")
 _HEADING = re.compile(r"(?:[A-Z][A-Za-z0-9()%/-]*(?: [A-Z][A-Za-z0-9()%/-]*)*|\*)$")
 
 _UNDERLINE = re.compile(r"--+(?: +--+)+$")
@@ -19,7 +19,8 @@ class Columns(Block):
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
-        self._heads = [(m.start(), m.group().lower()) for m in re.finditer(r"\S+(?: \S+)*", text)]
+        self._header = ColumnHeader(text)
+        self._names = [name.lower() for name in self._header.names]
 
     def _continues(self, text: str) -> object:
         return self._is_heading(text) or (text.strip() and self._cells(text))
@@ -34,20 +35,18 @@ class Columns(Block):
 
     def _cells(self, text: str) -> dict[str, str]:
         """Gives a row's cells: as many as headings where the gaps tell, else what stands under each heading."""
-        names = [name for _, name in self._heads]
-        parts = [part for part in _GAP.split(text.strip()) if part]
+        names = self._names
+        parts = split_cells(text)
         if "*" in names and len(parts) == len(names) - 1:  # talosctl get -w: no mark is a blank
             parts.insert(names.index("*"), "")
         if len(parts) == len(names):
             return dict(zip(names, parts, strict=True))
         if len(parts) == 1 and " " in text.strip():  # a sentence, not a row
             return {}
-        starts = [start for start, _ in self._heads]
-        for start in starts[1:]:
+        for start in self._header.starts[1:]:
             if start < len(text) and text[start - 1] != " ":
                 return {}
-        ends = [*starts[1:], len(text)]
-        cells = [text[start:end].strip() for start, end in zip(starts, ends, strict=True)]
+        cells = self._header.slice_row(text)
         return dict(zip(names, cells, strict=True)) if cells[0] and any(cells[1:]) else {}
 
 
@@ -108,7 +107,7 @@ class Box(Block):
 
 def begin_columns(text: str) -> Columns | None:
     """Gives the table whose headings a line holds: at least two, each beginning with a capital."""
-    heads = _GAP.split(text.strip())
+    heads = split_cells(text)
     return Columns(text) if len(heads) > 1 and all(_HEADING.match(head) for head in heads) else None
 
 

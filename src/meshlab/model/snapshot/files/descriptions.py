@@ -11,6 +11,7 @@ from itertools import pairwise
 
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import JSON
+from meshlab.model.parsing.columns import split_cells
 from meshlab.model.snapshot.files.export import Export
 from meshlab.model.snapshot.files.tables import (
     Object,
@@ -161,7 +162,7 @@ def _conditions(block: str) -> list[Object]:
     names = [column[0].lower() + column[1:] for column in table[1].split()]
     conditions = []
     for row in table[2].splitlines():
-        cells = re.split(r" {2,}", row.strip(), maxsplit=len(names) - 1)
+        cells = split_cells(row, maxsplit=len(names) - 1)
         if len(cells) > 1 and cells[1] in ("True", "False", "Unknown"):
             named = zip(names, cells, strict=False)
             conditions.append(

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 import zlib
 from collections.abc import Callable, Mapping
-from itertools import pairwise
 from typing import Any
 
 from meshlab.model.errors import InputError
 from meshlab.model.masking.text import mask_text
 from meshlab.model.parsing import JSON
 from meshlab.model.parsing.coercion import mapping, text
+from meshlab.model.parsing.columns import CELL_PATTERN, ColumnHeader, split_cells
 from meshlab.model.snapshot.files.export import Export, Listing, kind_of_resource
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 from meshlab.model.snapshot.records import Detail, Record, kubernetes_record
@@ -23,7 +23,6 @@ TABLE_HEADER = re.compile(
     r"[ \t]*(?:NAMESPACE[ \t]+)?(?:POD[ \t]+)?(?:NAME|LAST SEEN)(?:[ \t]+[A-Z(%][A-Za-z0-9()%/_.-]*)+[ \t]*$",
     re.MULTILINE,
 )
-_CELL = re.compile(r"\S+(?: \S+)*")
 _EVENT_TYPE = re.compile(r"  (?:Normal|Warning)  ")
 _HEADING = re.compile(r"\s*(?:#|={3}|-{3})")
 _IDENTIFYING_COLUMNS = (
@@ -53,33 +52,33 @@ _TEMPLATE_HASH = re.compile(r"(.+)-(?:[bcdfghjklmnpqrstvwxz0-9]{5,10}|[0-9a-f]{6
 
 def read_tables(content: str, export: Export, offset: int = 0) -> None:
     """Add every table of a text that starts after line `offset`."""
-    columns: list[re.Match[str]] = []
+    header: ColumnHeader | None = None
     listing = Listing(export.file)
     clock = JSON.raised().clock(export.file)
     for number, line in enumerate(content.replace("\t", "  ").split("\n"), offset + 1):
         if TABLE_HEADER.match(line):
-            columns = list(_CELL.finditer(line))
-            listing = Listing(export.file, has_namespace_column=columns[0][0] == "NAMESPACE")
+            header = ColumnHeader(line)
+            listing = Listing(export.file, has_namespace_column=header.names[0] == "NAMESPACE")
             export.listings.append(listing)
         elif line.startswith("Name:"):
-            columns = []
+            header = None
         elif "Event" in listing.kinds and not _EVENT_TYPE.search(line):
             continue  # `kubectl events` prints all lines of a message.
-        elif columns and line.strip() and not _HEADING.match(line):
+        elif header and line.strip() and not _HEADING.match(line):
             try:
                 clock.check(number)
-                row = _split_row(line, columns, export.file, number)
+                row = _split_row(line, header, export.file, number)
             except InputError as error:
                 export.add_error(error, listing.kinds)
-                columns = []
+                header = None
                 continue
             record = row_record(row, export.file, number)
             if record is None:
-                header = ", ".join(row)[:100]
+                headings = ", ".join(row)[:100]
                 export.notes.append(
-                    f"{export.file}:{number}: unsupported table ({header}); export with `-o json`"
+                    f"{export.file}:{number}: unsupported table ({headings}); export with `-o json`"
                 )
-                columns = []
+                header = None
             elif (
                 "POD" in row
                 and listing.records
@@ -93,19 +92,18 @@ def read_tables(content: str, export: Export, offset: int = 0) -> None:
                 export.records.append(record)
 
 
-def _split_row(line: str, columns: list[re.Match[str]], file: str, number: int) -> Row:
-    names = [column[0] for column in columns]
-    cells = _CELL.findall(line)
+def _split_row(line: str, header: ColumnHeader, file: str, number: int) -> Row:
+    names = header.names
+    cells = CELL_PATTERN.findall(line)
     if len(cells) > len(names) and names[-1] == "MESSAGE":
-        cells = re.split(r" {2,}", line.strip(), maxsplit=len(names) - 1)
+        cells = split_cells(line, maxsplit=len(names) - 1)
     if len(cells) != len(names):  # An empty cell: cut at the header's positions.
-        edges = [*(column.start() for column in columns), len(line)]
-        misaligned = any(line[edge - 1 : edge].strip() for edge in edges[1:-1])
-        truncated = "AGE" in names and len(line) <= edges[names.index("AGE")]
+        misaligned = any(line[start - 1 : start].strip() for start in header.starts[1:])
+        truncated = "AGE" in names and len(line) <= header.starts[names.index("AGE")]
         if len(cells) < 2 or misaligned or truncated:
             message = "the row does not line up with the table's header"
             raise InputError.single(file, message, "export with `-o json` instead", number)
-        cells = [line[start:end].strip() for start, end in pairwise(edges)]
+        cells = header.slice_row(line)
     return dict(zip(names, cells, strict=True))
 
 
