@@ -8,12 +8,15 @@ import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlencode, urlsplit
 
 from meshlab.live import permission
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.model.errors import LiveError
+
+if TYPE_CHECKING:
+    from urllib3 import BaseHTTPResponse, PoolManager
 
 Object = dict[str, Any]
 """A Kubernetes object or list as decoded JSON."""
@@ -54,6 +57,46 @@ class Timeouts:
     watch_silence_s: float = 90.0
 
 
+def create_pool(host: str, tls: ssl.SSLContext, size: int, **options: Any) -> PoolManager:
+    """Create the connection pool for one API server. `options` are passed to urllib3.
+
+    The certificate is verified against `host`, whichever address is dialled. The pool never retries, because the
+    caller decides which server to try next.
+    """
+    import urllib3
+
+    return urllib3.PoolManager(maxsize=size, ssl_context=tls, server_hostname=host, retries=False, **options)
+
+
+def send_request(
+    pool: PoolManager,
+    method: str,
+    url: str,
+    headers: Mapping[str, str],
+    body: bytes | None,
+    content_type: str,
+    **options: Any,
+) -> BaseHTTPResponse:
+    """Send one request to one API server, without retries or redirects. `options` are passed to urllib3."""
+    if body is not None:
+        headers = {**headers, "Content-Type": content_type}
+    return pool.request(method, url, body=body, headers=headers, retries=False, redirect=False, **options)
+
+
+def encode_body(body: object) -> bytes | None:
+    """Encode a request body as JSON. None means that the request has no body."""
+    return None if body is None else json.dumps(body).encode()
+
+
+def decode_object(body: str | bytes) -> Object:
+    """Decode a response body. Return an empty dict if it is not a JSON object."""
+    try:
+        decoded = json.loads(body)
+    except ValueError:
+        return {}
+    return decoded if isinstance(decoded, dict) else {}
+
+
 class Transport:
     """Calls to the first of several API servers that answers."""
 
@@ -64,8 +107,6 @@ class Transport:
         timeouts: Timeouts,
         endpoints: Sequence[str] = (),
     ) -> None:
-        import urllib3
-
         self._timeouts = timeouts
         self._kubeconfig = kubeconfig
         self._headers = {"User-Agent": "meshlab", **kubeconfig.headers()}
@@ -75,9 +116,7 @@ class Transport:
         for url in endpoints or (kubeconfig.server,):
             parts = urlsplit(url)
             host = parts.hostname or ""
-            pool = urllib3.PoolManager(
-                maxsize=CONNECTIONS, ssl_context=self.tls(), server_hostname=host, retries=False
-            )
+            pool = create_pool(host, self.tls(), CONNECTIONS)
             self._hosts.append(host)
             self._servers.append((f"{parts.scheme}://{{}}:{parts.port or 443}", pool))
         self._current = 0
@@ -174,23 +213,21 @@ class Transport:
             url = self._hosts[number]
             pool = self._servers[number][1]
             headers = {**(extra or {}), **self._headers}
-            if body is not None:
-                headers["Content-Type"] = content_type
             limit = urllib3.Timeout(
                 connect=self._timeouts.connect_s, read=answer_s or self._timeouts.answer_s
             )
             permission.insist()
             try:
                 url = self._url(number)
-                response = pool.request(
+                response = send_request(
+                    pool,
                     method,
                     url + path,
-                    body=body,
-                    headers=headers,
+                    headers,
+                    body,
+                    content_type,
                     timeout=limit,
                     preload_content=False,
-                    retries=False,
-                    redirect=False,
                 )
                 return int(response.status), response
             except (urllib3.exceptions.HTTPError, LiveError) as error:
@@ -239,7 +276,7 @@ class Transport:
 
         if query:
             path += "?" + urlencode(query)
-        data = None if body is None else json.dumps(body).encode()
+        data = encode_body(body)
         failure = KubernetesError(f"no Kubernetes API server sent a complete response to {method} {path}")
         for _ in range(len(self._servers)):
             status, response = self._open(method, path, data, content_type, None)
@@ -262,12 +299,7 @@ class Transport:
 
 
 def refusal(status: int, text: str) -> KubernetesError:
-    try:
-        body = json.loads(text)
-    except ValueError:
-        body = {}
-    if not isinstance(body, dict):
-        body = {}
+    body = decode_object(text)
     message = body.get("message") or text.strip()[:300] or f"HTTP {status}"
     return KubernetesError(f"Kubernetes: {message}", status, body.get("reason", ""))
 

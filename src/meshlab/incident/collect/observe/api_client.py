@@ -8,7 +8,6 @@ answers are slow it waits longer: asking thrice would make a busy API busier.
 
 from __future__ import annotations
 
-import json
 import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
@@ -21,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.incident.collect.observe.probes import NoPath, Silent
 from meshlab.live.errors import NoWay
 from meshlab.live.kubeconfig import Kubeconfig
+from meshlab.live.kubernetes_transport import create_pool, decode_object, encode_body, send_request
 from meshlab.live.secret import Secret
 from meshlab.model import InputError
 
@@ -53,11 +53,7 @@ class Reply:
     @property
     def data(self) -> dict[str, Any]:
         """The body as a JSON object; empty where it is none."""
-        try:
-            found = json.loads(self.body)
-        except ValueError:
-            return {}
-        return found if isinstance(found, dict) else {}
+        return decode_object(self.body)
 
     @property
     def of_api(self) -> bool:
@@ -101,7 +97,7 @@ class _Endpoint:
             threading.Thread(target=self._look, name=f"look-for-{self._host}", daemon=True).start()
 
     def request(
-        self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]
+        self, method: str, path: str, body: bytes | None, content_type: str, headers: Mapping[str, str]
     ) -> tuple[int, bytes]:
         """Gives status and body of its answer.
 
@@ -119,7 +115,7 @@ class _Endpoint:
             raise NoPath(self.no_way)
         url = f"https://{self._address}:{self._port}{path}"
         try:
-            answer = self._pool.request(method, url, body=body, headers=headers, redirect=False)
+            answer = send_request(self._pool, method, url, headers, body, content_type)
         except urllib3.exceptions.HTTPError as error:
             self._look_again()
             unasked = (urllib3.exceptions.NewConnectionError, urllib3.exceptions.ConnectTimeoutError)
@@ -185,19 +181,10 @@ class ApiProbeClient:
         self.servers = () if relay else tuple(endpoints)
         """The machines whose API servers can be asked one by one."""
         self._names = list(endpoints)
+        timeout = urllib3.Timeout(connect=patience_s / 2, read=patience_s)
         self._endpoints = {
             name: _Endpoint(
-                address,
-                port,
-                dial,
-                urllib3.PoolManager(
-                    ssl_context=context,
-                    server_hostname=address,
-                    timeout=urllib3.Timeout(connect=patience_s / 2, read=patience_s),
-                    retries=False,
-                    maxsize=THREADS,
-                ),
-                relay,
+                address, port, dial, create_pool(address, context, THREADS, timeout=timeout), relay
             )
             for name, address in endpoints.items()
         }
@@ -324,7 +311,6 @@ class ApiProbeClient:
         kind: str = "",
         headers: Mapping[str, str] = MappingProxyType({}),
     ) -> Reply:
-        data = None if body is None else json.dumps(body).encode()
-        of_body = {} if data is None else {"Content-Type": kind}
-        told = {**headers, **self._headers, **of_body}
-        return Reply(name, *self._endpoints[name].request(method, path, data, told))
+        all_headers = {**headers, **self._headers}
+        status, content = self._endpoints[name].request(method, path, encode_body(body), kind, all_headers)
+        return Reply(name, status, content)
