@@ -474,11 +474,6 @@ class KubernetesApi(Transport):
         fields = f"involvedObject.name={about}" if about else ""
         return sorted(self.list("v1", "Event", namespace, fields=fields), key=event_time)
 
-    def node_leases(self) -> dict[str, str]:
-        """Last renewal of each node's lease: node name to RFC 3339 time."""
-        leases = self.list("coordination.k8s.io/v1", "Lease", "kube-node-lease")
-        return {item["metadata"]["name"]: (item.get("spec") or {}).get("renewTime", "") for item in leases}
-
     def pod_logs(
         self,
         namespace: str,

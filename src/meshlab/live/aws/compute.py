@@ -1,9 +1,8 @@
-"""Machines: images, launch templates, instances, and waiting for their states."""
+"""Machines: images, launch templates and instances."""
 
 from __future__ import annotations
 
 import base64
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -22,7 +21,6 @@ from meshlab.live.aws.objects import (
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.volumes import Volume
 from meshlab.live.secret import Secret
-from meshlab.model.errors import LiveError
 
 TALOS_OWNER = "540036508848"
 STANDARD_FAMILIES = "acdhimrtz"
@@ -31,19 +29,6 @@ OTHER_FAMILIES = ("dl", "hpc", "inf", "mac", "trn")
 USER_DATA_LIMIT = 16 * 1024
 ROOT_DEVICE = "/dev/xvda"
 _TAGGED_AT_LAUNCH = ("instance", "volume", "network-interface")
-_ENDS = {
-    "pending": ("running", "stopped", "terminated"),
-    "running": ("running", "stopped", "terminated"),
-    "stopping": ("stopped", "terminated"),
-    "stopped": ("stopped", "terminated"),
-    "shutting-down": ("terminated",),
-    "terminated": ("terminated",),
-}
-"""Which states an instance may still come to by itself or by a request that was already made."""
-
-
-class StateNotReached(LiveError):
-    """An instance will not come, or did not come in time, to the state that was waited for."""
 
 
 @dataclass(frozen=True)
@@ -296,38 +281,10 @@ def instance(aws: AwsSession, instance_id: str) -> Instance:
     return found[0]
 
 
-def instances_by_token(aws: AwsSession, token: str) -> list[Instance]:
-    """What was launched under a client token (the probe after a lost reply), terminated ones included."""
-    return _instances(aws, Filters=[{"Name": "client-token", "Values": [token]}])
-
-
 def _instances(aws: AwsSession, **params: Any) -> list[Instance]:
     reservations = aws.rows("ec2", "describe_instances", "Reservations", **params)
     found = [instance_of(row) for reservation in reservations for row in reservation["Instances"]]
     return sorted(found, key=lambda item: item.id)
-
-
-def wait_for_state(
-    aws: AwsSession, instance_id: str, state: str, *, timeout_s: float, poll_s: float = 5.0
-) -> Instance:
-    """Waits until an instance is in a state (running, stopped, terminated) and gives it.
-
-    Raises
-    ------
-    StateNotReached
-        At once when it can no longer get there, with AWS's reason; else after ``timeout_s``.
-    """
-    deadline = time.monotonic() + timeout_s
-    while True:
-        now = instance(aws, instance_id)
-        if now.state == state:
-            return now
-        if state not in _ENDS.get(now.state, (state,)):
-            reason = now.state_reason or "AWS reported no reason"
-            raise StateNotReached(f"{instance_id} is {now.state} and will not become {state}: {reason}")
-        if time.monotonic() > deadline:
-            raise StateNotReached(f"{instance_id} is still {now.state}, not {state}, after {timeout_s:g} s")
-        time.sleep(poll_s)
 
 
 def health(aws: AwsSession, ids: Sequence[str]) -> list[InstanceHealth]:

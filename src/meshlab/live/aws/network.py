@@ -6,7 +6,7 @@ Each create says how a lost reply is resolved: by its token, by its natural key,
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from meshlab.live.aws.objects import (
@@ -131,35 +131,6 @@ def keep_in(aws: AwsSession, group: str, rule: GroupRule) -> None:
 def revoke(aws: AwsSession, group: str, rule: GroupRule) -> None:
     """Takes a rule back."""
     aws.call("ec2", "revoke_security_group_ingress", GroupId=group, IpPermissions=[_permission(group, rule)])
-
-
-def control_plane_rules(
-    *,
-    operators: Sequence[str],
-    workers: Sequence[str] = (),
-    mesh_peers: Sequence[str] = ("0.0.0.0/0", "::/0"),
-) -> tuple[GroupRule, ...]:
-    """What the control plane lets in (facts/live-bringup §1.5). 6443 is open to the group itself only.
-
-    Parameters
-    ----------
-    operators
-        Networks from which the Talos API is reached while bringing up.
-    workers
-        Networks of workers that fetch their first certificates before KubeSpan is up.
-    mesh_peers
-        Who may send WireGuard packets; by default anyone, as KubeSpan authenticates each packet.
-    """
-    own = ("self",)
-    return (
-        GroupRule("udp", 51820, 51820, tuple(mesh_peers), "KubeSpan (WireGuard)"),
-        GroupRule("tcp", 50000, 50000, (*operators, "self"), "Talos API"),
-        GroupRule("tcp", 50001, 50001, (*workers, "self"), "Talos trustd: certificates of workers"),
-        GroupRule("tcp", 6443, 6443, own, "Kubernetes API, never public"),
-        GroupRule("tcp", 2379, 2380, own, "etcd clients and peers"),
-        GroupRule("tcp", 10250, 10250, own, "kubelet"),
-        GroupRule("udp", 4789, 4789, own, "pod overlay (VXLAN)"),
-    )
 
 
 def allocate_address(aws: AwsSession, tags: Mapping[str, str]) -> Address:

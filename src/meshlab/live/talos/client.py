@@ -402,10 +402,6 @@ class TalosClient:
         """Remove a member by its id."""
         self._one("EtcdRemoveMemberByID", self._pb.EtcdRemoveMemberByIDRequest(member_id=member_id))
 
-    def etcd_leave(self) -> None:
-        """Make this machine leave the etcd cluster and drop its data."""
-        self._one("EtcdLeaveCluster", self._pb.EtcdLeaveClusterRequest(), timeout_s=60.0)
-
     def etcd_forfeit_leadership(self) -> str:
         """Hand leadership over; gives the new leader's name, empty if this machine did not lead."""
         return str(self._one("EtcdForfeitLeadership", self._pb.EtcdForfeitLeadershipRequest()).member)
