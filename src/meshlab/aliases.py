@@ -1,4 +1,4 @@
-"""Old import paths of released modules and names. Each still works and emits a ``DeprecationWarning``.
+"""Old names of modules, classes, members and parameters. Each still works and emits a ``DeprecationWarning``.
 
 To move something, add a row to ``aliases.txt``; no file stays at the old location. ``import meshlab`` loads this
 module, so it uses only the standard library.
@@ -7,13 +7,15 @@ module, so it uses only the standard library.
 from __future__ import annotations
 
 import sys
-import warnings
 from collections.abc import Sequence
+from functools import cache
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
+
+from meshlab.deprecation import alias_members, alias_parameters, warn_deprecated
 
 
 def _read_table() -> dict[str, str]:
@@ -23,10 +25,11 @@ def _read_table() -> dict[str, str]:
 
 
 MOVED = _read_table()
-"""Old location to new location, as ``module`` or ``module:name``.
+"""Old location to new location: ``module``, ``module:name``, ``module:Class.member`` or ``module:name(parameter)``.
 
 A package's row covers its submodules, and the longest match wins. Rows may form a chain, so a second move does not
-change earlier rows. A method (``module:Class.method``) also needs a body that calls `replacement`.
+change earlier rows. A row for a member or parameter uses the current name of its class or function. A method that
+became a function also needs a body that calls `replacement`.
 """
 
 SPLIT = {"meshlab.incident.evidence"}
@@ -35,19 +38,18 @@ SPLIT = {"meshlab.incident.evidence"}
 
 def install() -> None:
     """Make the old locations in `MOVED` importable. Calling it again has no effect."""
-    if any(isinstance(finder, _Finder) for finder in sys.meta_path):
+    if any(isinstance(finder, _AliasFinder) for finder in sys.meta_path):
         return
     # First in line: the default finder would execute a moved package's submodules again under their old names.
-    sys.meta_path.insert(0, _Finder())
-    for name in _moved_names().keys() & sys.modules.keys():
-        _forward_names(sys.modules[name])
+    sys.meta_path.insert(0, _AliasFinder())
+    for name in _rows_by_module().keys() & sys.modules.keys():
+        _add_old_names(sys.modules[name])
 
 
 def replacement(old: str) -> Any:
     """Return the object that replaces an old location, with a warning attributed to the caller's caller."""
     new = _current(old)
-    message = f"{old} is deprecated; use {new} instead".replace(":", ".")
-    warnings.warn(message, DeprecationWarning, stacklevel=3)
+    warn_deprecated(old.replace(":", "."), new.replace(":", "."), stacklevel=4)
     module, _, name = new.partition(":")
     return getattr(import_module(module), name) if name else import_module(module)
 
@@ -64,18 +66,43 @@ def _current(location: str) -> str:
     return location
 
 
-def _moved_names() -> dict[str, dict[str, str]]:
-    """Return the keys of `MOVED` that are module attributes, by current module and attribute."""
-    found: dict[str, dict[str, str]] = {}
+@cache
+def _rows_by_module() -> dict[str, dict[str, str]]:
+    """Group the keys of `MOVED` that are inside a module, by current module and by the part after the colon."""
+    rows: dict[str, dict[str, str]] = {}
     for old in MOVED:
         module, _, name = old.partition(":")
+        if name:
+            rows.setdefault(_current(module), {})[name] = old
+    return rows
+
+
+def _add_old_names(module: ModuleType) -> None:
+    names: dict[str, str] = {}
+    members: dict[str, dict[str, str]] = {}
+    parameters: dict[str, dict[str, str]] = {}
+    for name, old in _rows_by_module()[module.__name__].items():
+        new_name = _current(old).partition(":")[2]
         if name.isidentifier():
-            found.setdefault(_current(module), {})[name] = old
-    return found
+            names[name] = old
+        elif name.endswith(")"):
+            function, _, parameter = name[:-1].partition("(")
+            parameters.setdefault(function, {})[parameter] = new_name[:-1].partition("(")[2]
+        elif "." in new_name:
+            class_name, _, member = name.partition(".")
+            members.setdefault(class_name, {})[member] = new_name.partition(".")[2]
+
+    # Parameters come first, so that a method's old name also accepts its old keywords.
+    for qualified_name, new_names in parameters.items():
+        class_name, _, function = qualified_name.rpartition(".")
+        owner = getattr(module, class_name) if class_name else module
+        setattr(owner, function, alias_parameters(vars(owner)[function], new_names))
+    for class_name, new_names in members.items():
+        alias_members(getattr(module, class_name), new_names)
+    _forward_attributes(module, names)
 
 
-def _forward_names(module: ModuleType) -> None:
-    names = _moved_names()[module.__name__]
+def _forward_attributes(module: ModuleType, names: dict[str, str]) -> None:
     fallback = vars(module).get("__getattr__")
 
     def lookup(name: str) -> Any:
@@ -88,7 +115,7 @@ def _forward_names(module: ModuleType) -> None:
     vars(module)["__getattr__"] = lookup
 
 
-class _Finder:
+class _AliasFinder:
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
@@ -101,7 +128,7 @@ class _Finder:
 
             spec = find_spec(new)
             return spec and ModuleSpec(name, _AliasLoader(new, spec.origin or ""), origin=spec.origin)
-        if name in _moved_names() and (spec := PathFinder.find_spec(name, path)):
+        if name in _rows_by_module() and (spec := PathFinder.find_spec(name, path)):
             if isinstance(spec.loader, SourceFileLoader):
                 spec.loader = _ForwardingLoader(name, spec.loader.path)
             return spec
@@ -126,8 +153,8 @@ class _AliasLoader(SourceFileLoader):
 
 
 class _ForwardingLoader(SourceFileLoader):
-    """Loads a module normally, then adds the names that have moved out of it."""
+    """Loads a module normally, then adds its old names."""
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
-        _forward_names(module)
+        _add_old_names(module)

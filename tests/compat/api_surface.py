@@ -13,7 +13,7 @@ import ast
 import inspect
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -31,8 +31,11 @@ def resolve(location: str) -> Any:
     return getattr(value, "__dataclass_fields__", {}).get(member) or getattr(value, member)
 
 
-def parameters(value: Any) -> list[str]:
-    """Return a callable's parameters; those after ``*`` or ``*args`` are keyword-only."""
+def parameters(value: Any, released_names: Container[str] = ()) -> list[str]:
+    """Return a callable's parameters; those after ``*`` or ``*args`` are keyword-only.
+
+    A renamed parameter is listed under its old name if that is in `released_names`.
+    """
     if inspect.isclass(value) and hasattr(value, "__members__"):
         return []  # an enum's signature depends on the Python version
     try:
@@ -40,7 +43,13 @@ def parameters(value: Any) -> list[str]:
     except (TypeError, ValueError):
         return []
     found: list[str] = []
+    function = value.__init__ if inspect.isclass(value) else value
+    old_names = {new: old for old, new in getattr(function, "renamed_parameters", {}).items()}
     for one in signature.parameters.values():
+        if one.name in old_names.values():
+            continue
+        if old_names.get(one.name) in released_names:
+            one = one.replace(name=old_names[one.name])
         if one.kind is one.KEYWORD_ONLY and not any(name.startswith("*") for name in found):
             found.append("*")
         variadic = {one.VAR_POSITIONAL: "*args", one.VAR_KEYWORD: "**kwargs"}

@@ -82,7 +82,8 @@ def test_released_names_and_arguments(release: str) -> None:
     for location, old in snapshot(release).items():
         if ":" in location:
             try:
-                reasons = breaks(old, parameters(resolve(location)))
+                released_names = {name.rstrip("=") for name in old}
+                reasons = breaks(old, parameters(resolve(location), released_names))
             except (ImportError, AttributeError) as error:
                 reasons = [repr(error)]
             if reasons:
