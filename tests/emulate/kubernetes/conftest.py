@@ -1,4 +1,4 @@
-"""One small cluster for the tests that only drive it, and manifests they share."""
+"""A three-node cluster shared by the tests of a module that inject no faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One machine's control plane as the embedded cluster starts it, behind the machine's own address."""
+"""Test a control plane on its machine's address, started the way the emulated cluster starts it."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ def test_control_plane_behind_the_fabric_serves_and_leads(tmp_path: Path) -> Non
                 lambda: managers.managing.leading and managers.scheduling.leading, "both leases to be taken"
             )
             server = f"--server=https://{HOST}:6443"
-            endpoints = json.loads(lab.kubectl(server, "get", "lease", "-n", "kube-system", "-o", "json"))
-            assert {i["spec"]["holderIdentity"] for i in endpoints["items"]} == {"master-1"}
+            leases = json.loads(lab.kubectl(server, "get", "lease", "-n", "kube-system", "-o", "json"))
+            assert {lease["spec"]["holderIdentity"] for lease in leases["items"]} == {"master-1"}
             lab.kubectl(server, "create", "namespace", "seen")
             wait_for(
                 lambda: lab.try_kubectl(server, "get", "sa", "default", "-n", "seen").returncode == 0,

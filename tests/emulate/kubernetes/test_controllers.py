@@ -1,4 +1,4 @@
-"""The same stories with our controllers and with Kubernetes' own, where they are there: both must end alike."""
+"""Run the same scenarios against the emulated controllers and, if installed, the real ones."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def apply(lab: Lab, *items: dict[str, Any]) -> None:
 
 
 def goes_on_saying(lab: Lab, what: str, *arguments: str) -> None:
-    """Waits until a command that would go on trying says something, and ends it."""
+    """Run a kubectl command that retries indefinitely until it prints the expected text, then kill it."""
     with subprocess.Popen(
         lab.argv(*arguments),
         stdout=subprocess.DEVNULL,
@@ -78,21 +78,21 @@ def test_vault_like_set_runs_spread_and_a_drain_respects_its_budget(lab: Lab) ->
         "rollout", "status", "statefulset/vault", "-n", "vault", "--timeout=300s"
     )
     pods = lab.get("pods", "-n", "vault")["items"]
-    assert {p["spec"]["nodeName"] for p in pods} == set(nodes)
+    assert {pod["spec"]["nodeName"] for pod in pods} == set(nodes)
     claims = lab.get("pvc", "-n", "vault")["items"]
-    assert [c["status"]["phase"] for c in claims] == ["Bound"] * 3
+    assert [claim["status"]["phase"] for claim in claims] == ["Bound"] * 3
     if not isinstance(lab, RealLab):
         assert "hello from vault/vault-0" in lab.kubectl("logs", "-n", "vault", "vault-0")
-    described = lab.kubectl("describe", "pod", "-n", "vault", "vault-0")
-    assert "Successfully assigned vault/vault-0 to" in described
+    description = lab.kubectl("describe", "pod", "-n", "vault", "vault-0")
+    assert "Successfully assigned vault/vault-0 to" in description
 
-    home = {p["metadata"]["name"]: p["spec"]["nodeName"] for p in pods}
-    lab.kubectl("drain", home["vault-0"], "--ignore-daemonsets", "--timeout=300s")
-    refused = "Cannot evict pod as it would violate the pod's disruption budget"
-    goes_on_saying(lab, refused, "drain", home["vault-1"], "--ignore-daemonsets")
-    lab.kubectl("uncordon", home["vault-0"], home["vault-1"])
+    node_by_pod = {pod["metadata"]["name"]: pod["spec"]["nodeName"] for pod in pods}
+    lab.kubectl("drain", node_by_pod["vault-0"], "--ignore-daemonsets", "--timeout=300s")
+    eviction_error = "Cannot evict pod as it would violate the pod's disruption budget"
+    goes_on_saying(lab, eviction_error, "drain", node_by_pod["vault-1"], "--ignore-daemonsets")
+    lab.kubectl("uncordon", node_by_pod["vault-0"], node_by_pod["vault-1"])
     lab.kubectl("wait", "-n", "vault", "pod/vault-0", "--for=condition=Ready", "--timeout=300s")
-    assert lab.get("pod", "-n", "vault", "vault-0")["spec"]["nodeName"] == home["vault-0"]
+    assert lab.get("pod", "-n", "vault", "vault-0")["spec"]["nodeName"] == node_by_pod["vault-0"]
 
     lab.kubectl("delete", "namespace", "vault", "--timeout=300s")
     lab.kubectl("wait", "pv", "--all", "--for=jsonpath={.status.phase}=Released", "--timeout=300s")
@@ -109,41 +109,43 @@ def test_a_chain_node_that_is_not_ready_gets_its_new_image_from_us_and_not_from_
 ) -> None:
     target = Target("here", tmp_path, patience=Patience.short())
     plan = plan_bringup(reference(), target, looked=False)
-    newer = operation_for(
+    update_image = operation_for(
         replace(plan["kubernetes/tron-statefulset"], settings={"manifest": tron("java-tron:2")})
     )
-    serves = operation_for(replace(plan["chains/tron"], settings={"pods": {"tron-0": "n3"}}))
+    wait_until_serving = operation_for(replace(plan["chains/tron"], settings={"pods": {"tron-0": "n3"}}))
     volume = storage.volume(
         "tron", machine="n3", path="/var/mnt/data", storage=100, claim=("chains", "data-tron-0")
     )
     apply(lab, storage.storage_class(), chains.namespace(), volume)
 
     with connect(Secret(json.dumps(lab.kubeconfig()), name="kubeconfig")) as api:
-        others: Any = SimpleNamespace(kubernetes=api)
-        context = Context(target, "lab", Strongbox(tmp_path / "store", tmp_path / "key"), others)
+        connections: Any = SimpleNamespace(kubernetes=api)
+        context = Context(target, "lab", Strongbox(tmp_path / "store", tmp_path / "key"), connections)
 
-        def pod() -> dict[str, Any]:
+        def get_pod() -> dict[str, Any]:
             return api.find("v1", "Pod", "tron-0", "chains") or {}
 
         api.apply(tron("java-tron:1"))
-        wait_for(lambda: ready(pod()), "the node to follow its chain")
+        wait_for(lambda: ready(get_pod()), "the node to follow its chain")
         lab.runtime.states["chains/tron-0"].ready = False
-        wait_for(lambda: not ready(pod()), "it to fall behind")
+        wait_for(lambda: not ready(get_pod()), "it to fall behind")
 
         changed = api.apply(tron("java-tron:2"))
         generation = changed["metadata"]["generation"]
         wait_for(lambda: api.read(changed)["status"]["observedGeneration"] == generation, "the controller")
-        assert pod()["spec"]["containers"][0]["image"] == "java-tron:1"
-        assert "deletionTimestamp" not in pod()["metadata"]
-        assert newer.probe(context).reason.startswith("tron-0 is not Ready and is stuck")
+        assert get_pod()["spec"]["containers"][0]["image"] == "java-tron:1"
+        assert "deletionTimestamp" not in get_pod()["metadata"]
+        assert update_image.probe(context).reason.startswith("tron-0 is not Ready and is stuck")
 
-        newer.perform(context)
-        serves.perform(context)
-        assert pod()["spec"]["containers"][0]["image"] == "java-tron:2"
-        assert newer.probe(context) == Found({"name": "tron"})
+        update_image.perform(context)
+        wait_until_serving.perform(context)
+        assert get_pod()["spec"]["containers"][0]["image"] == "java-tron:2"
+        assert update_image.probe(context) == Found({"name": "tron"})
 
-        running = pod()["metadata"]["uid"]
+        running_uid = get_pod()["metadata"]["uid"]
         lab.runtime.states["chains/tron-0"].ready = False
-        wait_for(lambda: not ready(pod()), "the new one to be behind as well")
-        newer.perform(context)
-        assert pod()["metadata"]["uid"] == running and "deletionTimestamp" not in pod()["metadata"]
+        wait_for(lambda: not ready(get_pod()), "the new one to be behind as well")
+        update_image.perform(context)
+        assert (
+            get_pod()["metadata"]["uid"] == running_uid and "deletionTimestamp" not in get_pod()["metadata"]
+        )

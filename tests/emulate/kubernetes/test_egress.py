@@ -22,7 +22,7 @@ PORT = 10250
 
 
 def story(told: Callable[[Fabric, EgressProxy], Coroutine[Any, Any, None]]) -> None:
-    """Runs a story in which a worker serves an echo and the proxy belongs to a master."""
+    """Run a scenario with an echo server on a worker and the proxy on a control-plane node."""
 
     async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while data := await reader.read(1000):
@@ -49,7 +49,7 @@ def story(told: Callable[[Fabric, EgressProxy], Coroutine[Any, Any, None]]) -> N
 async def asked(
     proxy: EgressProxy, line: str, context: ssl.SSLContext | None = None
 ) -> tuple[bytes, asyncio.StreamReader, asyncio.StreamWriter]:
-    """Sends a request line; gives the head of the answer and the connection."""
+    """Send a request line and return the response head and the connection."""
     reader, writer = await asyncio.open_connection(
         "127.0.0.1", proxy.port, ssl=context or authority().client_context()
     )
@@ -66,7 +66,7 @@ async def _head(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, line
 
 
 def test_a_tunnel_to_a_cluster_address_comes_from_the_servers_machine() -> None:
-    async def told(fabric: Fabric, proxy: EgressProxy) -> None:
+    async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
         head, reader, writer = await asked(proxy, f"CONNECT {WORKER}:{PORT}")
         assert head.startswith(b"HTTP/1.1 200 ")
         writer.write(b"hello")
@@ -74,11 +74,11 @@ def test_a_tunnel_to_a_cluster_address_comes_from_the_servers_machine() -> None:
         assert fabric.traffic()["master-1", "worker-1", PORT].connections == 1
         writer.close()
 
-    story(told)
+    story(scenario)
 
 
 def test_a_machine_that_loses_power_leaves_the_tunnel_silent_and_resets_it_when_it_is_back() -> None:
-    async def told(fabric: Fabric, proxy: EgressProxy) -> None:
+    async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
         _, reader, writer = await asked(proxy, f"CONNECT {WORKER}:{PORT}")
         writer.write(b"hello")
         assert await reader.readexactly(5) == b"HELLO"
@@ -91,11 +91,11 @@ def test_a_machine_that_loses_power_leaves_the_tunnel_silent_and_resets_it_when_
             await reader.readexactly(5)
         writer.close()
 
-    story(told)
+    story(scenario)
 
 
 @pytest.mark.parametrize(
-    ("line", "code", "why"),
+    ("line", "code", "reason"),
     [
         (f"CONNECT {WORKER}:9", 502, f"dial tcp {WORKER}:9: connect: "),
         ("CONNECT 192.0.2.1:80", 502, "192.0.2.1 is not a cluster address"),
@@ -103,21 +103,21 @@ def test_a_machine_that_loses_power_leaves_the_tunnel_silent_and_resets_it_when_
     ],
     ids=["nobody listens", "no cluster address", "no CONNECT"],  # addresses differ from process to process
 )
-def test_what_cannot_be_reached_is_refused_with_the_reason(line: str, code: int, why: str) -> None:
-    async def told(fabric: Fabric, proxy: EgressProxy) -> None:
+def test_invalid_target_is_rejected_with_reason(line: str, code: int, reason: str) -> None:
+    async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
         head, reader, writer = await asked(proxy, line)
         assert head.startswith(f"HTTP/1.1 {code} ".encode())
-        assert why in (await reader.read()).decode()
+        assert reason in (await reader.read()).decode()
         writer.close()
 
-    story(told)
+    story(scenario)
 
 
 def test_without_a_certificate_of_the_cluster_there_is_no_tunnel() -> None:
-    async def told(fabric: Fabric, proxy: EgressProxy) -> None:
-        stranger = ssl.create_default_context(cadata=authority().certificate.decode())
+    async def scenario(fabric: Fabric, proxy: EgressProxy) -> None:
+        anonymous_context = ssl.create_default_context(cadata=authority().certificate.decode())
         with pytest.raises((OSError, asyncio.IncompleteReadError)):
-            await asked(proxy, f"CONNECT {WORKER}:{PORT}", stranger)
+            await asked(proxy, f"CONNECT {WORKER}:{PORT}", anonymous_context)
         assert fabric.traffic() == {}
 
-    story(told)
+    story(scenario)

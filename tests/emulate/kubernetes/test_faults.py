@@ -1,4 +1,4 @@
-"""What breaks, breaks as the real thing does: storage without an answer, old revisions, lost nodes, lost leaders."""
+"""Test failure handling: an etcd outage, stale revisions, and lost nodes, API servers and leaders."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from meshlab.emulate.kubernetes.objects.resources import resource_named
 
 @pytest.fixture
 def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Lab]:
-    with Lab(tmp_path / "c", pace=getattr(request, "param", PATIENT)) as made:
-        made.wait_nodes()
+    with Lab(tmp_path / "c", pace=getattr(request, "param", PATIENT)) as lab:
+        lab.wait_nodes()
         for name in ("n1", "n2", "n3"):
-            (made.folder / name / "var/mnt/data").mkdir(parents=True)
-        yield made
+            (lab.folder / name / "var/mnt/data").mkdir(parents=True)
+        yield lab
 
 
 def node(lab: Lab, name: str) -> dict[str, Any]:
-    found: dict[str, Any] = lab.get("node", name)
-    return found
+    item: dict[str, Any] = lab.get("node", name)
+    return item
 
 
 @pytest.mark.long
@@ -48,8 +48,8 @@ def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_termina
     items = manifests.vault("vault")
     items[-1]["spec"]["template"]["spec"]["tolerations"] = tolerations
     nodes = ("n1", "n2", "n3")
-    everything = manifests.text(manifests.STORAGE_CLASS, *(manifests.volume(n) for n in nodes), *items)
-    cluster.kubectl("apply", "--server-side", "-f", "-", stdin=everything)
+    manifest_text = manifests.text(manifests.STORAGE_CLASS, *(manifests.volume(n) for n in nodes), *items)
+    cluster.kubectl("apply", "--server-side", "-f", "-", stdin=manifest_text)
     cluster.kubectl("rollout", "status", "statefulset/vault", "-n", "vault", "--timeout=300s")
     pods = {p["spec"]["nodeName"]: p["metadata"]["name"] for p in cluster.get("pods", "-n", "vault")["items"]}
 
@@ -60,7 +60,7 @@ def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_termina
     renewed = cluster.get("lease", "n2", "-n", "kube-node-lease")["spec"]["renewTime"]
     waited = datetime.fromisoformat(condition["lastTransitionTime"]) - datetime.fromisoformat(renewed)
     assert waited.total_seconds() > QUICK.managers.nodes.grace_s - 1, (
-        "the transition is told in whole seconds"
+        "lastTransitionTime is truncated to whole seconds"
     )
     wait_for(
         lambda: (
@@ -70,20 +70,24 @@ def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_termina
         "both taints",
     )
 
-    def pod() -> dict[str, Any]:
-        found: dict[str, Any] = cluster.get("pod", "-n", "vault", pods["n2"])
-        return found
+    def get_pod() -> dict[str, Any]:
+        item: dict[str, Any] = cluster.get("pod", "-n", "vault", pods["n2"])
+        return item
 
-    first = pod()["metadata"]["uid"]
-    wait_for(lambda: "deletionTimestamp" in pod()["metadata"], "the pod to be marked for deletion")
-    assert pod()["metadata"]["uid"] == first, "no second pod may be made while the first may still run"
-    assert not ready(pod())
+    original_uid = get_pod()["metadata"]["uid"]
+    wait_for(lambda: "deletionTimestamp" in get_pod()["metadata"], "the pod to be marked for deletion")
+    assert get_pod()["metadata"]["uid"] == original_uid, (
+        "no second pod may be made while the first may still run"
+    )
+    assert not ready(get_pod())
     others = [p for p in cluster.get("pods", "-n", "vault")["items"] if p["metadata"]["name"] != pods["n2"]]
     assert all(ready(p) for p in others)
 
     cluster.kubectl("taint", "node", "n2", "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
-    wait_for(lambda: pod()["metadata"]["uid"] != first, "the pod to be forced away and made anew")
-    wait_for(lambda: pod()["status"]["phase"] == "Pending", "the new pod to wait for its volume's node")
+    wait_for(
+        lambda: get_pod()["metadata"]["uid"] != original_uid, "the pod to be force-deleted and recreated"
+    )
+    wait_for(lambda: get_pod()["status"]["phase"] == "Pending", "the new pod to wait for its volume's node")
 
 
 def test_killed_etcd_makes_requests_fail_as_the_real_server_does(cluster: Lab) -> None:
@@ -95,14 +99,16 @@ def test_killed_etcd_makes_requests_fail_as_the_real_server_does(cluster: Lab) -
     path = cluster.folder / "second.json"
     path.write_text(json.dumps(kubeconfig))
 
-    def ask(*arguments: str) -> str:
-        done = cluster.try_kubectl(f"--kubeconfig={path}", *arguments)
-        assert done.returncode != 0
-        return done.stderr
+    def run_failing_kubectl(*arguments: str) -> str:
+        result = cluster.try_kubectl(f"--kubeconfig={path}", *arguments)
+        assert result.returncode != 0
+        return result.stderr
 
-    assert "etcdserver: request timed out" in ask("get", "--raw", "/api/v1/namespaces/default")
-    assert "etcdserver: request timed out" in ask("create", "namespace", "late")
-    assert "[-]etcd failed: reason withheld" in ask("get", "--raw", "/readyz")
+    assert "etcdserver: request timed out" in run_failing_kubectl(
+        "get", "--raw", "/api/v1/namespaces/default"
+    )
+    assert "etcdserver: request timed out" in run_failing_kubectl("create", "namespace", "late")
+    assert "[-]etcd failed: reason withheld" in run_failing_kubectl("get", "--raw", "/readyz")
     cluster.start_etcd()
     wait_for(
         lambda: cluster.try_kubectl(f"--kubeconfig={path}", "get", "--raw", "/readyz").stdout == "ok",
@@ -120,8 +126,8 @@ def test_two_servers_on_one_etcd_agree_and_see_each_others_writes(cluster: Lab) 
     }
     stale = json.loads(cluster.kubectl(f"--server={second}", "get", "cm", "both", "-o", "json"))
     cluster.kubectl(f"--server={first}", "patch", "cm", "both", "-p", '{"data":{"c":"d"}}')
-    done = cluster.try_kubectl(f"--server={second}", "replace", "-f", "-", stdin=json.dumps(stale))
-    assert "the object has been modified; please apply your changes to the latest version" in done.stderr
+    result = cluster.try_kubectl(f"--server={second}", "replace", "-f", "-", stdin=json.dumps(stale))
+    assert "the object has been modified; please apply your changes to the latest version" in result.stderr
 
 
 @pytest.mark.long
@@ -144,43 +150,43 @@ def test_dead_server_is_left_for_the_next_one(cluster: Lab) -> None:
     client = cluster.client("system:kube-scheduler")
     namespaces = resource_named("namespaces")
 
-    async def names() -> int:
+    async def count_namespaces() -> int:
         try:
             return len((await client.list(namespaces))["items"])
         except KubeError:
             return 0
 
     try:
-        wait_for(lambda: cluster.run(names()) > 0, "an answer")
+        wait_for(lambda: cluster.run(count_namespaces()) > 0, "an answer")
         first = client.server
         cluster.run(cluster.servers[cluster.urls().index(first)].stop())
-        wait_for(lambda: cluster.run(names()) > 0, "an answer from the other server")
+        wait_for(lambda: cluster.run(count_namespaces()) > 0, "an answer from the other server")
         assert client.server != first
     finally:
         cluster.run(client.close())
 
 
 def test_a_watch_that_is_ended_just_as_it_gives_a_silent_server_up_ends() -> None:
-    """Else its informer takes it for one more silent server and goes on, and whoever stops that waits for ever."""
+    """If the cancellation became a timeout error, the informer would retry and its ``stop`` would hang."""
 
-    async def story() -> None:
-        given_up = asyncio.Event()
-        ended = asyncio.Event()
+    async def scenario() -> None:
+        read_cancelled = asyncio.Event()
+        may_finish = asyncio.Event()
 
         async def readline() -> None:
             try:
                 await asyncio.Event().wait()
             finally:
-                given_up.set()
-                await ended.wait()
+                read_cancelled.set()
+                await may_finish.wait()
 
         client = KubeClient(["https://one"], ssl.create_default_context(), times=BalancerTimes(silence_s=0.0))
-        answer: Any = SimpleNamespace(content=SimpleNamespace(readline=readline))
-        watching = asyncio.create_task(client._line(answer, "https://left-already"))
-        await given_up.wait()
-        watching.cancel()
-        ended.set()
+        response: Any = SimpleNamespace(content=SimpleNamespace(readline=readline))
+        watch_task = asyncio.create_task(client._line(response, "https://left-already"))
+        await read_cancelled.wait()
+        watch_task.cancel()
+        may_finish.set()
         with pytest.raises(asyncio.CancelledError):
-            await watching
+            await watch_task
 
-    asyncio.run(story())
+    asyncio.run(scenario())

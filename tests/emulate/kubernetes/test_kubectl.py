@@ -1,4 +1,4 @@
-"""Real kubectl drives the emulated API."""
+"""Test the emulated API with the real kubectl."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ def test_plain_apply_removes_what_left_the_manifest(lab: Lab) -> None:
 
 def test_unknown_field_is_refused_with_its_path(lab: Lab) -> None:
     item = {**manifests.config_map("wrong"), "dataa": {}}
-    done = lab.try_kubectl("apply", "-f", "-", stdin=json.dumps(item))
-    assert done.returncode == 1
-    assert 'strict decoding error: unknown field "dataa"' in done.stderr
+    result = lab.try_kubectl("apply", "-f", "-", stdin=json.dumps(item))
+    assert result.returncode == 1
+    assert 'strict decoding error: unknown field "dataa"' in result.stderr
 
 
 def test_invalid_object_names_every_bad_field(lab: Lab) -> None:
@@ -49,9 +49,9 @@ def test_invalid_object_names_every_bad_field(lab: Lab) -> None:
         "metadata": {"name": "Bad"},
         "spec": {"containers": [{"name": "a"}]},
     }
-    done = lab.try_kubectl("apply", "-f", "-", stdin=json.dumps(pod))
-    assert "* metadata.name: Invalid value" in done.stderr
-    assert "* spec.containers[0].image: Required value" in done.stderr
+    result = lab.try_kubectl("apply", "-f", "-", stdin=json.dumps(pod))
+    assert "* metadata.name: Invalid value" in result.stderr
+    assert "* spec.containers[0].image: Required value" in result.stderr
 
 
 def test_server_side_apply_of_a_field_owned_by_another_conflicts_until_forced(lab: Lab) -> None:
@@ -63,9 +63,9 @@ def test_server_side_apply_of_a_field_owned_by_another_conflicts_until_forced(la
     lab.kubectl(
         "apply", "--server-side", "--field-manager=other", "--force-conflicts", "-f", "-", stdin=other
     )
-    found = lab.get("configmap", "owned", "--show-managed-fields")
-    assert found["data"] == {"colour": "blue"}
-    assert [m["manager"] for m in found["metadata"]["managedFields"] if "f:data" in m["fieldsV1"]] == [
+    config_map = lab.get("configmap", "owned", "--show-managed-fields")
+    assert config_map["data"] == {"colour": "blue"}
+    assert [m["manager"] for m in config_map["metadata"]["managedFields"] if "f:data" in m["fieldsV1"]] == [
         "other"
     ]
 
@@ -80,18 +80,18 @@ def test_server_side_apply_leaves_fields_of_others_alone(lab: Lab) -> None:
 @pytest.mark.nightly
 @pytest.mark.long
 def test_vaults_pods_are_as_before_once_their_usual_set_is_applied_again(lab: Lab) -> None:
-    """A migration of the seal knows by the annotation which pods are still to be started anew."""
-    usual = vault.stateful_set(0, image="hashicorp/vault:2.0.4", openbao=False, storage=1, cores=1, memory=1)
-    del usual["metadata"]["namespace"]
-    seen = []
-    for manifest in (usual, vault.migrating(usual, "awskms"), usual):
+    """Seal migration uses the annotation to find the pods that still need a restart."""
+    normal = vault.stateful_set(0, image="hashicorp/vault:2.0.4", openbao=False, storage=1, cores=1, memory=1)
+    del normal["metadata"]["namespace"]
+    states = []
+    for manifest in (normal, vault.migrating(normal, "awskms"), normal):
         apply(lab, manifest, server_side=True)
         template = lab.get("statefulset", vault.SET)["spec"]["template"]
-        marked = vault.MIGRATES in (template["metadata"].get("annotations") or {})
-        seen.append(
-            (marked, template["spec"]["containers"][0]["livenessProbe"]["initialDelaySeconds"] > 3600)
+        annotated = vault.MIGRATES in (template["metadata"].get("annotations") or {})
+        states.append(
+            (annotated, template["spec"]["containers"][0]["livenessProbe"]["initialDelaySeconds"] > 3600)
         )
-    assert seen == [(False, False), (True, True), (False, False)]
+    assert states == [(False, False), (True, True), (False, False)]
 
 
 def test_create_with_a_typed_client_arrives_whole(lab: Lab) -> None:
@@ -106,8 +106,8 @@ def test_three_kinds_of_patch(lab: Lab) -> None:
     lab.kubectl("patch", "configmap", "patched", "--type=merge", "-p", '{"data":{"b":"2"}}')
     lab.kubectl("patch", "configmap", "patched", "--type=json", "-p", '[{"op":"remove","path":"/data/a"}]')
     lab.kubectl("label", "configmap", "patched", "tier=low")
-    found = lab.get("configmap", "patched")
-    assert (found["data"], found["metadata"]["labels"]) == ({"b": "2"}, {"tier": "low"})
+    config_map = lab.get("configmap", "patched")
+    assert (config_map["data"], config_map["metadata"]["labels"]) == ({"b": "2"}, {"tier": "low"})
 
 
 def test_selectors_names_and_jsonpath(lab: Lab) -> None:
@@ -166,11 +166,11 @@ def test_host_path_pod_is_refused_outside_kube_system(lab: Lab) -> None:
             "volumes": [{"name": "root", "hostPath": {"path": "/"}}],
         },
     }
-    done = lab.try_kubectl("apply", "-f", "-", stdin=json.dumps(pod))
-    wanted = (
+    result = lab.try_kubectl("apply", "-f", "-", stdin=json.dumps(pod))
+    expected = (
         'pods "host" is forbidden: violates PodSecurity "baseline:latest": hostPath volumes (volume "root")'
     )
-    assert wanted in done.stderr
+    assert expected in result.stderr
 
 
 def test_whoami_and_can_i_follow_the_certificate(lab: Lab) -> None:
@@ -182,23 +182,24 @@ def test_service_account_token_has_the_rights_that_rbac_gives_it(lab: Lab) -> No
     lab.kubectl("create", "serviceaccount", "reader")
     token = lab.kubectl("create", "token", "reader").strip()
     server = lab.urls()[0]
-    authority = lab.folder / "ca.crt"
-    authority.write_bytes(lab.authority.certificate)
-    mine = [
+    ca_file = lab.folder / "ca.crt"
+    ca_file.write_bytes(lab.authority.certificate)
+    token_flags = [
         "--kubeconfig=/dev/null",
         f"--server={server}",
-        f"--certificate-authority={authority}",
+        f"--certificate-authority={ca_file}",
         f"--token={token}",
     ]
-    refused = lab.try_kubectl(*mine, "get", "configmaps")
+    refused = lab.try_kubectl(*token_flags, "get", "configmaps")
     assert 'User "system:serviceaccount:default:reader" cannot list resource "configmaps"' in refused.stderr
     lab.kubectl(
         "create", "clusterrolebinding", "readers", "--clusterrole=view", "--serviceaccount=default:reader"
     )
     wait_for(
-        lambda: lab.try_kubectl(*mine, "get", "configmaps").returncode == 0, "the binding to take effect"
+        lambda: lab.try_kubectl(*token_flags, "get", "configmaps").returncode == 0,
+        "the binding to take effect",
     )
-    assert lab.try_kubectl(*mine, "delete", "configmaps", "--all").returncode == 1
+    assert lab.try_kubectl(*token_flags, "delete", "configmaps", "--all").returncode == 1
 
 
 def test_deployment_rolls_to_a_new_image(lab: Lab) -> None:
@@ -208,11 +209,11 @@ def test_deployment_rolls_to_a_new_image(lab: Lab) -> None:
     lab.kubectl("rollout", "status", "deployment/web", "--timeout=300s")
     lab.kubectl("scale", "deployment/web", "--replicas=1")
 
-    def images() -> list[str]:
+    def list_ready_images() -> list[str]:
         pods = [p for p in lab.get("pods", "-l", "app=web")["items"] if ready(p)]
         return [p["spec"]["containers"][0]["image"] for p in pods if "deletionTimestamp" not in p["metadata"]]
 
-    wait_for(lambda: images() == ["nginx:2"], "one pod of the new image")
+    wait_for(lambda: list_ready_images() == ["nginx:2"], "one pod of the new image")
     lab.kubectl("delete", "deployment", "web")
     wait_for(lambda: not lab.get("pods", "-l", "app=web")["items"], "the pods to be collected")
 
@@ -225,17 +226,19 @@ def test_a_lease_is_replaced_only_by_who_says_which_version_was_seen(lab: Lab) -
         "metadata": {"name": "mine", "namespace": "default"},
         "spec": {"holderIdentity": "me"},
     }
-    lab.kubectl("replace", "--raw", path, "-f", "-", stdin=json.dumps(item))  # which also creates it
+    lab.kubectl("replace", "--raw", path, "-f", "-", stdin=json.dumps(item))  # The first PUT creates it.
     refused = lab.try_kubectl("replace", "--raw", path, "-f", "-", stdin=json.dumps(item))
     assert "metadata.resourceVersion: Invalid value: 0: must be specified for an update" in refused.stderr
-    seen = lab.get("lease", "mine")
-    lab.kubectl("replace", "--raw", path, "-f", "-", stdin=json.dumps({**item, "metadata": seen["metadata"]}))
+    stored = lab.get("lease", "mine")
+    lab.kubectl(
+        "replace", "--raw", path, "-f", "-", stdin=json.dumps({**item, "metadata": stored["metadata"]})
+    )
 
 
 @pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning")
 def test_without_credentials_nothing_is_said_of_a_servers_health(lab: Lab) -> None:
     """Talos starts its API servers with ``--anonymous-auth=false``."""
     assert lab.kubectl("get", "--raw", "/readyz") == "ok"
-    with urllib3.PoolManager(cert_reqs="CERT_NONE", assert_hostname=False) as anybody:
+    with urllib3.PoolManager(cert_reqs="CERT_NONE", assert_hostname=False) as anonymous:
         for path in ("/readyz", "/livez", "/version"):
-            assert anybody.request("GET", lab.urls()[0] + path, retries=False).status == 401
+            assert anonymous.request("GET", lab.urls()[0] + path, retries=False).status == 401

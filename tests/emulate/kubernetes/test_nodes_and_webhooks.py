@@ -1,4 +1,4 @@
-"""A kubelet has its own and nothing else; what the stand-in would not enforce, it does not take."""
+"""Test node authorization and registration, and that the emulator rejects kinds it cannot enforce."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ def pod(name: str, node: str, secret: str) -> dict[str, Any]:
 
 def test_a_kubelet_gets_what_its_own_pods_name_and_nothing_of_another_node(tmp_path: Path) -> None:
     with Lab(tmp_path / "c", nodes=()) as lab:
-        lab.stop_managers()  # they would take away pods whose node is not there
-        lab.try_kubectl("create", "serviceaccount", "default")  # unless they have made it
-        for whose in ("mine", "theirs"):
-            lab.kubectl("create", "secret", "generic", f"of-{whose}")
-            lab.kubectl("create", "-f", "-", stdin=json.dumps(pod(whose, whose, f"of-{whose}")))
+        lab.stop_managers()  # They would delete pods whose node does not exist.
+        lab.try_kubectl("create", "serviceaccount", "default")  # The controllers may have created it.
+        for node in ("mine", "theirs"):
+            lab.kubectl("create", "secret", "generic", f"of-{node}")
+            lab.kubectl("create", "-f", "-", stdin=json.dumps(pod(node, node, f"of-{node}")))
 
-        async def codes() -> list[int]:
+        async def collect_status_codes() -> list[int]:
             client = lab.client("system:node:mine", "system:nodes")
-            found = []
-            for asked in (
+            status_codes = []
+            for request in (
                 client.get(SECRETS, "default", "of-mine"),
                 client.get(SECRETS, "default", "of-theirs"),
                 client.get(PODS, "default", "theirs"),
@@ -50,14 +50,14 @@ def test_a_kubelet_gets_what_its_own_pods_name_and_nothing_of_another_node(tmp_p
                 client.create(NODES, {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "theirs"}}),
             ):
                 try:
-                    await asked
-                    found.append(200)
+                    await request
+                    status_codes.append(200)
                 except KubeError as error:
-                    found.append(error.code)
+                    status_codes.append(error.code)
             await client.close()
-            return found
+            return status_codes
 
-        assert lab.run(codes()) == [200, 403, 403, 403, 403, 403]
+        assert lab.run(collect_status_codes()) == [200, 403, 403, 403, 403, 403]
 
 
 def test_a_webhook_or_a_flow_schema_is_not_taken(tmp_path: Path) -> None:
@@ -67,9 +67,10 @@ def test_a_webhook_or_a_flow_schema_is_not_taken(tmp_path: Path) -> None:
             ("admissionregistration", "MutatingWebhookConfiguration"),
             ("flowcontrol.apiserver", "FlowSchema"),
         ):
-            made = {"apiVersion": f"{group}.k8s.io/v1", "kind": kind, "metadata": {"name": "a"}}
+            manifest = {"apiVersion": f"{group}.k8s.io/v1", "kind": kind, "metadata": {"name": "a"}}
             assert (
-                "no matches for kind" in lab.try_kubectl("create", "-f", "-", stdin=json.dumps(made)).stderr
+                "no matches for kind"
+                in lab.try_kubectl("create", "-f", "-", stdin=json.dumps(manifest)).stderr
             )
 
 
@@ -80,8 +81,8 @@ def test_a_kubelet_makes_its_node_object_once_and_anew_only_when_it_starts(
         first = lab.run(lab.add_kubelet("mine", "a", "10.0.0.1"))
         wait_for(lambda: "Ready" in lab.kubectl("get", "nodes"), "its node")
         lab.kubectl("delete", "node", "mine")
-        wait_for(lambda: caplog.text.count("kubelet mine: ") > 2, "it to miss its node again and again")
+        wait_for(lambda: caplog.text.count("kubelet mine: ") > 2, "repeated failures to fetch the node")
         assert not lab.get("nodes")["items"]
         lab.run(first.stop())
         lab.run(lab.add_kubelet("mine", "a", "10.0.0.1"))
-        wait_for(lambda: lab.get("nodes")["items"], "its node anew")
+        wait_for(lambda: lab.get("nodes")["items"], "the node to register again")

@@ -1,4 +1,4 @@
-"""What callers of the Kubernetes API through Omni get where API servers hang, or Omni is killed."""
+"""Test Omni's Kubernetes proxy when API servers hang or Omni is killed."""
 
 from __future__ import annotations
 
@@ -25,29 +25,29 @@ SERVES = "10.93.2.11"
 
 
 async def answer_through_omni(masters: Sequence[str]) -> tuple[int, str]:
-    async def served(_: web.BaseRequest) -> web.Response:
+    async def handle(_: web.BaseRequest) -> web.Response:
         return web.Response(text="served")
 
     bundle = shared_bundle()
     pair = pki.issue(bundle.kubernetes, usage="server", addresses=(loopback(SERVES),))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
-    door = KubernetesDoor(lambda _: Behind(masters, bundle))
-    server = web.ServerRunner(web.Server(served))
-    async with AsyncExitStack() as opened:
-        opened.enter_context(listening(loopback(HANGS), API_PORT))
+    proxy = KubernetesDoor(lambda _: Behind(masters, bundle))
+    server = web.ServerRunner(web.Server(handle))
+    async with AsyncExitStack() as stack:
+        stack.enter_context(listening(loopback(HANGS), API_PORT))
         await server.setup()
-        opened.push_async_callback(server.cleanup)
+        stack.push_async_callback(server.cleanup)
         await web.SockSite(server, listening(loopback(SERVES), API_PORT), ssl_context=context).start()
-        await door.start("127.0.0.1", 0)
-        opened.push_async_callback(door.stop)
-        session = await opened.enter_async_context(aiohttp.ClientSession())
-        answer = await session.get(
-            f"https://127.0.0.1:{door.port}/version",
-            headers={"Authorization": f"Bearer {door.token('reference', 'ada', [], 600)}"},
-            ssl=ssl.create_default_context(cadata=door.authority),
+        await proxy.start("127.0.0.1", 0)
+        stack.push_async_callback(proxy.stop)
+        session = await stack.enter_async_context(aiohttp.ClientSession())
+        response = await session.get(
+            f"https://127.0.0.1:{proxy.port}/version",
+            headers={"Authorization": f"Bearer {proxy.token('reference', 'ada', [], 600)}"},
+            ssl=ssl.create_default_context(cadata=proxy.authority),
         )
-        return answer.status, await answer.text()
+        return response.status, await response.text()
 
 
 def test_the_next_api_server_is_asked_where_the_first_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -66,23 +66,23 @@ def test_where_all_hang_it_says_what_omni_says(monkeypatch: pytest.MonkeyPatch) 
     assert asyncio.run(answer_through_omni([HANGS])) == (502, "proxy error")
 
 
-@pytest.mark.parametrize("shaken", [True, False], ids=["open", "shaking hands"])
-def test_killed_it_answers_on_no_connection_from_before(shaken: bool) -> None:
-    async def answer() -> bytes:
-        door = KubernetesDoor(lambda _: None)
-        await door.start("127.0.0.1", 0)
-        trust = ssl.create_default_context(cadata=door.authority)
-        reader, writer = await asyncio.open_connection("127.0.0.1", door.port)
-        async with aiohttp.ClientSession() as later:  # so the connection before is accepted too
-            assert (await later.get(f"https://127.0.0.1:{door.port}/", ssl=trust)).status == 401
-        if shaken:
+@pytest.mark.parametrize("handshake_done", [True, False], ids=["open", "during handshake"])
+def test_stopped_proxy_drops_existing_connections(handshake_done: bool) -> None:
+    async def request_after_stop() -> bytes:
+        proxy = KubernetesDoor(lambda _: None)
+        await proxy.start("127.0.0.1", 0)
+        trust = ssl.create_default_context(cadata=proxy.authority)
+        reader, writer = await asyncio.open_connection("127.0.0.1", proxy.port)
+        async with aiohttp.ClientSession() as later:  # Ensures that the first connection was accepted.
+            assert (await later.get(f"https://127.0.0.1:{proxy.port}/", ssl=trust)).status == 401
+        if handshake_done:
             await writer.start_tls(trust, server_hostname="localhost")
-        await door.stop()
+        await proxy.stop()
         with closing(writer), suppress(OSError):
-            if not shaken:
+            if not handshake_done:
                 await writer.start_tls(trust, server_hostname="localhost")
             writer.write(b"GET /version HTTP/1.1\r\nHost: omni\r\n\r\n")
             return await reader.read(100)
         return b""
 
-    assert asyncio.run(answer()) == b""
+    assert asyncio.run(request_after_stop()) == b""

@@ -1,4 +1,4 @@
-"""The same kubectl commands against a real kube-apiserver and ours must print the same."""
+"""Check that kubectl prints the same output for the emulator and a real kube-apiserver."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ pytestmark = [
 
 
 def settled(text: str) -> str:
-    """Output without what differs from run to run."""
+    """Mask the values that vary between runs."""
     text = re.sub(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", "TIME", text)
     text = re.sub(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f-]{22}", "UID", text)
     text = re.sub(r'resourceVersion: "\d+"', "resourceVersion", text)
@@ -111,7 +111,7 @@ STORY = [
     ("command", "stdin"), STORY, ids=[f"{i:02}-{c[:40]}" for i, (c, _) in enumerate(STORY)]
 )
 def test_kubectl_prints_the_same_from_both(both: tuple[Lab, Lab], command: str, stdin: str) -> None:
-    ours, real = (lab.try_kubectl(*command.split(), stdin=stdin) for lab in both)
-    assert settled(ours.stdout) == settled(real.stdout)
-    assert settled(ours.stderr) == settled(real.stderr)
-    assert ours.returncode == real.returncode
+    emulated, real = (lab.try_kubectl(*command.split(), stdin=stdin) for lab in both)
+    assert settled(emulated.stdout) == settled(real.stdout)
+    assert settled(emulated.stderr) == settled(real.stderr)
+    assert emulated.returncode == real.returncode

@@ -1,4 +1,4 @@
-"""Commands in containers and ports of pods through the API server and its kubelet, as the live client asks for them."""
+"""Test exec, port-forward and Secret refresh through the API server and the kubelet."""
 
 from __future__ import annotations
 
@@ -33,15 +33,15 @@ def api(lab: Lab) -> Iterator[KubernetesApi]:
         "kind": "Pod",
         "metadata": {"name": POD},
         "spec": {
-            "tolerations": [{"operator": "Exists"}],  # it stays where a busy machine makes its node late
+            "tolerations": [{"operator": "Exists"}],  # Avoid eviction when a busy host delays heartbeats.
             "containers": [{"name": "main", "image": "example/one"}],
             "volumes": [{"name": "pair", "secret": {"secretName": "pair"}}],
         },
     }
     lab.kubectl("apply", "-f", "-", stdin=manifests.text(secret, pod))
     wait_for(lambda: ready(lab.get("pod", POD)), "the pod to run")
-    with connect(Secret(json.dumps(lab.kubeconfig()))) as found:
-        yield found
+    with connect(Secret(json.dumps(lab.kubeconfig()))) as client:
+        yield client
 
 
 def test_a_command_says_what_it_wrote(api: KubernetesApi) -> None:
@@ -63,20 +63,20 @@ def test_the_certificate_that_a_pod_shows_is_seen_through_the_api(api: Kubernete
     context.num_tickets = 0  # the client may have closed before a session ticket is written
     load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
     host = loopback(lab.get("pod", POD)["status"]["podIP"])
-    with socket.create_server((host, 0)) as door:
-        ended: list[bytes] = []
+    with socket.create_server((host, 0)) as listener:
+        received: list[bytes] = []
 
         def serve() -> None:
-            accepted, _ = door.accept()
+            accepted, _ = listener.accept()
             with accepted, context.wrap_socket(accepted, server_side=True) as secured:
-                ended.append(secured.recv(1))
+                received.append(secured.recv(1))
 
-        serving = threading.Thread(target=serve, daemon=True)
-        serving.start()
-        port = door.getsockname()[1]
+        server_thread = threading.Thread(target=serve, daemon=True)
+        server_thread.start()
+        port = listener.getsockname()[1]
         assert certificate(api, "default", POD, port).strip() == pair.certificate.strip()
-        serving.join(PATIENCE_S)
-        assert ended == [b""]  # the handshake was whole
+        server_thread.join(PATIENCE_S)
+        assert received == [b""]  # The handshake completed.
     with pytest.raises(KubernetesError, match=f"{POD} port {port}"):
         certificate(api, "default", POD, port)
 
@@ -84,36 +84,36 @@ def test_the_certificate_that_a_pod_shows_is_seen_through_the_api(api: Kubernete
 def kubectl_exec(lab, *command):
     """Repeat only if kubectl reports that it discarded the reply: a client race in 1.32 (kubernetes#131189)."""
     for _ in range(5):
-        done = lab.try_kubectl("exec", POD, "--", *command)
-        if "Unknown stream id" not in done.stderr:
-            return done
-    pytest.fail(done.stderr)
+        result = lab.try_kubectl("exec", POD, "--", *command)
+        if "Unknown stream id" not in result.stderr:
+            return result
+    pytest.fail(result.stderr)
 
 
 def test_kubectl_runs_a_command_and_tells_how_it_ended(api: KubernetesApi, lab: Lab) -> None:
-    done = kubectl_exec(lab, "cat", "a")
-    assert (done.returncode, done.stdout) == (0, "main: cat a"), done.stderr
+    result = kubectl_exec(lab, "cat", "a")
+    assert (result.returncode, result.stdout) == (0, "main: cat a"), result.stderr
     failed = kubectl_exec(lab, "false")
     assert (failed.returncode, failed.stderr.splitlines()[0]) == (3, "no")
 
 
 def test_kubectl_forwards_a_port_for_one_connection_after_another(api: KubernetesApi, lab: Lab) -> None:
     host = loopback(lab.get("pod", POD)["status"]["podIP"])
-    long = bytes(range(256)) * 400
-    with socket.create_server((host, 0)) as door:
-        door.settimeout(PATIENCE_S)
-        argv = lab.argv("port-forward", "--address=127.0.0.1", POD, f":{door.getsockname()[1]}")
+    large_payload = bytes(range(256)) * 400
+    with socket.create_server((host, 0)) as listener:
+        listener.settimeout(PATIENCE_S)
+        argv = lab.argv("port-forward", "--address=127.0.0.1", POD, f":{listener.getsockname()[1]}")
         with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, env=lab.environment()) as kubectl:
             try:
                 assert kubectl.stdout
                 (port,) = re.findall(r":(\d+) ->", kubectl.stdout.readline())
-                for asked in (b"first", long):
+                for payload in (b"first", large_payload):
                     with socket.create_connection(("127.0.0.1", int(port)), PATIENCE_S) as caller:
-                        caller.sendall(asked)
-                        with door.accept()[0] as pod, pod.makefile("rb") as heard:
-                            pod.sendall(heard.read(len(asked))[::-1])
-                        with caller.makefile("rb") as answer:
-                            assert answer.read() == asked[::-1]
+                        caller.sendall(payload)
+                        with listener.accept()[0] as pod, pod.makefile("rb") as pod_input:
+                            pod.sendall(pod_input.read(len(payload))[::-1])
+                        with caller.makefile("rb") as response:
+                            assert response.read() == payload[::-1]
             finally:
                 kubectl.kill()
 

@@ -1,4 +1,4 @@
-"""Network policies are judged as kubernetes.io's "Network Policies" explains its examples."""
+"""Test NetworkPolicy evaluation against the examples in "Network Policies" on kubernetes.io."""
 
 from __future__ import annotations
 
@@ -56,10 +56,10 @@ def test_what_no_policy_selects_is_open_in_that_direction() -> None:
 
 
 def test_two_selectors_of_one_peer_must_both_fit() -> None:
-    both = [policy(ingress=[{"from": [PROJECT | FRONTEND]}])]
-    assert allowed(both, "Ingress", pod("frontend", "other", project="ours"), pod("db"), 1)
-    assert not allowed(both, "Ingress", pod("any", "other", project="ours"), pod("db"), 1)
-    assert not allowed(both, "Ingress", pod("frontend"), pod("db"), 1)
+    policies = [policy(ingress=[{"from": [PROJECT | FRONTEND]}])]
+    assert allowed(policies, "Ingress", pod("frontend", "other", project="ours"), pod("db"), 1)
+    assert not allowed(policies, "Ingress", pod("any", "other", project="ours"), pod("db"), 1)
+    assert not allowed(policies, "Ingress", pod("frontend"), pod("db"), 1)
 
 
 def test_policies_add_to_each_other() -> None:

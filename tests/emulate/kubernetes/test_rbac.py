@@ -1,4 +1,4 @@
-"""The roles of a plan let its objects be applied, and none of their verbs is idle: here, and on a real API server."""
+"""Check that a plan's RBAC permissions are sufficient and minimal, on the emulator and a real API server."""
 
 from __future__ import annotations
 
@@ -41,73 +41,75 @@ REAL = pytest.param(
 
 
 class Office:
-    """An administrator, who hands out kubeconfigs that may do just what is asked for."""
+    """An administrator that issues kubeconfigs with exactly the requested permissions."""
 
     def __init__(self, server: Any, folder: Path) -> None:
         self._server = server
         self._folder = folder
         self._numbers = count()
-        own = Secret(json.dumps(Lab.kubeconfig(server)), name="kubeconfig")
-        self.admin = connect(own, timeouts=PATIENT)
+        admin_kubeconfig = Secret(json.dumps(Lab.kubeconfig(server)), name="kubeconfig")
+        self.admin = connect(admin_kubeconfig, timeouts=PATIENT)
         self.target = replace(quick_target(folder), kubeconfig=str(folder / "narrow"))
         with opened(self.target, "hybrid") as context:
-            context.strongbox.put(KUBECONFIG, own)
+            context.strongbox.put(KUBECONFIG, admin_kubeconfig)
 
     def allow(self, rights: set[Right]) -> Target:
-        """Gives a target whose kubeconfig is that of somebody new, once these rights of his count."""
+        """Grant the permissions to a new group, wait until they apply, and return a target that uses them."""
         name = f"meshlab-{next(self._numbers)}"
-        for one in rbac(rights):
-            own = json.loads(json.dumps(one).replace('"name": "meshlab"', f'"name": "{name}"'))
-            self.admin.apply(own | ({"rules": one["rules"]} if "rules" in one else {}))
+        for manifest in rbac(rights):
+            renamed = json.loads(json.dumps(manifest).replace('"name": "meshlab"', f'"name": "{name}"'))
+            self.admin.apply(renamed | ({"rules": manifest["rules"]} if "rules" in manifest else {}))
         (self._folder / "narrow").write_text(json.dumps(Lab.kubeconfig(self._server, "somebody", (name,))))
-        until(lambda: all(_may(self.admin, name, right) for right in rights), "the roles to count")
+        until(lambda: all(_may(self.admin, name, permission) for permission in rights), "the roles to count")
         return self.target
 
 
 def _may(api: KubernetesApi, who: str, right: Right) -> bool:
-    whole, _, group = right.on.partition(".")
-    resource, _, part = whole.partition("/")
-    what = {"verb": right.verb, "group": group, "resource": resource, "subresource": part}
-    what |= {"namespace": right.namespace, "name": right.name}
+    resource_path, _, group = right.on.partition(".")
+    resource, _, subresource = resource_path.partition("/")
+    attributes = {"verb": right.verb, "group": group, "resource": resource, "subresource": subresource}
+    attributes |= {"namespace": right.namespace, "name": right.name}
     review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview"}
-    body = review | {"spec": {"groups": [who], "resourceAttributes": what}}
+    body = review | {"spec": {"groups": [who], "resourceAttributes": attributes}}
     return bool(api.request("POST", api.path(*review.values()), body=body)["status"]["allowed"])
 
 
 @pytest.fixture(scope="module", params=["ours", REAL])
 def office(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Office]:
     server = Servers() if request.param == "ours" else request.getfixturevalue("both")[1]
-    made = Office(server, tmp_path_factory.mktemp("office"))
-    with made.admin:
-        yield made
+    kubeconfig_issuer = Office(server, tmp_path_factory.mktemp("office"))
+    with kubeconfig_issuer.admin:
+        yield kubeconfig_issuer
     if request.param == "ours":
         server.close()
 
 
 def test_each_kind_of_object_is_applied_with_its_rights_and_with_no_fewer(office: Office) -> None:
-    applying = ("kubernetes.apply", "kubernetes.jwt", "vault.storage")
+    apply_operations = ("kubernetes.apply", "kubernetes.jwt", "vault.storage")
     steps = [
-        one for one in plan_bringup(reference(), office.target, looked=False) if one.operation in applying
+        step
+        for step in plan_bringup(reference(), office.target, looked=False)
+        if step.operation in apply_operations
     ]
     seen: set[frozenset[tuple[str, str]]] = set()
 
-    def carried(operation: Any, rights: set[Right]) -> None:
+    def perform_with(operation: Any, rights: set[Right]) -> None:
         with opened(office.allow(rights), "hybrid") as context:
             operation.probe(context)
             operation.perform(context)
             assert isinstance(operation.probe(context), Found)
 
     for operation in map(operation_for, steps):
-        rights = operation.rights()
-        kind = frozenset((one.verb, one.on) for one in rights)
-        if kind in seen and ("get", "namespaces") not in kind:
+        permissions = operation.rights()
+        signature = frozenset((permission.verb, permission.on) for permission in permissions)
+        if signature in seen and ("get", "namespaces") not in signature:
             continue
-        seen.add(kind)
-        for one in sorted(rights):
-            if one.on != "pods":  # those are for a StatefulSet that was there, and changes
+        seen.add(signature)
+        for permission in sorted(permissions):
+            if permission.on != "pods":  # Pod permissions are needed only to update an existing StatefulSet.
                 with pytest.raises(StepFailed, match="forbidden"):
-                    carried(operation, rights - {one})
-        carried(operation, rights)
+                    perform_with(operation, permissions - {permission})
+        perform_with(operation, permissions)
     assert len(seen) >= 12
 
 
@@ -115,8 +117,11 @@ def test_each_kind_of_object_is_applied_with_its_rights_and_with_no_fewer(office
 def test_a_forwarded_port_takes_both_its_verbs(office: Office, verb: str) -> None:
     needed = into_pods("portforward", "default", ["nobody"])
     codes = []
-    for rights in (needed, {one for one in needed if one.verb != verb}):
-        with opened(office.allow(rights), "hybrid") as context, pytest.raises(KubernetesError) as refused:
+    for permissions in (needed, {permission for permission in needed if permission.verb != verb}):
+        with (
+            opened(office.allow(permissions), "hybrid") as context,
+            pytest.raises(KubernetesError) as refused,
+        ):
             certificate(context.connections.kubernetes, "default", "nobody", 8200)
         codes.append(refused.value.code)
     minor = int(office.admin.request("GET", "/version")["minor"].rstrip("+"))
@@ -124,19 +129,19 @@ def test_a_forwarded_port_takes_both_its_verbs(office: Office, verb: str) -> Non
 
 
 def test_who_may_not_take_the_turn_does_not_work_without_it(office: Office, tmp_path: Path) -> None:
-    def taken(rights: set[Right]) -> None:
+    def acquire_lease_with(rights: set[Right]) -> None:
         office.admin.delete("coordination.k8s.io/v1", "Lease", "meshlab", "kube-system")
         with opened(office.allow(rights), "hybrid") as context:
-            for _ in range(2):  # made, and written anew
+            for _ in range(2):  # Create the lease, then update it.
                 with turn.Turn(
                     lease_backends.InCluster(lambda: context.connections.kubernetes), Workspace(tmp_path), str
                 ):
                     pass
 
-    taken(set(lease_backends.RIGHTS))
-    for one in lease_backends.RIGHTS:
-        with pytest.raises(Busy, match=f"cannot check whether .* cannot {one.verb} resource"):
-            taken(set(lease_backends.RIGHTS - {one}))
+    acquire_lease_with(set(lease_backends.RIGHTS))
+    for permission in lease_backends.RIGHTS:
+        with pytest.raises(Busy, match=f"cannot check whether .* cannot {permission.verb} resource"):
+            acquire_lease_with(set(lease_backends.RIGHTS - {permission}))
 
 
 def test_a_kubeconfig_that_is_not_there_is_named_and_the_administrators_is_not_taken_instead(

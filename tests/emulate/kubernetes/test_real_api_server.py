@@ -1,4 +1,4 @@
-"""An emulated machine's control plane with a real kube-apiserver, controller manager and scheduler, where there are."""
+"""Test an emulated machine that runs the real kube-apiserver, controller manager and scheduler, if installed."""
 
 from __future__ import annotations
 
@@ -58,24 +58,24 @@ class Master:
             self._kubeconfig.write_text(machine_pki.admin_kubeconfig(self.machine).reveal())
         server = f"https://{loopback(self.machine.hardware.address)}:6443"
         argv = [str(find("kubectl")), f"--kubeconfig={self._kubeconfig}", f"--server={server}", *arguments]
-        done: subprocess.CompletedProcess[str] = await call(
+        result: subprocess.CompletedProcess[str] = await call(
             subprocess.run, argv, input=stdin, capture_output=True, text=True, timeout=PATIENCE_S, check=False
         )
-        return done
+        return result
 
     async def until_kubectl(self, *arguments: str, stdin: str = "", deadline_s: float = PATIENCE_S) -> str:
-        """Repeats a command until it succeeds, and gives what it prints."""
-        said = ""
+        """Retry a command until it succeeds and return its output."""
+        last_error = ""
         try:
             async with asyncio.timeout(deadline_s):
                 while True:
-                    done = await self.kubectl(*arguments, stdin=stdin)
-                    if done.returncode == 0:
-                        return done.stdout
-                    said = done.stderr
+                    result = await self.kubectl(*arguments, stdin=stdin)
+                    if result.returncode == 0:
+                        return result.stdout
+                    last_error = result.stderr
                     await asyncio.sleep(0.3)
         except TimeoutError:
-            raise AssertionError(f"kubectl {' '.join(arguments)}: {said}") from None
+            raise AssertionError(f"kubectl {' '.join(arguments)}: {last_error}") from None
 
 
 @asynccontextmanager
@@ -103,20 +103,20 @@ async def one_master(folder: Path) -> AsyncIterator[Master]:
 
 
 def test_a_masters_control_plane_is_a_real_apiserver_that_serves_logs_and_comes_back(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with one_master(tmp_path) as master:
             version = json.loads(await master.until_kubectl("version", "-o", "json"))
-            running = version["serverVersion"]["gitVersion"]
-            assert master.hooks.api_server.startswith(f"kube-apiserver {running.partition('-')[0]}")
+            server_version = version["serverVersion"]["gitVersion"]
+            assert master.hooks.api_server.startswith(f"kube-apiserver {server_version.partition('-')[0]}")
             await master.until_kubectl("get", "serviceaccount", "default")
             await master.until_kubectl("apply", "-f", "-", stdin=json.dumps(POD))
             await master.until_kubectl("wait", "--for=condition=Ready", "pod/seen", "--timeout=300s")
-            said = await master.until_kubectl("logs", "seen")
-            assert said.endswith("] example/one: emulator placeholder; runs nothing\n")
+            logs = await master.until_kubectl("logs", "seen")
+            assert logs.endswith("] example/one: emulator placeholder; runs nothing\n")
 
-            held = await master.until_kubectl(*LEASE)
+            renew_time = await master.until_kubectl(*LEASE)
             async with asyncio.timeout(PATIENCE_S):  # renewed each 10 s
-                while await master.until_kubectl(*LEASE) == held:  # noqa: ASYNC110 - kubectl has no event
+                while await master.until_kubectl(*LEASE) == renew_time:  # noqa: ASYNC110 - polls kubectl
                     await asyncio.sleep(1.0)
 
             first = master.processes.get(PROCESS)
@@ -127,16 +127,16 @@ def test_a_masters_control_plane_is_a_real_apiserver_that_serves_logs_and_comes_
 
             await master.machine.power_off()
             assert master.processes.running("master-1") == []
-            assert list(master.machine.disk.state.glob("kube-*")) == []  # their keys
+            assert list(master.machine.disk.state.glob("kube-*")) == []  # The keys were removed.
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.skipif(not beside(available()), reason=lacking("kube-controller-manager and kube-scheduler"))
 def test_the_real_managers_lead_as_on_talos_and_give_a_dead_worker_up_when_the_simulator_does(
     tmp_path: Path,
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with one_master(tmp_path) as master:
             worker = await master.site.worker()
             await master.until_kubectl("create", "deployment", "placed", "--image=example/one")
@@ -144,13 +144,15 @@ def test_the_real_managers_lead_as_on_talos_and_give_a_dead_worker_up_when_the_s
             assert master.hooks.controller_manager.startswith(f"{MANAGER} v1.")
             for program in (MANAGER, SCHEDULER):
                 holder = "jsonpath={.spec.holderIdentity}"
-                held = await master.until_kubectl("get", "lease", program, "-n", "kube-system", "-o", holder)
-                assert held.startswith("master-1_")
+                holder_identity = await master.until_kubectl(
+                    "get", "lease", program, "-n", "kube-system", "-o", holder
+                )
+                assert holder_identity.startswith("master-1_")
             for child in master.processes.running("master-1"):
                 sockets = psutil.Process(child.pid).net_connections()
-                listening = {one.laddr.ip for one in sockets if one.status == psutil.CONN_LISTEN}
+                listening = {entry.laddr.ip for entry in sockets if entry.status == psutil.CONN_LISTEN}
                 assert listening and all(address.startswith("127.") for address in listening), child
-            # each controller is a user of its own
+            # Each controller has a separate service account.
             await master.until_kubectl("get", "serviceaccount", "deployment-controller", "-n", "kube-system")
 
             await worker.power_off()
@@ -159,29 +161,30 @@ def test_the_real_managers_lead_as_on_talos_and_give_a_dead_worker_up_when_the_s
             )
             await master.until_kubectl("wait", "node/worker-1", tainted, "--timeout=300s")
             node = json.loads(await master.until_kubectl("get", "node", "worker-1", "-o", "json"))
-            renewed = _at(
-                await master.until_kubectl(*(word.replace("master-1", "worker-1") for word in LEASE))
+            renewed_at = _at(
+                await master.until_kubectl(*(argument.replace("master-1", "worker-1") for argument in LEASE))
             )
-            (ready,) = (one for one in node["status"]["conditions"] if one["type"] == "Ready")
-            (taint,) = (one for one in node["spec"]["taints"] if one["effect"] == "NoExecute")
-            unknown = _at(ready["lastTransitionTime"])
+            (ready,) = (entry for entry in node["status"]["conditions"] if entry["type"] == "Ready")
+            (taint,) = (entry for entry in node["spec"]["taints"] if entry["effect"] == "NoExecute")
+            unknown_at = _at(ready["lastTransitionTime"])
 
             parameters = Parameters.defaults()
             grace_s = parameters.value("node.grace")
-            looks_s = parameters.distribution("node.monitor").b
+            monitor_period_s = parameters.distribution("node.monitor").b
             assert ready["status"] == "Unknown"
-            # Stamps are whole seconds. A busy machine may cost a look or two, and a taint that conflicts its turn.
-            assert grace_s - 1 < unknown - renewed < grace_s + 3 * looks_s
+            # Timestamps are whole seconds. A busy host may miss one or two monitor periods, and a conflicting
+            # taint update loses its eviction slot.
+            assert grace_s - 1 < unknown_at - renewed_at < grace_s + 3 * monitor_period_s
             assert (
                 0
-                <= _at(taint["timeAdded"]) - unknown
-                < 1 / parameters.value("node.eviction-rate") + 2 * looks_s
+                <= _at(taint["timeAdded"]) - unknown_at
+                < 1 / parameters.value("node.eviction-rate") + 2 * monitor_period_s
             )
             tolerations = "jsonpath={.items[0].spec.tolerations[*].tolerationSeconds}"
             tolerated = (await master.until_kubectl("get", "pods", "-o", tolerations)).split()
             assert {float(seconds) for seconds in tolerated} == {parameters.value("node.toleration")}
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def _at(stamp: str) -> float:

@@ -1,4 +1,4 @@
-"""The whole road through Kubernetes' own API servers, controller managers and schedulers, where they are there."""
+"""End-to-end bring-up, failover and teardown with the real control-plane binaries, if installed."""
 
 from __future__ import annotations
 
@@ -60,20 +60,20 @@ def test_a_controller_manager_that_is_cut_off_is_followed_by_another(
     control = Control.of(embedded.directory)
     with opened(embedded, moved.name) as context:
 
-        def leader() -> str:
-            with suppress(KubernetesError):  # of the server that is cut off, or while etcd elects
+        def get_leader() -> str:
+            with suppress(KubernetesError):  # The isolated server was chosen, or etcd is electing a leader.
                 lease = context.connections.kubernetes.get(
                     "coordination.k8s.io/v1", "Lease", MANAGER, "kube-system"
                 )
                 return str(lease["spec"]["holderIdentity"]).partition("_")[0]
             return ""
 
-        first = leader()
+        first = get_leader()
         others = {machine.name for machine in moved.control_plane} - {first}
         assert len(others) == 2
         for other in sorted(others):
             control.call("/fault", {"fault": "partition", "a": first, "b": other})
-        until(lambda: leader() in others, "another one to lead", pause_s=1.0)
+        until(lambda: get_leader() in others, "another one to lead", pause_s=1.0)
     control.call("/fault", {"fault": "heal"})
 
 

@@ -1,4 +1,4 @@
-"""An incident read by kubectl, k9s and stern, which can change nothing of it."""
+"""Test read-only access to a saved incident with kubectl, k9s and stern."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from support.clock import PATIENCE_S, until
 from support.needs import lacking, vendor
 
 ETCD = {"level": "warn", "ts": "2026-05-02T03:00:05.000Z", "msg": "slow fdatasync", "took": "2.1s"}
-"""What a member of etcd says of its disk."""
+"""A slow-disk warning from an etcd member."""
 VAULT = (
     "2026-05-02T03:00:01.000Z [INFO]  core: first of two",
     "2026-05-02T03:10:01.000Z [INFO]  core: second of two",
 )
-"""Nothing of note, by a pod of which nobody says where it ran."""
+"""Routine lines from a pod whose node is unknown."""
 K9S = vendor("k9s")
 STERN = vendor("stern")
 Ask = Callable[..., subprocess.CompletedProcess[str]]
@@ -42,7 +42,7 @@ def kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     (folder / "vault-7.log").write_text("\n".join(VAULT) + "\n")
     gather([folder], folder / "incident", topology=reference())
     config = folder / "kubeconfig"
-    serve = [
+    command = [
         sys.executable,
         "-m",
         "meshlab",
@@ -52,23 +52,23 @@ def kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         "-o",
         str(config),
     ]
-    with subprocess.Popen(serve, stderr=subprocess.PIPE, text=True) as running:
-        assert running.stderr is not None
-        assert "Ctrl-C" in running.stderr.readline()
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as server:
+        assert server.stderr is not None
+        assert "Ctrl-C" in server.stderr.readline()
         assert config.stat().st_mode & 0o77 == 0
         yield config
-        running.send_signal(signal.SIGTERM)
-        assert running.wait(PATIENCE_S) == 0
+        server.send_signal(signal.SIGTERM)
+        assert server.wait(PATIENCE_S) == 0
     assert not config.exists()
 
 
 @pytest.fixture
 def kubectl(kubeconfig: Path) -> Ask:
-    def ask(*words: str) -> subprocess.CompletedProcess[str]:
+    def run_kubectl(*words: str) -> subprocess.CompletedProcess[str]:
         command = [str(find("kubectl")), "--kubeconfig", str(kubeconfig), *words]
         return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
 
-    return ask
+    return run_kubectl
 
 
 def test_events_nodes_and_logs_are_what_was_saved(kubectl: Ask) -> None:
@@ -77,50 +77,50 @@ def test_events_nodes_and_logs_are_what_was_saved(kubectl: Ask) -> None:
     assert "slow" in kubectl("get", "events.events.k8s.io", "-A", "-o", "jsonpath={.items[*].note}").stdout
     assert "<unknown>" not in kubectl("get", "events.events.k8s.io", "-A").stdout
     assert "master-1" in kubectl("get", "nodes").stdout
-    said = kubectl("logs", "-n", "kube-system", "etcd-master-2", "--timestamps").stdout
-    assert said.startswith("2026-05-02T03:00:0") and "slow fdatasync" in said
+    logs = kubectl("logs", "-n", "kube-system", "etcd-master-2", "--timestamps").stdout
+    assert logs.startswith("2026-05-02T03:00:0") and "slow fdatasync" in logs
 
 
 def test_nobody_changes_it_and_nobody_reads_it_without_its_token(kubectl: Ask) -> None:
     refused = kubectl("delete", "node", "master-1")
     assert refused.returncode == 1 and "read-only" in refused.stderr
     assert [kubectl("auth", "can-i", verb, "pods").stdout[:2] for verb in ("watch", "delete")] == ["ye", "no"]
-    stranger = kubectl("get", "nodes", "--token", "another")
-    assert stranger.returncode == 1 and "master-1" not in stranger.stdout
+    wrong_token = kubectl("get", "nodes", "--token", "another")
+    assert wrong_token.returncode == 1 and "master-1" not in wrong_token.stdout
 
 
 def test_a_log_of_nothing_of_note_is_there_too_and_is_cut_as_it_is_asked_for(kubectl: Ask) -> None:
-    def said(*how: str) -> list[str]:
+    def read_log(*how: str) -> list[str]:
         return re.findall(r"(\w+) of two", kubectl("logs", "-n", "vault", "vault-7", *how).stdout)
 
-    assert said() == ["first", "second"]
-    assert said("--since=5m") == said("--since-time=2026-05-02T03:05:00Z") == ["second"]
-    wrong = kubectl("get", "--raw", "/api/v1/namespaces/vault/pods/vault-7/log?tailLines=-1")
-    assert "BadRequest" in wrong.stderr and "tailLines must be" in wrong.stderr
+    assert read_log() == ["first", "second"]
+    assert read_log("--since=5m") == read_log("--since-time=2026-05-02T03:05:00Z") == ["second"]
+    invalid = kubectl("get", "--raw", "/api/v1/namespaces/vault/pods/vault-7/log?tailLines=-1")
+    assert "BadRequest" in invalid.stderr and "tailLines must be" in invalid.stderr
 
 
 def test_each_line_has_a_stamp_to_be_taken_off_and_nothing_that_a_terminal_would_obey() -> None:
     undated = Row(-math.inf, math.inf, "", "master-1", "", "panic: \x1b[2Jgone\ngoroutine 1", "pasted")
-    shown = Asked(stamped=True, last_s=60).cut([undated]).decode()
-    assert shown == f"{NO_TIME} panic: \ufffd[2Jgone\n{NO_TIME} goroutine 1\n"
+    output = Asked(stamped=True, last_s=60).cut([undated]).decode()
+    assert output == f"{NO_TIME} panic: \ufffd[2Jgone\n{NO_TIME} goroutine 1\n"
     assert Asked(last_lines=1, first_bytes=4).cut([undated]) == b"goro"
 
 
 @pytest.mark.vendor
 @pytest.mark.skipif(STERN is None, reason=lacking("stern"))
-@pytest.mark.parametrize("how", [["--no-follow"], []], ids=["by a list", "by a watch"])
-def test_stern_tells_the_lines_of_every_pod(kubeconfig: Path, tmp_path: Path, how: list[str]) -> None:
-    command = [str(STERN), "-A", ".", "--timestamps", "--timezone=UTC", f"--kubeconfig={kubeconfig}", *how]
-    told = tmp_path / "told"
+@pytest.mark.parametrize("flags", [["--no-follow"], []], ids=["list", "watch"])
+def test_stern_prints_logs_of_every_pod(kubeconfig: Path, tmp_path: Path, flags: list[str]) -> None:
+    command = [str(STERN), "-A", ".", "--timestamps", "--timezone=UTC", f"--kubeconfig={kubeconfig}", *flags]
+    output_file = tmp_path / "told"
     with (
-        told.open("w") as output,
+        output_file.open("w") as output,
         subprocess.Popen(command, stdout=output, env={"HOME": str(tmp_path)}) as stern,
     ):
         try:
-            until(lambda: stern.poll() is not None or told.read_text().count("\n") == 3, "three lines")
+            until(lambda: stern.poll() is not None or output_file.read_text().count("\n") == 3, "three lines")
         finally:
             stern.kill()
-    etcd, first, second = sorted(told.read_text().splitlines())
+    etcd, first, second = sorted(output_file.read_text().splitlines())
     assert re.fullmatch(r"kube-system etcd-master-2 etcd 2026-05-02T03:00:0\S+Z slow fdatasync.*", etcd)
     assert re.fullmatch(r"vault vault-7 vault 2026-05-02T03:00:01\S+Z .*first of two", first)
     assert second.endswith("second of two")
@@ -130,18 +130,23 @@ def test_stern_tells_the_lines_of_every_pod(kubeconfig: Path, tmp_path: Path, ho
 @pytest.mark.skipif(K9S is None, reason=lacking("k9s"))
 @pytest.mark.skipif(shutil.which("tmux") is None, reason=lacking("tmux"))
 def test_k9s_shows_pods_logs_nodes_and_events(kubeconfig: Path, tmp_path: Path) -> None:
-    home = {"HOME": str(tmp_path), "PATH": os.environ["PATH"], "LANG": "C.UTF-8", "TERM": "xterm-256color"}
+    environment = {
+        "HOME": str(tmp_path),
+        "PATH": os.environ["PATH"],
+        "LANG": "C.UTF-8",
+        "TERM": "xterm-256color",
+    }
     settings = tmp_path / ".config/k9s/config.yaml"
     settings.parent.mkdir(parents=True)
-    settings.write_text("k9s:\n  skipLatestRevCheck: true\n")  # else it asks GitHub
+    settings.write_text("k9s:\n  skipLatestRevCheck: true\n")  # Otherwise k9s contacts GitHub.
 
     def tmux(*words: str) -> str:
         command = ["tmux", "-S", "socket", *words]
         return subprocess.run(
-            command, capture_output=True, text=True, env=home, cwd=tmp_path, check=True
+            command, capture_output=True, text=True, env=environment, cwd=tmp_path, check=True
         ).stdout
 
-    def shows(wanted: str, *keys: str) -> None:
+    def expect_screen(wanted: str, *keys: str) -> None:
         if keys:
             tmux("send-keys", *keys)
         until(lambda: re.search(wanted, tmux("capture-pane", "-p")), f"{wanted} on the screen", pause_s=0.2)
@@ -149,10 +154,10 @@ def test_k9s_shows_pods_logs_nodes_and_events(kubeconfig: Path, tmp_path: Path) 
     k9s = [str(K9S), "-A", "--splashless", f"--kubeconfig={kubeconfig}", f"--logFile={tmp_path / 'log'}"]
     tmux("new-session", "-d", "-x", "200", "-y", "40", *k9s)
     try:
-        shows(r"kube-system +etcd-master-2 .* Saved .* master-2[\s\S]+vault +vault-7")
-        shows(r"Logs\(kube-system/etcd-master-2[\s\S]+│ slow fdatasync", "l")
-        shows(r"pods\(all\)\[2\]", "Escape")
-        shows(r"nodes\(all\)\[6\][\s\S]+master-1 .*control-plane[\s\S]+worker-3", ":nodes", "Enter")
-        shows(r"kube-system +\d\w+ +Warning +SlowDisk +pod/etcd-master-2", ":events", "Enter")
+        expect_screen(r"kube-system +etcd-master-2 .* Saved .* master-2[\s\S]+vault +vault-7")
+        expect_screen(r"Logs\(kube-system/etcd-master-2[\s\S]+│ slow fdatasync", "l")
+        expect_screen(r"pods\(all\)\[2\]", "Escape")
+        expect_screen(r"nodes\(all\)\[6\][\s\S]+master-1 .*control-plane[\s\S]+worker-3", ":nodes", "Enter")
+        expect_screen(r"kube-system +\d\w+ +Warning +SlowDisk +pod/etcd-master-2", ":events", "Enter")
     finally:
         tmux("kill-server")

@@ -1,4 +1,4 @@
-"""The Kubernetes side of one control-plane machine: its API server, controller manager and scheduler together."""
+"""Run the API server, controller manager and scheduler of one control-plane node."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ API_PORT = 6443
 
 
 class Programs(Protocol):
-    """Programs of a control plane, real or emulated: they are stopped in order, or killed as by a loss of power."""
+    """A real or emulated component. ``stop`` shuts it down gracefully; ``kill`` simulates a power loss."""
 
     async def start(self) -> None: ...
 
@@ -24,7 +24,7 @@ class Programs(Protocol):
 
 
 class Server(Programs, Protocol):
-    """An API server: it listens on a hidden port of 127.0.0.1, which is known once it is started."""
+    """An API server on an internal port of 127.0.0.1. The port is known after ``start``."""
 
     port: int
 
@@ -37,33 +37,33 @@ def emulated_managers(
     times: ManagerTimes | None = None,
     balancer: BalancerTimes | None = None,
 ) -> Controllers:
-    """Stand-ins for a machine's controller manager and scheduler: clients of its API server, from its own address."""
+    """Create a controller manager and scheduler that connect to the node's API server from the node's address."""
     host = loopback(address)
 
-    def client(pair: Pair, agent: str) -> KubeClient:
+    def create_client(pair: Pair, agent: str) -> KubeClient:
         context = client_context(tls.serving.client_ca, pair)
         return KubeClient(
             [f"https://{host}:{API_PORT}"], context, local_addr=host, agent=agent, times=balancer
         )
 
-    manager = client(tls.manager, "kube-controller-manager")
-    scheduler = client(tls.scheduler, "kube-scheduler")
+    manager = create_client(tls.manager, "kube-controller-manager")
+    scheduler = create_client(tls.scheduler, "kube-scheduler")
     return Controllers(manager, scheduler, name, tls.authority, times)
 
 
 class ControlPlane:
-    """API server, controller manager and scheduler of one machine, started and stopped together.
+    """The API server, controller manager and scheduler of one machine, started and stopped together.
 
     Parameters
     ----------
     name
-        The machine.
+        The machine name.
     server
-        Its API server; the fabric serves it at port 6443 of the machine.
+        The API server, which is exposed on port 6443 of the machine.
     managers
-        Its controller manager and scheduler.
+        The controller manager and scheduler.
     fabric
-        Serves hidden ports at the machine's own address.
+        The emulated network, which forwards ports on the machine's address to internal ports.
     """
 
     def __init__(self, name: str, server: Server, managers: Programs, fabric: Exposure) -> None:
@@ -73,19 +73,19 @@ class ControlPlane:
         self._fabric = fabric
 
     async def start(self) -> None:
-        """Starts all three; the managers retry until their API server is reachable."""
+        """Start all components. The managers retry until the API server is reachable."""
         await self._server.start()
         await self._fabric.expose(self._name, API_PORT, ("127.0.0.1", self._server.port))
         await self._managers.start()
 
     async def stop(self) -> None:
-        """Stops all three in order."""
+        """Stop the managers, then the API server."""
         await self._managers.stop()
         await self._fabric.withdraw(self._name, API_PORT)
         await self._server.stop()
 
     async def kill(self) -> None:
-        """Ends all three at once, as a loss of power does."""
+        """Kill all components to simulate a power loss."""
         await self._managers.kill()
         await self._fabric.withdraw(self._name, API_PORT)
         await self._server.kill()

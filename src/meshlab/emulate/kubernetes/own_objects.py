@@ -1,6 +1,7 @@
-"""What Talos puts into kube-system: proxy, network and names for every node, and each control plane's own pods.
+"""The kube-system objects that Talos creates: kube-proxy, Flannel, CoreDNS and the control-plane static pods.
 
-Their containers run nothing here. They are there to be counted, placed, drained and rolled out as the real ones are.
+Their containers run no processes. They exist to be counted, scheduled, drained and rolled out like the real ones.
+
 Source: siderolabs/talos v1.13.9, ``controllers/k8s/internal/k8stemplates``, ``control_plane_static_pod.go`` and
 ``manifest_apply.go``.
 """
@@ -22,7 +23,7 @@ CONTROL_PLANE_PODS = {
     "kube-controller-manager": "cluster.controllerManager.image",
     "kube-scheduler": "cluster.scheduler.image",
 }
-"""The pods that a control plane runs by itself, and where its configuration names their images."""
+"""The machine config path that sets the image of each static pod."""
 
 _REQUESTS = {
     "kube-apiserver": {"cpu": "200m", "memory": "512Mi"},
@@ -43,12 +44,12 @@ _AGAIN_S = 1.0
 
 
 def cni_of(config: ConfigView) -> str:
-    """Gives which pod network a configuration names: ``flannel``, ``custom`` or ``none``."""
+    """Return the configured CNI: ``flannel``, ``custom`` or ``none``."""
     return str(config.at("cluster.network.cni.name") or "flannel")
 
 
 def static_pods(config: ConfigView) -> list[Object]:
-    """Gives the pods that a control plane has its kubelet run, without an API."""
+    """Build the control-plane pods that the kubelet runs without an API server."""
     return [
         {
             "metadata": {
@@ -56,52 +57,60 @@ def static_pods(config: ConfigView) -> list[Object]:
                 "namespace": NAMESPACE,
                 "labels": {"tier": "control-plane", "k8s-app": name, "component": name},
             },
-            "spec": _pod(name, _image(config, place, name), hostNetwork=True),
+            "spec": _pod(name, _image(config, config_path, name), hostNetwork=True),
         }
-        for name, place in CONTROL_PLANE_PODS.items()
+        for name, config_path in CONTROL_PLANE_PODS.items()
     ]
 
 
 def manifests(config: ConfigView) -> list[Object]:
-    """Gives the objects that a control plane makes as it starts, where they are missing."""
-    found: list[Object] = []
+    """Build the objects that a control-plane node creates at startup if they are missing."""
+    objects: list[Object] = []
     if not config.at("cluster.proxy.disabled"):
         pod = _pod("kube-proxy", _image(config, "cluster.proxy.image", "kube-proxy"), **_ON_EVERY_NODE)
-        found += _workload("DaemonSet", "kube-proxy", pod)
+        objects += _workload("DaemonSet", "kube-proxy", pod)
     if cni_of(config) == "flannel":
         pod = _pod("kube-flannel", _FLANNEL, **_ON_EVERY_NODE, priorityClassName="system-node-critical")
         if config.at(POLICIES):
             pod["containers"] += _pod("kube-network-policies", _KEEPER)["containers"]
-        found += _workload("DaemonSet", "flannel", pod)
+        objects += _workload("DaemonSet", "flannel", pod)
     if not config.at("cluster.coreDNS.disabled"):
-        masters = {
+        control_plane_toleration = {
             "key": "node-role.kubernetes.io/control-plane",
             "operator": "Exists",
             "effect": "NoSchedule",
         }
-        pod = _pod("coredns", str(config.at("cluster.coreDNS.image") or _COREDNS), tolerations=[masters])
-        found += _workload("Deployment", "kube-dns", pod, replicas=2)
-    return found
+        pod = _pod(
+            "coredns",
+            str(config.at("cluster.coreDNS.image") or _COREDNS),
+            tolerations=[control_plane_toleration],
+        )
+        objects += _workload("Deployment", "kube-dns", pod, replicas=2)
+    return objects
 
 
 def cni_placeholder(cni: str) -> list[Object]:
-    """A DaemonSet that makes nodes Ready in place of the user's CNI; for Cilium and Calico it enforces policies too."""
+    """Build a DaemonSet that replaces the user's CNI so that nodes become Ready.
+
+    For Cilium and Calico it also enables network policy enforcement.
+    """
     image = {"cilium": "cilium/cilium", "calico": "calico/node"}.get(cni, "meshlab/cni")
     pod = _pod("cni-placeholder", f"{image}:placeholder", **_ON_EVERY_NODE)
     return _workload("DaemonSet", "cni-placeholder", pod)
 
 
 async def make_missing(client: KubeClient, objects: Sequence[Object]) -> None:
-    """Makes objects as soon as the API takes them, and closes the client. What is there is left as it is."""
+    """Create the objects, retrying until the API accepts them, then close the client. Skip existing objects."""
     try:
-        for one in objects:
-            while not await _there(client, one):  # noqa: ASYNC110 (the API comes by itself)
+        for manifest in objects:
+            while not await _there(client, manifest):  # noqa: ASYNC110 (polls the API server)
                 await asyncio.sleep(_AGAIN_S)
     finally:
         await client.close()
 
 
 async def _there(client: KubeClient, one: Object) -> bool:
+    """Try to create the object and return whether it now exists."""
     try:
         await client.create(resource_named(f"{one['kind'].lower()}s"), one, timeout_s=10.0)
     except KubeError as error:

@@ -1,1 +1,1 @@
-"""Clients of the API server: calls, informers, leader leases."""
+"""The Kubernetes API client, informers and leader election. Start with ``client``."""

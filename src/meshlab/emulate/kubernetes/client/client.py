@@ -1,8 +1,7 @@
-"""How kubelets and controllers talk to the Kubernetes API: one of several API servers at a time, as through KubePrism.
+"""The Kubernetes API client of the kubelets and controllers, with KubePrism-style failover between API servers.
 
-KubePrism is the balancer that Talos runs on each machine: it checks every API server each 20 s with a time-out of
-15 s, and open
-connections to one that fell silent die after 30 s (TCP user time-out).
+KubePrism is the load balancer that Talos runs on each machine. It checks every API server every 20 s with a 15
+s timeout. Connections to an unresponsive server close after 30 s (TCP user timeout).
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _SILENCES = 3
 
 
 class KubeError(Exception):
-    """The API said no (``code`` is the HTTP status) or no API server answered (``code`` 0)."""
+    """A failed API request. ``code`` is the HTTP status, or 0 if no API server responded."""
 
     def __init__(self, code: int, reason: str, message: str) -> None:
         super().__init__(message)
@@ -40,7 +39,7 @@ class KubeError(Exception):
 
 @dataclass(frozen=True)
 class BalancerTimes:
-    """The balancer's constants, in seconds (Talos 1.11-1.14)."""
+    """KubePrism's health check interval and timeouts (Talos 1.11-1.14)."""
 
     check_interval_s: float = 20.0
     check_timeout_s: float = 15.0
@@ -49,7 +48,7 @@ class BalancerTimes:
 
 
 def path_of(resource: Resource, namespace: str = "", name: str = "", subresource: str = "") -> str:
-    """The URL path of a collection, an object or a subresource."""
+    """Return the URL path of a collection, object or subresource."""
     path = f"/{resource.path}"
     if namespace and resource.namespaced:
         path += f"/namespaces/{quote(namespace)}"
@@ -121,7 +120,7 @@ class KubeClient:
         return self._session
 
     async def close(self) -> None:
-        """Closes all connections."""
+        """Stop the health checks and close all connections."""
         if self._checker is not None:
             self._checker.cancel()
             await asyncio.gather(self._checker, return_exceptions=True)
@@ -143,21 +142,22 @@ class KubeClient:
     async def _alive(self, server: str) -> bool:
         import aiohttp
 
-        limit = aiohttp.ClientTimeout(total=self._times.check_timeout_s)
+        client_timeout = aiohttp.ClientTimeout(total=self._times.check_timeout_s)
         try:
-            async with self._http().get(server + "/version", timeout=limit) as answer:
-                await answer.read()
+            async with self._http().get(server + "/version", timeout=client_timeout) as response:
+                await response.read()
                 return True
         except (TimeoutError, aiohttp.ClientError, OSError):
             return False
 
     def _next(self, failed: str) -> None:
-        """Leaves a server that failed for the next one that is not known to be dead."""
+        """Switch to the next healthy server, or simply to the next server if none is healthy."""
         if failed != self._current:
             return
-        at = self._servers.index(failed)
-        order = self._servers[at + 1 :] + self._servers[:at]
-        self._current = next((s for s in order if self._healthy[s]), order[0] if order else failed)
+        index = self._servers.index(failed)
+        candidates = self._servers[index + 1 :] + self._servers[:index]
+        fallback = candidates[0] if candidates else failed
+        self._current = next((server for server in candidates if self._healthy[server]), fallback)
 
     async def request(
         self,
@@ -170,17 +170,17 @@ class KubeClient:
         timeout_s: float | None = None,
         acting_as: str = "",
     ) -> Object:
-        """One call, for another user where one is named; gives the decoded answer.
+        """Send a request and return the decoded response. ``acting_as`` names a user to impersonate.
 
         Raises
         ------
         KubeError
-            The API refused, or no answer came in ``timeout_s`` seconds (the next call uses another server).
+            The request was rejected or got no response. In the latter case, the next request uses another server.
         """
         import aiohttp
 
         server = self._current
-        limit = aiohttp.ClientTimeout(
+        client_timeout = aiohttp.ClientTimeout(
             total=timeout_s or self._times.silence_s, sock_connect=self._times.dial_timeout_s
         )
         data = None if body is None else json.dumps(body)
@@ -192,10 +192,10 @@ class KubeClient:
                 params=query,
                 data=data,
                 headers={name: value for name, value in headers.items() if value},
-                timeout=limit,
-            ) as answer:
-                text = await answer.text()
-                code = answer.status
+                timeout=client_timeout,
+            ) as response:
+                text = await response.text()
+                code = response.status
         except TimeoutError:
             self._next(server)
             raise KubeError(0, "Timeout", f"{server} did not answer {method} {path}") from None
@@ -209,28 +209,28 @@ class KubeClient:
     async def get(
         self, resource: Resource, namespace: str, name: str, *, timeout_s: float | None = None
     ) -> Object:
-        """One object."""
+        """Fetch an object by name."""
         return await self.request("GET", path_of(resource, namespace, name), timeout_s=timeout_s)
 
     async def list(
         self, resource: Resource, namespace: str = "", *, query: Mapping[str, str] | None = None
     ) -> Object:
-        """A list object; its items carry kind and apiVersion."""
-        found = await self.request("GET", path_of(resource, namespace), query=query)
-        for item in found["items"]:
+        """Fetch a list object and fill in ``kind`` and ``apiVersion`` on its items."""
+        listing = await self.request("GET", path_of(resource, namespace), query=query)
+        for item in listing["items"]:
             item.setdefault("kind", resource.kind)
             item.setdefault("apiVersion", resource.api_version)
-        return found
+        return listing
 
     async def create(self, resource: Resource, item: Object, *, timeout_s: float | None = None) -> Object:
-        """Creates an object (in the namespace it names)."""
+        """Create an object in the namespace set in its metadata."""
         namespace = item["metadata"].get("namespace", "")
         return await self.request("POST", path_of(resource, namespace), body=item, timeout_s=timeout_s)
 
     async def update(
         self, resource: Resource, item: Object, subresource: str = "", *, timeout_s: float | None = None
     ) -> Object:
-        """Replaces an object that was read before; somebody else's change meanwhile is a conflict (409)."""
+        """Replace an object. Fail with a conflict (409) if it has changed since it was read."""
         metadata = item["metadata"]
         path = path_of(resource, metadata.get("namespace", ""), metadata["name"], subresource)
         return await self.request("PUT", path, body=item, timeout_s=timeout_s)
@@ -246,38 +246,38 @@ class KubeClient:
         kind: str = STRATEGIC,
         timeout_s: float | None = None,
     ) -> Object:
-        """Patches an object."""
+        """Patch an object. ``kind`` is the content type of the patch."""
         path = path_of(resource, namespace, name, subresource)
         return await self.request("PATCH", path, body=body, content_type=kind, timeout_s=timeout_s)
 
     async def delete(
         self, resource: Resource, namespace: str, name: str, options: Object | None = None
     ) -> Object:
-        """Deletes an object."""
+        """Delete an object. ``options`` is a DeleteOptions body."""
         return await self.request("DELETE", path_of(resource, namespace, name), body=options or {})
 
     async def watch(
         self, resource: Resource, *, query: Mapping[str, str], namespace: str = ""
     ) -> AsyncIterator[tuple[str, Object]]:
-        """Events (type, object) from ``resourceVersion`` of the query on, until the stream ends.
+        """Yield (event type, object) pairs from the query's ``resourceVersion`` until the stream ends.
 
         Raises
         ------
         KubeError
-            The connection broke or fell silent, or the API said so (410: list again).
+            The connection failed or timed out, or the API returned an error. After a 410, list again.
         """
         import aiohttp
 
         server = self._current
-        limit = aiohttp.ClientTimeout(total=None, sock_connect=self._times.dial_timeout_s)
-        asked = {**query, "watch": "1"}
+        client_timeout = aiohttp.ClientTimeout(total=None, sock_connect=self._times.dial_timeout_s)
+        params = {**query, "watch": "1"}
         try:
             async with self._http().get(
-                server + path_of(resource, namespace), params=asked, timeout=limit
-            ) as answer:
-                if answer.status != 200:
-                    _decoded(answer.status, await answer.text())
-                while line := await self._line(answer, server):
+                server + path_of(resource, namespace), params=params, timeout=client_timeout
+            ) as response:
+                if response.status != 200:
+                    _decoded(response.status, await response.text())
+                while line := await self._line(response, server):
                     event = json.loads(line)
                     if event["type"] == "ERROR":
                         raise _error(event["object"])
@@ -287,24 +287,25 @@ class KubeClient:
             raise KubeError(0, "Unavailable", f"{server}: {error}") from None
 
     async def _line(self, answer: aiohttp.ClientResponse, server: str) -> bytes:
-        """The next line; after a silence the server is asked whether it lives, as HTTP/2 pings do.
+        """Read the next line. After each idle period, probe the server, as an HTTP/2 ping would.
 
-        It is asked on another connection, so a watch that has not even had its bookmark ends all the same.
+        The probe uses another connection and cannot detect a dead stream. A watch that stays idle for too long,
+        without even a bookmark, is therefore closed regardless.
         """
-        reading = asyncio.ensure_future(answer.content.readline())
+        read_task = asyncio.ensure_future(answer.content.readline())
         try:
             for _ in range(_SILENCES):
-                done, _ = await asyncio.wait([reading], timeout=self._times.silence_s)
+                done, _ = await asyncio.wait([read_task], timeout=self._times.silence_s)
                 if done:
-                    return reading.result()
+                    return read_task.result()
                 if server != self._current or not await self._alive(server):
                     self._next(server)
                     raise KubeError(0, "Timeout", f"{server} stopped responding")
             return b""
         finally:
-            await end(reading)
-            if not reading.cancelled():
-                reading.exception()
+            await end(read_task)
+            if not read_task.cancelled():
+                read_task.exception()
 
 
 def _decoded(code: int, text: str) -> Object:
@@ -314,8 +315,8 @@ def _decoded(code: int, text: str) -> Object:
         body = {"message": text.strip()}
     if code >= 400:
         raise _error({"code": code, **body})
-    found: Object = body
-    return found
+    decoded: Object = body
+    return decoded
 
 
 def _error(status: Object) -> KubeError:

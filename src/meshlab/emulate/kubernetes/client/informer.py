@@ -1,4 +1,4 @@
-"""A local copy of all objects of a kind, kept by list and watch, as client-go's informers do."""
+"""Local object caches, kept up to date by list and watch like client-go's informers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _LONGEST_DELAY_S = 30.0
 
 
 class Informer:
-    """The objects of one kind by ``namespace/name``; :attr:`changed` tells listeners that something happened."""
+    """A cache of all objects of one resource, keyed by ``namespace/name``, that notifies listeners of changes."""
 
     def __init__(self, client: KubeClient, resource: Resource, query: dict[str, str] | None = None) -> None:
         self.resource = resource
@@ -33,30 +33,33 @@ class Informer:
         self._task: asyncio.Task[None] | None = None
 
     def listen(self, listener: Callable[[str, Object], None]) -> None:
-        """Calls ``listener(type, object)`` on every change from now on."""
+        """Call ``listener(event_type, object)`` on every future change."""
         self._listeners.append(listener)
 
     def start(self) -> None:
-        """Begins to follow, once."""
+        """Start watching, unless already started."""
         if self._task is None:
             self._task = asyncio.create_task(self._run(), name=f"informer of {self.resource.plural}")
 
     async def stop(self) -> None:
-        """Stops to follow."""
+        """Stop watching."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
             self._task = None
 
     def get(self, namespace: str, name: str) -> Object | None:
-        """One object of the copy."""
+        """Return the cached object, or None."""
         return self.items.get(f"{namespace}/{name}" if namespace else name)
 
     def put(self, item: Object) -> None:
-        """Enters what a write of ours gave back, so that it is seen before the watch brings it."""
+        """Cache an object unless a newer version is cached.
+
+        Controllers call this after a write so that they see the result before the watch delivers it.
+        """
         key = meta.key_of(item)
-        known = self.items.get(key)
-        if known is None or _version(known) <= _version(item):
+        cached = self.items.get(key)
+        if cached is None or _version(cached) <= _version(item):
             self.items[key] = item
 
     def _tell(self, kind: str, item: Object) -> None:
@@ -64,36 +67,36 @@ class Informer:
             listener(kind, item)
 
     async def _run(self) -> None:
-        delay = _FIRST_DELAY_S
+        backoff_s = _FIRST_DELAY_S
         version = ""
         while True:
             try:
                 if not version:
                     version = await self._list()
-                    delay = _FIRST_DELAY_S
+                    backoff_s = _FIRST_DELAY_S
                 version = await self._follow(version)
             except KubeError as error:
                 log.debug("informer of %s: %s", self.resource.plural, error)
                 if error.code == 410:
                     version = ""
                     continue
-                await asyncio.sleep(delay * (1 + random.random()))
-                delay = min(delay * 2, _LONGEST_DELAY_S)
+                await asyncio.sleep(backoff_s * (1 + random.random()))
+                backoff_s = min(backoff_s * 2, _LONGEST_DELAY_S)
 
     async def _list(self) -> str:
-        found = await self._client.list(self.resource, query={**self._query, "resourceVersion": "0"})
-        before = self.items
-        self.items = {meta.key_of(i): i for i in found["items"]}
+        listing = await self._client.list(self.resource, query={**self._query, "resourceVersion": "0"})
+        previous_items = self.items
+        self.items = {meta.key_of(i): i for i in listing["items"]}
         self.synced.set()
         for key, item in self.items.items():
-            if key not in before:
+            if key not in previous_items:
                 self._tell("ADDED", item)
-            elif _version(before[key]) != _version(item):
+            elif _version(previous_items[key]) != _version(item):
                 self._tell("MODIFIED", item)
-        for key, item in before.items():
+        for key, item in previous_items.items():
             if key not in self.items:
                 self._tell("DELETED", item)
-        return str(found["metadata"]["resourceVersion"])
+        return str(listing["metadata"]["resourceVersion"])
 
     async def _follow(self, version: str) -> str:
         query = {
@@ -105,15 +108,15 @@ class Informer:
         stream = self._client.watch(self.resource, query=query)
         try:
             async with contextlib.aclosing(stream):  # type: ignore[type-var]
-                async for kind, item in stream:
+                async for event_type, item in stream:
                     version = item["metadata"]["resourceVersion"]
-                    if kind == "BOOKMARK":
+                    if event_type == "BOOKMARK":
                         continue
-                    if kind == "DELETED":
+                    if event_type == "DELETED":
                         self.items.pop(meta.key_of(item), None)
                     else:
                         self.put(item)
-                    self._tell(kind, item)
+                    self._tell(event_type, item)
         except KubeError as error:
             if error.code == 410:
                 raise
@@ -126,14 +129,14 @@ def _version(item: Object) -> int:
 
 
 class Informers:
-    """The informers that share one client, one per kind."""
+    """Shared informers on one client, one per resource."""
 
     def __init__(self, client: KubeClient) -> None:
         self.client = client
         self._informers: dict[str, Informer] = {}
 
     def of(self, plural: str, group: str = "", version: str = "v1") -> Informer:
-        """The informer of a kind, started when first asked for."""
+        """Return the informer for a resource, starting it on first use."""
         if plural not in self._informers:
             informer = Informer(self.client, BY_PATH[(group, version, plural)])
             informer.start()
@@ -141,10 +144,10 @@ class Informers:
         return self._informers[plural]
 
     async def synced(self, informers: Iterable[Informer]) -> None:
-        """Waits until the first list of each is in."""
+        """Wait until each informer has completed its initial list."""
         for informer in informers:
             await informer.synced.wait()
 
     async def stop(self) -> None:
-        """Stops all."""
-        await asyncio.gather(*(i.stop() for i in self._informers.values()))
+        """Stop all informers."""
+        await asyncio.gather(*(informer.stop() for informer in self._informers.values()))

@@ -1,4 +1,4 @@
-"""Leader election by a Lease, as client-go does it."""
+"""Lease-based leader election, modelled on client-go."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _JITTER = 1.2
 
 @dataclass(frozen=True)
 class ElectionTimes:
-    """The constants of kube-controller-manager and kube-scheduler, in seconds."""
+    """The leader election defaults of kube-controller-manager and kube-scheduler."""
 
     lease_s: float = 15.0
     renew_deadline_s: float = 10.0
@@ -29,13 +29,12 @@ class ElectionTimes:
 
 
 class Elector:
-    """One candidate for a Lease of ``kube-system``; ``lead`` runs while it holds the lease and is cancelled when it
-    does not.
+    """A candidate for a Lease in ``kube-system``.
 
     Parameters
     ----------
     lead
-        What the leader does; called anew at each election.
+        Called each time this candidate acquires the lease, and cancelled when it loses the lease.
     """
 
     def __init__(
@@ -56,18 +55,18 @@ class Elector:
         self._seen_at = 0.0
 
     async def run(self) -> None:
-        """Takes part in elections until cancelled."""
+        """Compete for the lease until cancelled."""
         while True:
             await self._acquire()
             log.info("%s became the leader of %s", self._identity, self._name)
             self.leading = True
-            work = asyncio.ensure_future(self._lead())
+            leader_task = asyncio.ensure_future(self._lead())
             try:
                 await self._hold()
             finally:
                 self.leading = False
-                work.cancel()
-                await asyncio.gather(work, return_exceptions=True)
+                leader_task.cancel()
+                await asyncio.gather(leader_task, return_exceptions=True)
             log.info("%s lost the lease of %s", self._identity, self._name)
 
     async def _acquire(self) -> None:
@@ -78,14 +77,14 @@ class Elector:
 
     async def _hold(self) -> None:
         loop = asyncio.get_running_loop()
-        renewed = loop.time()
-        while loop.time() - renewed < self._times.renew_deadline_s:
+        renewed_at = loop.time()
+        while loop.time() - renewed_at < self._times.renew_deadline_s:
             await asyncio.sleep(self._times.retry_s)
-            left = self._times.renew_deadline_s - (loop.time() - renewed)
+            remaining_s = self._times.renew_deadline_s - (loop.time() - renewed_at)
             try:
-                async with asyncio.timeout(max(0.1, left)):
+                async with asyncio.timeout(max(0.1, remaining_s)):
                     if await self._try():
-                        renewed = loop.time()
+                        renewed_at = loop.time()
             except TimeoutError:
                 return
 
@@ -98,13 +97,13 @@ class Elector:
 
     async def _try_once(self) -> bool:
         loop = asyncio.get_running_loop()
-        limit = self._times.renew_deadline_s / 2
+        timeout_s = self._times.renew_deadline_s / 2
         try:
-            lease = await self._client.get(LEASES, "kube-system", self._name, timeout_s=limit)
+            lease = await self._client.get(LEASES, "kube-system", self._name, timeout_s=timeout_s)
         except KubeError as error:
             if error.code != 404:
                 raise
-            await self._client.create(LEASES, self._fresh(None), timeout_s=limit)
+            await self._client.create(LEASES, self._fresh(None), timeout_s=timeout_s)
             return True
         spec = lease.get("spec") or {}
         record = (spec.get("holderIdentity", ""), spec.get("renewTime", ""))
@@ -113,21 +112,22 @@ class Elector:
         held_by_other = record[0] not in ("", self._identity)
         if held_by_other and loop.time() < self._seen_at + float(spec.get("leaseDurationSeconds", 15)):
             return False
-        updated = await self._client.update(LEASES, self._fresh(lease), timeout_s=limit)
+        updated = await self._client.update(LEASES, self._fresh(lease), timeout_s=timeout_s)
         self._seen = (self._identity, updated["spec"]["renewTime"])
         self._seen_at = loop.time()
         return True
 
     def _fresh(self, lease: Object | None) -> Object:
         now = meta.now_micro()
-        old = (lease or {}).get("spec") or {}
-        changed = old.get("holderIdentity") != self._identity
+        old_spec = (lease or {}).get("spec") or {}
+        holder_changed = old_spec.get("holderIdentity") != self._identity
         spec = {
             "holderIdentity": self._identity,
             "leaseDurationSeconds": max(1, round(self._times.lease_s)),
-            "acquireTime": now if changed else old.get("acquireTime", now),
+            "acquireTime": now if holder_changed else old_spec.get("acquireTime", now),
             "renewTime": now,
-            "leaseTransitions": old.get("leaseTransitions", 0) + (1 if lease is not None and changed else 0),
+            "leaseTransitions": old_spec.get("leaseTransitions", 0)
+            + (1 if lease is not None and holder_changed else 0),
         }
         metadata: Object = {"name": self._name, "namespace": "kube-system"}
         if lease is not None:

@@ -1,4 +1,4 @@
-"""What a control loop is: look at the copies of the objects it cares about, make the world more as it should be."""
+"""The controller base class, the event recorder, and helpers for owner references and conditions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _RETRY_S = 0.5
 
 
 class Controller:
-    """One control loop: :meth:`sync` runs after every change of what it watches, and each ``resync_s`` seconds."""
+    """A control loop that runs :meth:`sync` when a watched resource changes, and at least every ``resync_s``."""
 
     name = "controller"
     resync_s = 30.0
@@ -32,26 +32,26 @@ class Controller:
         self._uses: list[Informer] = []
 
     def uses(self, plural: str, group: str = "") -> Informer:
-        """The copy of a kind; its changes wake this loop."""
+        """Return the informer for a resource and reconcile whenever it changes."""
         informer = self._informers.of(plural, group)
-        informer.listen(lambda kind, item: self.touched(kind, item))
+        informer.listen(lambda event_type, item: self.touched(event_type, item))
         self._uses.append(informer)
         return informer
 
     def touched(self, kind: str, item: Object) -> None:
-        """Something that this loop watches changed."""
+        """Handle a change to a watched object."""
         self._dirty.set()
 
     def again(self) -> None:
-        """Asks for another round."""
+        """Request another reconcile pass."""
         self._dirty.set()
 
     async def sync(self) -> None:
-        """One round."""
+        """Run one reconcile pass."""
         raise NotImplementedError
 
     async def run(self) -> None:
-        """Runs rounds until cancelled. A refusal or a lost server ends a round; the next one tries again."""
+        """Reconcile until cancelled, retrying after API errors."""
         await self._informers.synced(self._uses)
         while True:
             self._dirty.clear()
@@ -62,7 +62,7 @@ class Controller:
                 await asyncio.sleep(_RETRY_S)
                 self._dirty.set()
             except (ValueError, LookupError, TypeError, AttributeError, RuntimeError):
-                # A mistake in one round must not end the loop for good, and must be seen.
+                # Log the bug, but keep the controller running.
                 log.exception("%s failed to reconcile", self.name)
                 await asyncio.sleep(10 * _RETRY_S)
                 self._dirty.set()
@@ -73,7 +73,7 @@ class Controller:
                 continue
 
     async def attempt(self, calls: Iterable[object]) -> None:
-        """Awaits calls one after another; what is gone or has changed meanwhile is left to the next round."""
+        """Await the calls in order. On NotFound or Conflict, request another pass instead of raising."""
         for call in calls:
             try:
                 await call  # type: ignore[misc]
@@ -84,7 +84,7 @@ class Controller:
 
 
 def owner_reference(owner: Object) -> Object:
-    """The reference by which a controller owns an object."""
+    """Build an ownerReference that marks ``owner`` as the controller."""
     return {
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
@@ -96,13 +96,13 @@ def owner_reference(owner: Object) -> Object:
 
 
 def is_owned_by(item: Object, owner: Object) -> bool:
-    """Whether ``owner`` is the controller of an object."""
+    """Return whether ``owner`` is the controller of ``item``."""
     reference = meta.controller_of(item)
     return reference is not None and reference["uid"] == owner["metadata"]["uid"]
 
 
 class Recorder:
-    """Writes events; one that repeats is counted up instead."""
+    """A writer of Event objects. A repeated event increments the count of the existing one."""
 
     def __init__(self, client: KubeClient, component: str, host: str = "") -> None:
         self._client = client
@@ -111,7 +111,7 @@ class Recorder:
         self._known: dict[tuple[str, ...], tuple[str, int]] = {}
 
     async def event(self, about: Object, kind: str, reason: str, message: str) -> None:
-        """Records an event about an object; failures are not the caller's concern."""
+        """Record an event about an object. API errors are logged and ignored."""
         metadata = about["metadata"]
         namespace = metadata.get("namespace") or "default"
         key = (namespace, about["kind"], metadata["name"], metadata.get("uid", ""), reason, message)
@@ -166,7 +166,7 @@ class Recorder:
 
 
 def set_condition(conditions: list[Object], new: Object) -> bool:
-    """Enters a condition into a list in place; gives whether its status changed."""
+    """Add or replace a condition in place and return whether its status changed."""
     for position, old in enumerate(conditions):
         if old["type"] == new["type"]:
             if old["status"] == new["status"]:

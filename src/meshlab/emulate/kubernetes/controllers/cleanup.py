@@ -1,4 +1,4 @@
-"""What must go: pods without a node, content of namespaces that end, objects whose owners are gone."""
+"""Controllers that delete orphaned pods, the contents of terminating namespaces, and objects without owners."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _OWNERS = (
 
 
 class PodGarbage(Controller):
-    """Removes pods that no kubelet can end: their node is gone or declared out of service, or they never had one."""
+    """Force-delete pods that no kubelet can terminate: their node is deleted, out of service or unassigned."""
 
     name = "pod-garbage-collector"
     resync_s = 20.0
@@ -51,19 +51,23 @@ class PodGarbage(Controller):
     async def sync(self) -> None:
         now = asyncio.get_running_loop().time()
         for pod in list(self._pods.items.values()):
-            name = pod["spec"].get("nodeName")
-            leaving = bool(pod["metadata"].get("deletionTimestamp"))
-            node = self._nodes.items.get(name or "")
-            if name and node is None:
-                since = self._orphaned.setdefault(name, now)
+            node_name = pod["spec"].get("nodeName")
+            terminating = bool(pod["metadata"].get("deletionTimestamp"))
+            node = self._nodes.items.get(node_name or "")
+            if node_name and node is None:
+                since = self._orphaned.setdefault(node_name, now)
                 if now - since >= self._orphan_after_s:
                     await self._force(pod)
-            elif leaving and (not name or (node is not None and _out_of_service(node))):
+            elif terminating and (not node_name or (node is not None and _out_of_service(node))):
                 await self._force(pod)
-        self._orphaned = {n: t for n, t in self._orphaned.items() if n not in self._nodes.items}
+        self._orphaned = {
+            missing_node: timestamp
+            for missing_node, timestamp in self._orphaned.items()
+            if missing_node not in self._nodes.items
+        }
         if self._orphaned:
-            wait = max(0.05, self._orphan_after_s - (now - min(self._orphaned.values())))
-            asyncio.get_running_loop().call_later(wait, self.again)
+            delay_s = max(0.05, self._orphan_after_s - (now - min(self._orphaned.values())))
+            asyncio.get_running_loop().call_later(delay_s, self.again)
 
     async def _force(self, pod: Object) -> None:
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
@@ -72,12 +76,12 @@ class PodGarbage(Controller):
 
 def _out_of_service(node: Object) -> bool:
     ready = meta.condition(node, "Ready")
-    tainted = any(t["key"] == OUT_OF_SERVICE for t in node["spec"].get("taints") or ())
+    tainted = any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"].get("taints") or ())
     return tainted and (ready is None or ready["status"] != "True")
 
 
 class Namespaces(Controller):
-    """Empties namespaces that are being deleted; gives every living one its default account and CA."""
+    """Empty terminating namespaces, and create the default ServiceAccount and root CA ConfigMap in active ones."""
 
     name = "namespace-controller"
     resync_s = 10.0
@@ -102,32 +106,27 @@ class Namespaces(Controller):
             body = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
             self._accounts.put(await self.client.create(ACCOUNTS, body))
         data = {"ca.crt": self._authority.decode()}
-        known = self._maps.get(name, "kube-root-ca.crt")
-        if known is None:
+        config_map = self._maps.get(name, "kube-root-ca.crt")
+        if config_map is None:
             metadata = {"name": "kube-root-ca.crt", "namespace": name}
             body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
             self._maps.put(await self.client.create(CONFIG_MAPS, body))
-        elif known.get("data") != data:
-            self._maps.put(await self.client.update(CONFIG_MAPS, {**known, "data": data}))
+        elif config_map.get("data") != data:
+            self._maps.put(await self.client.update(CONFIG_MAPS, {**config_map, "data": data}))
 
     async def _empty(self, namespace: Object) -> None:
         name = meta.name_of(namespace)
-        left = 0
+        remaining = 0
         for resource in stored():
             if not resource.namespaced:
                 continue
-            found = await self.client.list(resource, name)
-            left += len(found["items"])
-            for item in found["items"]:
+            listing = await self.client.list(resource, name)
+            remaining += len(listing["items"])
+            for item in listing["items"]:
                 if not item["metadata"].get("deletionTimestamp"):
-                    await self.attempt(
-                        [
-                            self.client.delete(
-                                resource, name, meta.name_of(item), {"propagationPolicy": "Background"}
-                            )
-                        ]
-                    )
-        if left:
+                    options = {"propagationPolicy": "Background"}
+                    await self.attempt([self.client.delete(resource, name, meta.name_of(item), options)])
+        if remaining:
             asyncio.get_running_loop().call_later(0.3, self.again)
             return
         body = {
@@ -140,42 +139,44 @@ class Namespaces(Controller):
 
 
 class GarbageCollector(Controller):
-    """Deletes objects all of whose owners are gone; finishes foreground and orphan deletions."""
+    """Delete objects whose owners no longer exist, and complete foreground and orphan deletions."""
 
     name = "garbage-collector"
 
     def __init__(self, informers: Informers) -> None:
         super().__init__(informers)
-        self._owned = [self.uses(p, g) for p, g in _OWNED]
-        self._owners = [self.uses(p, g) for p, g in _OWNERS]
-        self._kinds = {i.resource.kind for i in self._owners}
+        self._owned = [self.uses(plural, group) for plural, group in _OWNED]
+        self._owners = [self.uses(plural, group) for plural, group in _OWNERS]
+        self._kinds = {informer.resource.kind for informer in self._owners}
 
     async def sync(self) -> None:
-        present = {i["metadata"]["uid"] for informer in self._owners for i in informer.items.values()}
+        owner_uids = {i["metadata"]["uid"] for informer in self._owners for i in informer.items.values()}
         for informer in self._owned:
             for item in list(informer.items.values()):
                 references = item["metadata"].get("ownerReferences") or []
-                known = [r for r in references if r["kind"] in self._kinds]
+                tracked_references = [ref for ref in references if ref["kind"] in self._kinds]
                 if (
                     not references
-                    or len(known) != len(references)
+                    or len(tracked_references) != len(references)
                     or item["metadata"].get("deletionTimestamp")
                 ):
                     continue
-                if not any(r["uid"] in present for r in references):
-                    await self.attempt([self._collect(informer.resource, item, known[0])])
+                if not any(ref["uid"] in owner_uids for ref in references):
+                    await self.attempt([self._collect(informer.resource, item, tracked_references[0])])
         for informer in self._owners:
             for owner in list(informer.items.values()):
                 if owner["metadata"].get("deletionTimestamp"):
                     await self.attempt([self._finish(informer.resource, owner)])
 
     async def _collect(self, resource: Resource, item: Object, reference: Object) -> None:
-        """Deletes an object after asking the API, not the copy, whether its owner is really gone."""
-        owner = next(i.resource for i in self._owners if i.resource.kind == reference["kind"])
+        """Delete an object after confirming with the API, not the cache, that its owner no longer exists."""
+        owner_resource = next(
+            informer.resource for informer in self._owners if informer.resource.kind == reference["kind"]
+        )
         namespace = meta.namespace_of(item)
         try:
-            found = await self.client.get(owner, namespace, reference["name"])
-            if found["metadata"]["uid"] == reference["uid"]:
+            live_owner = await self.client.get(owner_resource, namespace, reference["name"])
+            if live_owner["metadata"]["uid"] == reference["uid"]:
                 return
         except KubeError as error:
             if error.code != 404:
@@ -185,29 +186,33 @@ class GarbageCollector(Controller):
 
     async def _finish(self, resource: Resource, owner: Object) -> None:
         finalizers = owner["metadata"].get("finalizers") or []
-        mine = [f for f in finalizers if f in ("orphan", "foregroundDeletion")]
-        if not mine:
+        gc_finalizers = [
+            finalizer for finalizer in finalizers if finalizer in ("orphan", "foregroundDeletion")
+        ]
+        if not gc_finalizers:
             return
         uid = owner["metadata"]["uid"]
-        waiting = False
+        has_dependents = False
         for informer in self._owned:
             for item in list(informer.items.values()):
                 references = item["metadata"].get("ownerReferences") or []
-                if not any(r["uid"] == uid for r in references):
+                if not any(ref["uid"] == uid for ref in references):
                     continue
                 namespace = meta.namespace_of(item)
                 name = meta.name_of(item)
-                if "orphan" in mine:
-                    left = [r for r in references if r["uid"] != uid]
-                    body = {**item, "metadata": {**item["metadata"], "ownerReferences": left}}
+                if "orphan" in gc_finalizers:
+                    remaining = [ref for ref in references if ref["uid"] != uid]
+                    body = {**item, "metadata": {**item["metadata"], "ownerReferences": remaining}}
                     await self.client.update(informer.resource, body)
                 else:
-                    waiting = True
+                    has_dependents = True
                     if not item["metadata"].get("deletionTimestamp"):
                         await self.client.delete(
                             informer.resource, namespace, name, {"propagationPolicy": "Background"}
                         )
-        if waiting:
+        if has_dependents:
             return
-        left = [f for f in finalizers if f not in mine]
-        await self.client.update(resource, {**owner, "metadata": {**owner["metadata"], "finalizers": left}})
+        remaining = [finalizer for finalizer in finalizers if finalizer not in gc_finalizers]
+        await self.client.update(
+            resource, {**owner, "metadata": {**owner["metadata"], "finalizers": remaining}}
+        )

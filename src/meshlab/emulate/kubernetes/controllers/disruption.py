@@ -1,4 +1,4 @@
-"""Disruption budgets: how many pods may go now."""
+"""The disruption controller, which computes how many evictions each PodDisruptionBudget allows."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def _amount(value: int | str, total: int) -> int:
 
 
 class Disruption(Controller):
-    """Keeps the status of PodDisruptionBudgets."""
+    """Maintain the status of PodDisruptionBudgets."""
 
     name = "disruption-controller"
 
@@ -40,8 +40,8 @@ class Disruption(Controller):
             await self.attempt([self._one(budget)])
 
     def _expected(self, pods: list[Object]) -> int:
-        owners: dict[str, int] = {}
-        single = 0
+        replicas_by_owner: dict[str, int] = {}
+        unowned = 0
         for pod in pods:
             reference = meta.controller_of(pod)
             informer = self._owners.get(reference["kind"]) if reference else None
@@ -49,44 +49,44 @@ class Disruption(Controller):
                 informer.get(meta.namespace_of(pod), reference["name"]) if informer and reference else None
             )
             if owner is None:
-                single += 1
+                unowned += 1
             else:
-                owners[owner["metadata"]["uid"]] = owner["spec"].get("replicas", 1)
-        return sum(owners.values()) + single
+                replicas_by_owner[owner["metadata"]["uid"]] = owner["spec"].get("replicas", 1)
+        return sum(replicas_by_owner.values()) + unowned
 
     async def _one(self, budget: Object) -> None:
         spec = budget["spec"]
         pods = [
-            p
-            for p in self._pods.items.values()
-            if meta.namespace_of(p) == meta.namespace_of(budget)
-            and selectors.matches(spec.get("selector"), selectors.labels_of(p))
-            and not meta.is_finished(p)
+            pod
+            for pod in self._pods.items.values()
+            if meta.namespace_of(pod) == meta.namespace_of(budget)
+            and selectors.matches(spec.get("selector"), selectors.labels_of(pod))
+            and not meta.is_finished(pod)
         ]
         if spec.get("maxUnavailable") is not None:
             expected = self._expected(pods)
-            wanted = max(0, expected - _amount(spec["maxUnavailable"], expected))
+            desired_healthy = max(0, expected - _amount(spec["maxUnavailable"], expected))
         elif isinstance(spec.get("minAvailable"), str):
             expected = self._expected(pods)
-            wanted = _amount(spec["minAvailable"], expected)
+            desired_healthy = _amount(spec["minAvailable"], expected)
         else:
             expected = len(pods)
-            wanted = spec.get("minAvailable", 1)
-        old = budget.get("status", {})
-        present = {meta.name_of(p) for p in pods if not p["metadata"].get("deletionTimestamp")}
+            desired_healthy = spec.get("minAvailable", 1)
+        old_status = budget.get("status", {})
+        active_names = {meta.name_of(pod) for pod in pods if not pod["metadata"].get("deletionTimestamp")}
         disrupted = {
-            name: stamp
-            for name, stamp in (old.get("disruptedPods") or {}).items()
-            if name in present and time.time() - meta.parse_time(stamp) < _FORGET_S
+            name: evicted_at
+            for name, evicted_at in (old_status.get("disruptedPods") or {}).items()
+            if name in active_names and time.time() - meta.parse_time(evicted_at) < _FORGET_S
         }
         healthy = sum(
-            meta.is_ready(p)
-            and not p["metadata"].get("deletionTimestamp")
-            and meta.name_of(p) not in disrupted
-            for p in pods
+            meta.is_ready(pod)
+            and not pod["metadata"].get("deletionTimestamp")
+            and meta.name_of(pod) not in disrupted
+            for pod in pods
         )
-        allowed = max(0, healthy - wanted) if expected else 0
-        conditions = [dict(c) for c in old.get("conditions") or ()]
+        allowed = max(0, healthy - desired_healthy) if expected else 0
+        conditions = [dict(condition) for condition in old_status.get("conditions") or ()]
         set_condition(
             conditions,
             {
@@ -97,15 +97,15 @@ class Disruption(Controller):
                 "observedGeneration": budget["metadata"].get("generation", 1),
             },
         )
-        state: Object = {
+        new_status: Object = {
             "currentHealthy": healthy,
-            "desiredHealthy": wanted,
+            "desiredHealthy": desired_healthy,
             "disruptionsAllowed": allowed,
             "expectedPods": expected,
             "observedGeneration": budget["metadata"].get("generation", 1),
             "conditions": conditions,
         }
         if disrupted:
-            state["disruptedPods"] = disrupted
-        if state != old:
-            self._budgets.put(await self.client.update(BUDGETS, {**budget, "status": state}, "status"))
+            new_status["disruptedPods"] = disrupted
+        if new_status != old_status:
+            self._budgets.put(await self.client.update(BUDGETS, {**budget, "status": new_status}, "status"))

@@ -14,7 +14,7 @@ SLICES = BY_PATH[("discovery.k8s.io", "v1", "endpointslices")]
 
 
 class Endpoints(Controller):
-    """Keeps Endpoints and one EndpointSlice per service that has a selector."""
+    """Maintain an Endpoints object and one EndpointSlice for each Service with a selector."""
 
     name = "endpoint-controller"
 
@@ -36,52 +36,44 @@ class Endpoints(Controller):
                 )
 
     def _behind(self, service: Object) -> list[Object]:
-        wanted = {"matchLabels": service["spec"]["selector"]}
-        found = [
-            p
-            for p in self._pods.items.values()
-            if meta.namespace_of(p) == meta.namespace_of(service)
-            and selectors.matches(wanted, selectors.labels_of(p))
-            and p.get("status", {}).get("podIP")
-            and not meta.is_finished(p)
+        selector = {"matchLabels": service["spec"]["selector"]}
+        pods = [
+            pod
+            for pod in self._pods.items.values()
+            if meta.namespace_of(pod) == meta.namespace_of(service)
+            and selectors.matches(selector, selectors.labels_of(pod))
+            and pod.get("status", {}).get("podIP")
+            and not meta.is_finished(pod)
         ]
-        return sorted(found, key=meta.name_of)
+        return sorted(pods, key=meta.name_of)
 
     async def _one(self, service: Object) -> None:
-        unready_too = bool(service["spec"].get("publishNotReadyAddresses"))
+        publish_unready = bool(service["spec"].get("publishNotReadyAddresses"))
         pods = self._behind(service)
-        good = [
-            p
-            for p in pods
-            if (meta.is_ready(p) and not p["metadata"].get("deletionTimestamp")) or unready_too
+        ready_pods = [
+            pod
+            for pod in pods
+            if (meta.is_ready(pod) and not pod["metadata"].get("deletionTimestamp")) or publish_unready
         ]
-        bad = [p for p in pods if p not in good]
-        await self._write_endpoints(service, good, bad)
-        await self._write_slice(service, pods, unready_too)
+        unready_pods = [pod for pod in pods if pod not in ready_pods]
+        await self._write_endpoints(service, ready_pods, unready_pods)
+        await self._write_slice(service, pods, publish_unready)
 
     async def _write_endpoints(self, service: Object, good: list[Object], bad: list[Object]) -> None:
         subset: Object = {}
         if good:
-            subset["addresses"] = [_address(p) for p in good]
+            subset["addresses"] = [_address(pod) for pod in good]
         if bad:
-            subset["notReadyAddresses"] = [_address(p) for p in bad]
-        ports = [
-            {
-                k: v
-                for k, v in (
-                    ("name", p.get("name")),
-                    ("port", _port(p, good + bad)),
-                    ("protocol", p["protocol"]),
-                )
-                if v
-            }
-            for p in service["spec"].get("ports") or ()
-        ]
+            subset["notReadyAddresses"] = [_address(pod) for pod in bad]
+        ports = []
+        for port in service["spec"].get("ports") or ():
+            entry = {"name": port.get("name"), "port": _port(port, good + bad), "protocol": port["protocol"]}
+            ports.append({key: value for key, value in entry.items() if value})
         if ports:
             subset["ports"] = ports
         subsets = [subset] if good or bad else []
-        old = self._endpoints.get(meta.namespace_of(service), meta.name_of(service))
-        if old is not None and (old.get("subsets") or []) == subsets:
+        existing = self._endpoints.get(meta.namespace_of(service), meta.name_of(service))
+        if existing is not None and (existing.get("subsets") or []) == subsets:
             return
         body: Object = {
             "apiVersion": "v1",
@@ -93,25 +85,25 @@ class Endpoints(Controller):
             },
             "subsets": subsets,
         }
-        if old is None:
+        if existing is None:
             self._endpoints.put(await self.client.create(ENDPOINTS, body))
         else:
-            body["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
+            body["metadata"]["resourceVersion"] = existing["metadata"]["resourceVersion"]
             self._endpoints.put(await self.client.update(ENDPOINTS, body))
 
     async def _write_slice(self, service: Object, pods: list[Object], unready_too: bool) -> None:
         name = f"{meta.name_of(service)}-{service['metadata']['uid'][:5]}"
         endpoints = []
         for pod in pods:
-            leaving = bool(pod["metadata"].get("deletionTimestamp"))
+            terminating = bool(pod["metadata"].get("deletionTimestamp"))
             ready = meta.is_ready(pod)
             endpoints.append(
                 {
                     "addresses": [pod["status"]["podIP"]],
                     "conditions": {
-                        "ready": (ready and not leaving) or unready_too,
+                        "ready": (ready and not terminating) or unready_too,
                         "serving": ready,
-                        "terminating": leaving,
+                        "terminating": terminating,
                     },
                     "nodeName": pod["spec"].get("nodeName", ""),
                     "targetRef": _reference(pod),
@@ -132,19 +124,19 @@ class Endpoints(Controller):
             "addressType": "IPv4",
             "endpoints": endpoints,
             "ports": [
-                {"name": p.get("name", ""), "port": _port(p, pods), "protocol": p["protocol"]}
-                for p in service["spec"].get("ports") or ()
+                {"name": port.get("name", ""), "port": _port(port, pods), "protocol": port["protocol"]}
+                for port in service["spec"].get("ports") or ()
             ],
         }
-        old = self._slices.get(meta.namespace_of(service), name)
-        if old is None:
+        existing = self._slices.get(meta.namespace_of(service), name)
+        if existing is None:
             try:
                 self._slices.put(await self.client.create(SLICES, body))
             except KubeError as error:
                 if error.code != 409:
                     raise
-        elif (old.get("endpoints") or []) != endpoints or old.get("ports") != body["ports"]:
-            body["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"]
+        elif (existing.get("endpoints") or []) != endpoints or existing.get("ports") != body["ports"]:
+            body["metadata"]["resourceVersion"] = existing["metadata"]["resourceVersion"]
             self._slices.put(await self.client.update(SLICES, body))
 
 
@@ -158,12 +150,12 @@ def _reference(pod: Object) -> Object:
 
 
 def _address(pod: Object) -> Object:
-    found: Object = {"ip": pod["status"]["podIP"], "targetRef": _reference(pod)}
+    address: Object = {"ip": pod["status"]["podIP"], "targetRef": _reference(pod)}
     if pod["spec"].get("nodeName"):
-        found["nodeName"] = pod["spec"]["nodeName"]
+        address["nodeName"] = pod["spec"]["nodeName"]
     if pod["spec"].get("hostname"):
-        found["hostname"] = pod["spec"]["hostname"]
-    return found
+        address["hostname"] = pod["spec"]["hostname"]
+    return address
 
 
 def _port(port: Object, pods: list[Object]) -> int:
@@ -172,7 +164,7 @@ def _port(port: Object, pods: list[Object]) -> int:
         return target
     for pod in pods:
         for container in pod["spec"]["containers"]:
-            for own in container.get("ports") or ():
-                if own.get("name") == target:
-                    return int(own["containerPort"])
+            for container_port in container.get("ports") or ():
+                if container_port.get("name") == target:
+                    return int(container_port["containerPort"])
     return int(port["port"])

@@ -1,4 +1,4 @@
-"""kube-controller-manager and kube-scheduler of one machine: candidates for the two leases, loops while leading."""
+"""The emulated kube-controller-manager and kube-scheduler. Each runs its controllers while it is the leader."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from meshlab.emulate.kubernetes.controllers.volumes import VolumeBinder
 
 @dataclass(frozen=True)
 class ManagerTimes:
-    """All constants of the two managers; tests scale them, the embedded cluster keeps the real ones."""
+    """The timing settings of both components. Tests shorten them; the emulated cluster uses the upstream defaults."""
 
     election: ElectionTimes = field(default_factory=ElectionTimes)
     nodes: NodeTimes = field(default_factory=NodeTimes)
@@ -30,7 +30,7 @@ class ManagerTimes:
 
 
 async def _lead(client: KubeClient, informers: Informers, controllers: Sequence[Controller]) -> None:
-    tasks = [asyncio.create_task(c.run(), name=c.name) for c in controllers]
+    tasks = [asyncio.create_task(controller.run(), name=controller.name) for controller in controllers]
     try:
         await asyncio.gather(*tasks)
     finally:
@@ -41,17 +41,16 @@ async def _lead(client: KubeClient, informers: Informers, controllers: Sequence[
 
 
 class Controllers:
-    """The controller manager and the scheduler of one control-plane machine.
+    """The controller manager and scheduler of one control-plane node.
 
     Parameters
     ----------
     manager, scheduler
-        Clients of the API (users ``system:kube-controller-manager`` and ``system:kube-scheduler``); they are closed by
-        :meth:`stop`.
+        API clients for ``system:kube-controller-manager`` and ``system:kube-scheduler``. :meth:`stop` closes them.
     identity
-        The machine's name; holder of the leases.
-    authority
-        The cluster CA, PEM, for ``kube-root-ca.crt``.
+        The machine name, used as the holder identity of the leases.
+    ca_pem
+        The cluster CA certificate, published as ``kube-root-ca.crt``.
     """
 
     def __init__(
@@ -72,14 +71,14 @@ class Controllers:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def start(self) -> None:
-        """Becomes a candidate for both leases."""
+        """Join both leader elections."""
         self._tasks = [
             asyncio.create_task(self.managing.run(), name="kube-controller-manager"),
             asyncio.create_task(self.scheduling.run(), name="kube-scheduler"),
         ]
 
     async def stop(self) -> None:
-        """Ends both at once, without giving the leases back (as when the machine dies)."""
+        """Stop both components without releasing their leases, as in a machine crash."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -88,7 +87,7 @@ class Controllers:
         await self._scheduler.close()
 
     async def kill(self) -> None:
-        """Ends both as :meth:`stop` does: they have no other way to end."""
+        """Stop both components. This equals :meth:`stop`, because they have no graceful shutdown."""
         await self.stop()
 
     async def _manage(self) -> None:

@@ -1,10 +1,11 @@
-"""Node lifecycle: nodes whose heartbeat stops become Unknown, are tainted, and lose their pods in the end.
+"""The node lifecycle controller: mark nodes without heartbeats Unknown, taint them, and evict their pods.
+
+Heartbeats are updates to the node's status or to its Lease in ``kube-node-lease``. The grace period starts when
+this controller observes an update, not at the timestamp in the update.
 
 References
 ----------
 Kubernetes documentation, "Nodes": monitor period 5 s, grace 50 s (since 1.32), eviction 0.1 nodes/s, zone rules.
-Heartbeats are
-the leases of ``kube-node-lease`` and node status; what counts is when this controller *saw* them change.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 
 @dataclass(frozen=True)
 class NodeTimes:
-    """The controller's constants, in seconds, per second, and as fractions."""
+    """The controller's intervals, eviction rates and zone thresholds."""
 
     monitor_s: float = 5.0
     grace_s: float = 50.0
@@ -46,7 +47,7 @@ class _Seen:
 
 
 class NodeLifecycle(Controller):
-    """Watches heartbeats, sets conditions and taints, and evicts pods whose toleration has run out."""
+    """Monitor heartbeats, set conditions and taints, and evict pods whose tolerations have expired."""
 
     name = "node-lifecycle-controller"
 
@@ -75,11 +76,14 @@ class NodeLifecycle(Controller):
         now = asyncio.get_running_loop().time()
         for node in list(self._nodes.items.values()):
             await self.attempt([self._monitor(node, now)])
-        self._seen = {n: s for n, s in self._seen.items() if n in self._nodes.items}
+        self._seen = {name: heartbeat for name, heartbeat in self._seen.items() if name in self._nodes.items}
         zones = self._zones()
-        full = {z for z, (bad, good) in zones.items() if bad and not good}
-        was, self._all_down = self._all_down, bool(zones) and full == set(zones)
-        if self._all_down and not was:
+        down_zones = {
+            zone for zone, (unready_count, ready_count) in zones.items() if unready_count and not ready_count
+        }
+        was_all_down = self._all_down
+        self._all_down = bool(zones) and down_zones == set(zones)
+        if self._all_down and not was_all_down:
             log.warning("all zones are down: evictions stop")
         for node in list(self._nodes.items.values()):
             await self.attempt([self._taint(node, now, zones)])
@@ -93,33 +97,33 @@ class NodeLifecycle(Controller):
             (lease or {}).get("spec", {}).get("renewTime", ""),
             (ready or {}).get("lastHeartbeatTime", ""),
         )
-        seen = self._seen.get(name)
-        if seen is None or (seen.heartbeat != heartbeat):
-            self._seen[name] = seen = _Seen(heartbeat, now)
-        if now - seen.at <= self._times.grace_s or (ready is not None and ready["status"] == "Unknown"):
+        observed = self._seen.get(name)
+        if observed is None or (observed.heartbeat != heartbeat):
+            self._seen[name] = observed = _Seen(heartbeat, now)
+        if now - observed.at <= self._times.grace_s or (ready is not None and ready["status"] == "Unknown"):
             return
-        conditions = [dict(c) for c in node.get("status", {}).get("conditions") or ()]
-        for kind in _CONDITIONS:
-            old = next((c for c in conditions if c["type"] == kind), None)
-            never = old is None
+        conditions = [dict(condition) for condition in node.get("status", {}).get("conditions") or ()]
+        for condition_type in _CONDITIONS:
+            old = next((condition for condition in conditions if condition["type"] == condition_type), None)
+            never_reported = old is None
             set_condition(
                 conditions,
                 {
-                    "type": kind,
+                    "type": condition_type,
                     "status": "Unknown",
-                    "reason": "NodeStatusNeverUpdated" if never else "NodeStatusUnknown",
+                    "reason": "NodeStatusNeverUpdated" if never_reported else "NodeStatusUnknown",
                     "message": "Kubelet never posted node status."
-                    if never
+                    if never_reported
                     else "Kubelet stopped posting node status.",
                     "lastHeartbeatTime": (old or {}).get("lastHeartbeatTime", meta.now()),
                     "lastTransitionTime": meta.now(),
                 },
             )
         body = {**node, "status": {**node.get("status", {}), "conditions": conditions}}
-        changed = await self.client.update(NODES, body, "status")
-        self._nodes.put(changed)
-        ready = meta.condition(changed, "Ready")
-        self._seen[name] = _Seen((heartbeat[0], (ready or {}).get("lastHeartbeatTime", "")), seen.at)
+        updated_node = await self.client.update(NODES, body, "status")
+        self._nodes.put(updated_node)
+        ready = meta.condition(updated_node, "Ready")
+        self._seen[name] = _Seen((heartbeat[0], (ready or {}).get("lastHeartbeatTime", "")), observed.at)
         await self._recorder.event(node, "Normal", "NodeNotReady", f"Node {name} status is now: NodeNotReady")
         await self._pods_not_ready(name)
 
@@ -137,16 +141,17 @@ class NodeLifecycle(Controller):
         return f"{labels.get('topology.kubernetes.io/region', '')}:{labels.get('topology.kubernetes.io/zone', '')}"
 
     def _zones(self) -> dict[str, tuple[int, int]]:
-        found: dict[str, tuple[int, int]] = {}
+        """Return the (unready, ready) node counts of each zone."""
+        counts: dict[str, tuple[int, int]] = {}
         for node in self._nodes.items.values():
-            bad, good = found.get(self._zone(node), (0, 0))
+            unready_count, ready_count = counts.get(self._zone(node), (0, 0))
             ready = meta.condition(node, "Ready")
             if ready is not None and ready["status"] == "True":
-                good += 1
+                ready_count += 1
             else:
-                bad += 1
-            found[self._zone(node)] = (bad, good)
-        return found
+                unready_count += 1
+            counts[self._zone(node)] = (unready_count, ready_count)
+        return counts
 
     def _rate(self, bad: int, good: int) -> float:
         if self._all_down:
@@ -159,23 +164,30 @@ class NodeLifecycle(Controller):
     async def _taint(self, node: Object, now: float, zones: dict[str, tuple[int, int]]) -> None:
         ready = meta.condition(node, "Ready")
         state = "Unknown" if ready is None else ready["status"]
-        old = [dict(t) for t in node["spec"].get("taints") or ()]
-        kept = [
-            t for t in old if t["key"] not in (UNREACHABLE, NOT_READY, "node.kubernetes.io/unschedulable")
+        old_taints = [dict(taint) for taint in node["spec"].get("taints") or ()]
+        taints = [
+            taint
+            for taint in old_taints
+            if taint["key"] not in (UNREACHABLE, NOT_READY, "node.kubernetes.io/unschedulable")
         ]
         if node["spec"].get("unschedulable"):
-            kept.append(_same(old, "node.kubernetes.io/unschedulable", "NoSchedule"))
+            taints.append(_same(old_taints, "node.kubernetes.io/unschedulable", "NoSchedule"))
         if state != "True":
             key = UNREACHABLE if state == "Unknown" else NOT_READY
-            kept.append(_same(old, key, "NoSchedule"))
-            present = any(t["key"] == key and t["effect"] == "NoExecute" for t in old)
-            swapped = any(t["key"] in (UNREACHABLE, NOT_READY) and t["effect"] == "NoExecute" for t in old)
-            if self._all_down:
-                pass
-            elif present or swapped or self._may_evict(node, now, zones):
-                kept.append(_same(old, key, "NoExecute"))
-        if kept != old:
-            body = {**node, "spec": {**node["spec"], "taints": kept}}
+            taints.append(_same(old_taints, key, "NoSchedule"))
+            already_tainted = any(
+                taint["key"] == key and taint["effect"] == "NoExecute" for taint in old_taints
+            )
+            has_eviction_taint = any(
+                taint["key"] in (UNREACHABLE, NOT_READY) and taint["effect"] == "NoExecute"
+                for taint in old_taints
+            )
+            if not self._all_down and (
+                already_tainted or has_eviction_taint or self._may_evict(node, now, zones)
+            ):
+                taints.append(_same(old_taints, key, "NoExecute"))
+        if taints != old_taints:
+            body = {**node, "spec": {**node["spec"], "taints": taints}}
             self._nodes.put(await self.client.update(NODES, body))
 
     def _may_evict(self, node: Object, now: float, zones: dict[str, tuple[int, int]]) -> bool:
@@ -187,7 +199,7 @@ class NodeLifecycle(Controller):
         return True
 
     async def _evict(self, now: float) -> None:
-        present = set()
+        active_keys = set()
         for pod in list(self._pods.items.values()):
             node = self._nodes.items.get(pod["spec"].get("nodeName", ""))
             if node is None or meta.is_finished(pod):
@@ -196,14 +208,14 @@ class NodeLifecycle(Controller):
                 if taint["effect"] != "NoExecute":
                     continue
                 key = (pod["metadata"]["uid"], taint["key"])
-                present.add(key)
+                active_keys.add(key)
                 since = self._tolerated.setdefault(key, now)
-                limit = _tolerated_for(pod, taint)
-                if limit is None or pod["metadata"].get("deletionTimestamp"):
+                toleration_s = _tolerated_for(pod, taint)
+                if toleration_s is None or pod["metadata"].get("deletionTimestamp"):
                     continue
-                if now - since >= limit:
+                if now - since >= toleration_s:
                     await self._delete(pod)
-        self._tolerated = {k: v for k, v in self._tolerated.items() if k in present}
+        self._tolerated = {k: v for k, v in self._tolerated.items() if k in active_keys}
 
     async def _delete(self, pod: Object) -> None:
         text = f"Marking for deletion Pod {meta.key_of(pod)}"
@@ -226,16 +238,22 @@ class NodeLifecycle(Controller):
 
 
 def _same(old: list[Object], key: str, effect: str) -> Object:
-    found = next((t for t in old if t["key"] == key and t["effect"] == effect), None)
-    return found or {"key": key, "effect": effect, "timeAdded": meta.now()}
+    existing = next((taint for taint in old if taint["key"] == key and taint["effect"] == effect), None)
+    return existing or {"key": key, "effect": effect, "timeAdded": meta.now()}
 
 
 def _tolerated_for(pod: Object, taint: Object) -> float | None:
-    """Seconds a pod tolerates a NoExecute taint; None for ever, 0 not at all."""
+    """Return how long a pod tolerates a NoExecute taint: None if indefinitely, 0 if not at all."""
     from meshlab.emulate.kubernetes.controllers.scheduling import tolerates
 
-    fitting = [t for t in pod["spec"].get("tolerations") or () if tolerates([t], taint)]
-    if not fitting:
+    matching = [
+        toleration for toleration in pod["spec"].get("tolerations") or () if tolerates([toleration], taint)
+    ]
+    if not matching:
         return 0.0
-    limits = [t["tolerationSeconds"] for t in fitting if t.get("tolerationSeconds") is not None]
+    limits = [
+        toleration["tolerationSeconds"]
+        for toleration in matching
+        if toleration.get("tolerationSeconds") is not None
+    ]
     return float(max(0, min(limits))) if limits else None

@@ -1,4 +1,4 @@
-"""Deployments, ReplicaSets and DaemonSets: pods without an identity of their own."""
+"""The controllers for stateless workloads: Deployments, ReplicaSets and DaemonSets."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def _share(value: int | str, total: int, *, up: bool) -> int:
 
 
 class ReplicaSets(Controller):
-    """Keeps the number of pods of ReplicaSets."""
+    """Maintain the desired number of pods for each ReplicaSet."""
 
     name = "replicaset-controller"
 
@@ -57,42 +57,44 @@ class ReplicaSets(Controller):
         self._recorder = Recorder(self.client, "replicaset-controller")
 
     async def sync(self) -> None:
-        for item in list(self._sets.items.values()):
-            if not item["metadata"].get("deletionTimestamp"):
-                await self.attempt([self._one(item)])
+        for replica_set in list(self._sets.items.values()):
+            if not replica_set["metadata"].get("deletionTimestamp"):
+                await self.attempt([self._one(replica_set)])
 
     def _owned(self, item: Object) -> list[Object]:
-        return [p for p in self._pods.items.values() if is_owned_by(p, item) and not meta.is_finished(p)]
+        return [
+            pod for pod in self._pods.items.values() if is_owned_by(pod, item) and not meta.is_finished(pod)
+        ]
 
     async def _one(self, item: Object) -> None:
-        live = [p for p in self._owned(item) if not p["metadata"].get("deletionTimestamp")]
-        wanted = item["spec"].get("replicas", 1)
-        for _ in range(wanted - len(live)):
+        live = [pod for pod in self._owned(item) if not pod["metadata"].get("deletionTimestamp")]
+        desired = item["spec"].get("replicas", 1)
+        for _ in range(desired - len(live)):
             pod = await self.client.create(PODS, _pod_from(item, {}))
             self._pods.put(pod)
-            text = f"Created pod: {meta.name_of(pod)}"
-            await self._recorder.event(item, "Normal", "SuccessfulCreate", text)
-        surplus = sorted(live, key=lambda p: (meta.is_ready(p), bool(p["spec"].get("nodeName"))))
-        for pod in surplus[: max(0, len(live) - wanted)]:
+            message = f"Created pod: {meta.name_of(pod)}"
+            await self._recorder.event(item, "Normal", "SuccessfulCreate", message)
+        deletion_order = sorted(live, key=lambda pod: (meta.is_ready(pod), bool(pod["spec"].get("nodeName"))))
+        for pod in deletion_order[: max(0, len(live) - desired)]:
             await self.client.delete(PODS, meta.namespace_of(pod), meta.name_of(pod))
-            text = f"Deleted pod: {meta.name_of(pod)}"
-            await self._recorder.event(item, "Normal", "SuccessfulDelete", text)
-        live = [p for p in self._owned(item) if not p["metadata"].get("deletionTimestamp")]
-        ready = sum(meta.is_ready(p) for p in live)
-        state = {
+            message = f"Deleted pod: {meta.name_of(pod)}"
+            await self._recorder.event(item, "Normal", "SuccessfulDelete", message)
+        live = [pod for pod in self._owned(item) if not pod["metadata"].get("deletionTimestamp")]
+        ready = sum(meta.is_ready(pod) for pod in live)
+        status = {
             "replicas": len(live),
             "fullyLabeledReplicas": len(live),
             "readyReplicas": ready,
             "availableReplicas": ready,
             "observedGeneration": item["metadata"].get("generation", 1),
         }
-        state = {k: v for k, v in state.items() if v or k == "replicas"}
-        if item.get("status") != state:
-            self._sets.put(await self.client.update(REPLICA_SETS, {**item, "status": state}, "status"))
+        status = {k: v for k, v in status.items() if v or k == "replicas"}
+        if item.get("status") != status:
+            self._sets.put(await self.client.update(REPLICA_SETS, {**item, "status": status}, "status"))
 
 
 class Deployments(Controller):
-    """Rolls Deployments from one ReplicaSet to the next."""
+    """Roll out Deployments by scaling their old and new ReplicaSets."""
 
     name = "deployment-controller"
 
@@ -103,40 +105,51 @@ class Deployments(Controller):
         self._recorder = Recorder(self.client, "deployment-controller")
 
     async def sync(self) -> None:
-        for item in list(self._deployments.items.values()):
-            if not item["metadata"].get("deletionTimestamp"):
-                await self.attempt([self._one(item)])
+        for deployment in list(self._deployments.items.values()):
+            if not deployment["metadata"].get("deletionTimestamp"):
+                await self.attempt([self._one(deployment)])
 
     async def _one(self, item: Object) -> None:
         spec = item["spec"]
-        hashed = template_hash(item["spec"]["template"])
-        name = f"{meta.name_of(item)}-{hashed}"
-        owned = [s for s in self._sets.items.values() if is_owned_by(s, item)]
-        new = next((s for s in owned if meta.name_of(s) == name), None)
-        old = [s for s in owned if s is not new and s["spec"].get("replicas", 0) > 0]
-        wanted = spec.get("replicas", 1)
-        if new is None:
-            new = await self._create(item, name, hashed, 0 if old else wanted)
+        pod_hash = template_hash(item["spec"]["template"])
+        name = f"{meta.name_of(item)}-{pod_hash}"
+        owned = [replica_set for replica_set in self._sets.items.values() if is_owned_by(replica_set, item)]
+        new_set = next((replica_set for replica_set in owned if meta.name_of(replica_set) == name), None)
+        old_sets = [
+            replica_set
+            for replica_set in owned
+            if replica_set is not new_set and replica_set["spec"].get("replicas", 0) > 0
+        ]
+        desired = spec.get("replicas", 1)
+        if new_set is None:
+            new_set = await self._create(item, name, pod_hash, 0 if old_sets else desired)
         rolling = spec["strategy"].get("rollingUpdate") or {"maxSurge": 0, "maxUnavailable": "100%"}
-        surge = _share(rolling.get("maxSurge", "25%"), wanted, up=True)
-        unavailable = _share(rolling.get("maxUnavailable", "25%"), wanted, up=False)
-        if not surge and not unavailable:
-            unavailable = 1
-        total = sum(s["spec"].get("replicas", 0) for s in [*old, new])
-        have = new["spec"].get("replicas", 0)
-        if have > wanted or (not old and have != wanted):
-            new = await self._scale(item, new, wanted)
-        elif have < wanted and total < wanted + surge:
-            new = await self._scale(item, new, min(wanted, have + wanted + surge - total))
-        available = sum(s.get("status", {}).get("availableReplicas", 0) for s in [*old, new])
-        spare = available - (wanted - unavailable)
-        for older in old:
-            unready = older["spec"]["replicas"] - older.get("status", {}).get("availableReplicas", 0)
-            cut = min(older["spec"]["replicas"], unready + max(0, spare))
-            if cut > 0:
-                spare -= max(0, cut - unready)
-                await self._scale(item, older, older["spec"]["replicas"] - cut)
-        await self._status(item, new, [s for s in owned if meta.name_of(s) != name], wanted)
+        max_surge = _share(rolling.get("maxSurge", "25%"), desired, up=True)
+        max_unavailable = _share(rolling.get("maxUnavailable", "25%"), desired, up=False)
+        if not max_surge and not max_unavailable:
+            max_unavailable = 1
+        total = sum(replica_set["spec"].get("replicas", 0) for replica_set in [*old_sets, new_set])
+        current = new_set["spec"].get("replicas", 0)
+        if current > desired or (not old_sets and current != desired):
+            new_set = await self._scale(item, new_set, desired)
+        elif current < desired and total < desired + max_surge:
+            new_set = await self._scale(item, new_set, min(desired, current + desired + max_surge - total))
+        available = sum(
+            replica_set.get("status", {}).get("availableReplicas", 0) for replica_set in [*old_sets, new_set]
+        )
+        spare = available - (desired - max_unavailable)
+        for old_set in old_sets:
+            unready = old_set["spec"]["replicas"] - old_set.get("status", {}).get("availableReplicas", 0)
+            scale_down_by = min(old_set["spec"]["replicas"], unready + max(0, spare))
+            if scale_down_by > 0:
+                spare -= max(0, scale_down_by - unready)
+                await self._scale(item, old_set, old_set["spec"]["replicas"] - scale_down_by)
+        await self._status(
+            item,
+            new_set,
+            [replica_set for replica_set in owned if meta.name_of(replica_set) != name],
+            desired,
+        )
 
     async def _create(self, item: Object, name: str, hashed: str, replicas: int) -> Object:
         template = copy.deepcopy(item["spec"]["template"])
@@ -146,9 +159,13 @@ class Deployments(Controller):
         selector["matchLabels"] = {**(selector.get("matchLabels") or {}), _HASH: hashed}
         revision = 1 + max(
             (
-                int((s["metadata"].get("annotations") or {}).get("deployment.kubernetes.io/revision", 0))
-                for s in self._sets.items.values()
-                if is_owned_by(s, item)
+                int(
+                    (replica_set["metadata"].get("annotations") or {}).get(
+                        "deployment.kubernetes.io/revision", 0
+                    )
+                )
+                for replica_set in self._sets.items.values()
+                if is_owned_by(replica_set, item)
             ),
             default=0,
         )
@@ -166,8 +183,8 @@ class Deployments(Controller):
         }
         created = await self.client.create(REPLICA_SETS, body)
         self._sets.put(created)
-        note = {"metadata": {"annotations": {"deployment.kubernetes.io/revision": str(revision)}}}
-        await self.client.patch(DEPLOYMENTS, meta.namespace_of(item), meta.name_of(item), note)
+        revision_patch = {"metadata": {"annotations": {"deployment.kubernetes.io/revision": str(revision)}}}
+        await self.client.patch(DEPLOYMENTS, meta.namespace_of(item), meta.name_of(item), revision_patch)
         await self._told(item, created, 0, replicas)
         return created
 
@@ -176,36 +193,38 @@ class Deployments(Controller):
         if before == replicas:
             return target
         body = {**target, "spec": {**target["spec"], "replicas": replicas}}
-        changed = await self.client.update(REPLICA_SETS, body)
-        self._sets.put(changed)
-        await self._told(item, changed, before, replicas)
-        return changed
+        updated = await self.client.update(REPLICA_SETS, body)
+        self._sets.put(updated)
+        await self._told(item, updated, before, replicas)
+        return updated
 
     async def _told(self, item: Object, target: Object, before: int, after: int) -> None:
         if before != after:
-            word = "up" if after > before else "down"
-            text = f"Scaled {word} replica set {meta.name_of(target)} from {before} to {after}"
-            await self._recorder.event(item, "Normal", "ScalingReplicaSet", text)
+            direction = "up" if after > before else "down"
+            message = f"Scaled {direction} replica set {meta.name_of(target)} from {before} to {after}"
+            await self._recorder.event(item, "Normal", "ScalingReplicaSet", message)
 
     async def _status(self, item: Object, new: Object, old: list[Object], wanted: int) -> None:
-        def total(field: str, sets: list[Object]) -> int:
-            return sum(s.get("status", {}).get(field, 0) for s in sets)
+        def sum_status_field(field: str, sets: list[Object]) -> int:
+            return sum(replica_set.get("status", {}).get(field, 0) for replica_set in sets)
 
-        every = [new, *old]
-        available = total("availableReplicas", every)
-        conditions = [dict(c) for c in item.get("status", {}).get("conditions") or ()]
-        least = wanted - _share(
-            (item["spec"]["strategy"].get("rollingUpdate") or {}).get("maxUnavailable", 0), wanted, up=False
+        all_sets = [new, *old]
+        available = sum_status_field("availableReplicas", all_sets)
+        conditions = [dict(condition) for condition in item.get("status", {}).get("conditions") or ()]
+        rolling_update = item["spec"]["strategy"].get("rollingUpdate") or {}
+        min_available = wanted - _share(rolling_update.get("maxUnavailable", 0), wanted, up=False)
+        is_available = available >= min_available
+        done = (
+            sum_status_field("updatedReplicas", [new]) == wanted
+            or sum_status_field("replicas", [new]) == wanted
         )
-        good = available >= least
-        done = total("updatedReplicas", [new]) == wanted or total("replicas", [new]) == wanted
         set_condition(
             conditions,
             {
                 "type": "Available",
-                "status": "True" if good else "False",
-                "reason": "MinimumReplicasAvailable" if good else "MinimumReplicasUnavailable",
-                "message": f"Deployment {'has' if good else 'does not have'} minimum availability.",
+                "status": "True" if is_available else "False",
+                "reason": "MinimumReplicasAvailable" if is_available else "MinimumReplicasUnavailable",
+                "message": f"Deployment {'has' if is_available else 'does not have'} minimum availability.",
                 "lastUpdateTime": meta.now(),
             },
         )
@@ -219,32 +238,33 @@ class Deployments(Controller):
                 "lastUpdateTime": meta.now(),
             },
         )
-        state = {
+        status = {
             "observedGeneration": item["metadata"].get("generation", 1),
-            "replicas": total("replicas", every),
-            "updatedReplicas": total("replicas", [new]),
-            "readyReplicas": total("readyReplicas", every),
+            "replicas": sum_status_field("replicas", all_sets),
+            "updatedReplicas": sum_status_field("replicas", [new]),
+            "readyReplicas": sum_status_field("readyReplicas", all_sets),
             "availableReplicas": available,
             "unavailableReplicas": max(0, wanted - available),
             "conditions": conditions,
         }
-        state = {k: v for k, v in state.items() if v}
-        before = item.get("status") or {}
-        if _without_times(before) != _without_times(state):
-            changed = await self.client.update(DEPLOYMENTS, {**item, "status": state}, "status")
-            self._deployments.put(changed)
+        status = {k: v for k, v in status.items() if v}
+        old_status = item.get("status") or {}
+        if _without_times(old_status) != _without_times(status):
+            updated = await self.client.update(DEPLOYMENTS, {**item, "status": status}, "status")
+            self._deployments.put(updated)
 
 
 def _without_times(state: Object) -> Object:
-    kept = dict(state)
-    kept["conditions"] = [
-        {k: v for k, v in c.items() if not k.startswith("last")} for c in state.get("conditions") or ()
+    stripped = dict(state)
+    stripped["conditions"] = [
+        {k: v for k, v in condition.items() if not k.startswith("last")}
+        for condition in state.get("conditions") or ()
     ]
-    return kept
+    return stripped
 
 
 class DaemonSets(Controller):
-    """Keeps one pod of each DaemonSet on every node that it fits."""
+    """Run one pod of each DaemonSet on every eligible node."""
 
     name = "daemonset-controller"
 
@@ -255,16 +275,16 @@ class DaemonSets(Controller):
         self._nodes = self.uses("nodes")
 
     async def sync(self) -> None:
-        for item in list(self._sets.items.values()):
-            if not item["metadata"].get("deletionTimestamp"):
-                await self.attempt([self._one(item)])
+        for daemon_set in list(self._sets.items.values()):
+            if not daemon_set["metadata"].get("deletionTimestamp"):
+                await self.attempt([self._one(daemon_set)])
 
     def _pod(self, item: Object, node: str) -> Object:
         pod = _pod_from(item, {"controller-revision-hash": template_hash(item["spec"]["template"])})
         spec = pod["spec"]
-        field = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}
+        node_term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}
         affinity = spec.setdefault("affinity", {}).setdefault("nodeAffinity", {})
-        affinity["requiredDuringSchedulingIgnoredDuringExecution"] = {"nodeSelectorTerms": [field]}
+        affinity["requiredDuringSchedulingIgnoredDuringExecution"] = {"nodeSelectorTerms": [node_term]}
         tolerations = spec.setdefault("tolerations", [])
         for key in ("not-ready", "unreachable"):
             tolerations.append(
@@ -277,45 +297,54 @@ class DaemonSets(Controller):
         return pod
 
     async def _one(self, item: Object) -> None:
-        owned = [p for p in self._pods.items.values() if is_owned_by(p, item) and not meta.is_finished(p)]
-        by_node = {_target(p): p for p in owned}
-        wanted = []
-        for node in list(self._nodes.items.values()):  # others join meanwhile
+        owned = [
+            pod for pod in self._pods.items.values() if is_owned_by(pod, item) and not meta.is_finished(pod)
+        ]
+        by_node = {_target(pod): pod for pod in owned}
+        eligible_nodes = []
+        for node in list(self._nodes.items.values()):  # Copy: nodes can join during an await.
             pod = self._pod(item, meta.name_of(node))
-            bare = {
+            constraints_only = {
                 **pod,
                 "spec": {k: v for k, v in pod["spec"].items() if k in ("nodeSelector", "tolerations")},
             }
-            if not fit(bare, node, Cluster([node], [])).reasons:
-                wanted.append(meta.name_of(node))
+            if not fit(constraints_only, node, Cluster([node], [])).reasons:
+                eligible_nodes.append(meta.name_of(node))
                 if meta.name_of(node) not in by_node:
                     self._pods.put(await self.client.create(PODS, pod))
         revision = template_hash(item["spec"]["template"])
         for node_name, pod in by_node.items():
             current = selectors.labels_of(pod).get("controller-revision-hash") == revision
             rolling = item["spec"]["updateStrategy"]["type"] == "RollingUpdate"
-            stale = rolling and not current and all(meta.is_ready(p) for p in owned)
-            if (node_name not in wanted or stale) and not pod["metadata"].get("deletionTimestamp"):
+            stale = rolling and not current and all(meta.is_ready(pod) for pod in owned)
+            if (node_name not in eligible_nodes or stale) and not pod["metadata"].get("deletionTimestamp"):
                 await self.client.delete(PODS, meta.namespace_of(pod), meta.name_of(pod))
                 if stale:
                     break
-        here = [p for n, p in by_node.items() if n in wanted]
-        ready = sum(meta.is_ready(p) for p in here)
-        updated = sum(selectors.labels_of(p).get("controller-revision-hash") == revision for p in here)
-        state = {
-            "currentNumberScheduled": len(here),
-            "numberMisscheduled": len(by_node) - len(here),
-            "desiredNumberScheduled": len(wanted),
+        scheduled = [pod for name, pod in by_node.items() if name in eligible_nodes]
+        ready = sum(meta.is_ready(pod) for pod in scheduled)
+        updated = sum(
+            selectors.labels_of(pod).get("controller-revision-hash") == revision for pod in scheduled
+        )
+        status = {
+            "currentNumberScheduled": len(scheduled),
+            "numberMisscheduled": len(by_node) - len(scheduled),
+            "desiredNumberScheduled": len(eligible_nodes),
             "numberReady": ready,
             "observedGeneration": item["metadata"].get("generation", 1),
             "updatedNumberScheduled": updated,
             "numberAvailable": ready,
-            "numberUnavailable": len(wanted) - ready,
+            "numberUnavailable": len(eligible_nodes) - ready,
         }
-        always = ("currentNumberScheduled", "numberMisscheduled", "desiredNumberScheduled", "numberReady")
-        state = {k: v for k, v in state.items() if v or k in always}
-        if item.get("status") != state:
-            self._sets.put(await self.client.update(DAEMON_SETS, {**item, "status": state}, "status"))
+        required_fields = (
+            "currentNumberScheduled",
+            "numberMisscheduled",
+            "desiredNumberScheduled",
+            "numberReady",
+        )
+        status = {k: v for k, v in status.items() if v or k in required_fields}
+        if item.get("status") != status:
+            self._sets.put(await self.client.update(DAEMON_SETS, {**item, "status": status}, "status"))
 
 
 def _target(pod: Object) -> str:

@@ -1,4 +1,4 @@
-"""The scheduler: takes pods without a node one by one, binds each to the best node that fits."""
+"""The scheduler loop: bind each pending pod to the feasible node with the fewest pods."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _ASSUMED_S = 30.0
 
 
 class Scheduler(Controller):
-    """Binds pods to nodes, and the volumes of their claims with them."""
+    """Bind pods to nodes and reserve volumes for their claims."""
 
     name = "scheduler"
     resync_s = 60.0
@@ -35,24 +35,29 @@ class Scheduler(Controller):
         self._refused: dict[str, str] = {}
 
     async def sync(self) -> None:
-        waiting = [
-            p
-            for p in self._pods.items.values()
-            if not p["spec"].get("nodeName")
-            and not p["metadata"].get("deletionTimestamp")
-            and not meta.is_finished(p)
-            and not p["spec"].get("schedulingGates")
-            and p["spec"].get("schedulerName", "default-scheduler") == "default-scheduler"
-            and p["metadata"]["uid"] not in self._assumed
+        pending = [
+            pod
+            for pod in self._pods.items.values()
+            if not pod["spec"].get("nodeName")
+            and not pod["metadata"].get("deletionTimestamp")
+            and not meta.is_finished(pod)
+            and not pod["spec"].get("schedulingGates")
+            and pod["spec"].get("schedulerName", "default-scheduler") == "default-scheduler"
+            and pod["metadata"]["uid"] not in self._assumed
         ]
-        order = sorted(
-            waiting,
-            key=lambda p: (-p["spec"].get("priority", 0), p["metadata"]["creationTimestamp"], meta.key_of(p)),
+        queue = sorted(
+            pending,
+            key=lambda pod: (
+                -pod["spec"].get("priority", 0),
+                pod["metadata"]["creationTimestamp"],
+                meta.key_of(pod),
+            ),
         )
-        for pod in order:
+        for pod in queue:
             await self._schedule(pod)
 
     def _present(self) -> Cluster:
+        """Return the cluster state, including recent bindings that the cache does not show yet."""
         now = time.monotonic()
         pods = []
         for pod in self._pods.items.values():
@@ -62,9 +67,11 @@ class Scheduler(Controller):
             elif assumed is not None and now - assumed[1] < _ASSUMED_S:
                 pod = {**pod, "spec": {**pod["spec"], "nodeName": assumed[0]}}
             pods.append(pod)
-        self._assumed = {u: a for u, a in self._assumed.items() if now - a[1] < _ASSUMED_S}
+        self._assumed = {
+            uid: binding for uid, binding in self._assumed.items() if now - binding[1] < _ASSUMED_S
+        }
         return Cluster(
-            [self._nodes.items[n] for n in sorted(self._nodes.items)],
+            [self._nodes.items[name] for name in sorted(self._nodes.items)],
             pods,
             self._volumes.items,
             self._claims.items,
@@ -76,19 +83,24 @@ class Scheduler(Controller):
         problem = pod_problem(pod, cluster)
         total = len(cluster.nodes)
         if problem is not None:
-            helpless = f"preemption: 0/{total} nodes are available: {total} Preemption is not helpful for scheduling."
-            await self._refuse(pod, f"0/{total} nodes are available: {problem}. {helpless}")
+            preemption_note = (
+                f"preemption: 0/{total} nodes are available: "
+                f"{total} Preemption is not helpful for scheduling."
+            )
+            await self._refuse(pod, f"0/{total} nodes are available: {problem}. {preemption_note}")
             return
-        fits: list[tuple[Object, Fit]] = [(n, fit(pod, n, cluster)) for n in cluster.nodes]
-        good = [(n, f) for n, f in fits if not f.reasons]
-        if not good:
-            await self._refuse(pod, failure_message(total, [r for _, f in fits for r in f.reasons]))
+        fits: list[tuple[Object, Fit]] = [(node, fit(pod, node, cluster)) for node in cluster.nodes]
+        feasible = [(node, result) for node, result in fits if not result.reasons]
+        if not feasible:
+            await self._refuse(
+                pod, failure_message(total, [reason for _, result in fits for reason in result.reasons])
+            )
             return
-        node, chosen = min(good, key=lambda pair: (len(cluster.on(pair[0])), meta.name_of(pair[0])))
+        node, chosen = min(feasible, key=lambda pair: (len(cluster.on(pair[0])), meta.name_of(pair[0])))
         await self._bind(pod, meta.name_of(node), chosen)
 
     async def _bind(self, pod: Object, node: str, chosen: Fit) -> None:
-        """Promises volumes to the pod's claims first; the pod follows once the binder has bound them."""
+        """Bind the pod. If it has unbound claims, only reserve their volumes and bind the pod in a later pass."""
         for claim_key, volume_name in chosen.volumes:
             claim = self._claims.items[claim_key]
             volume = self._volumes.items[volume_name]

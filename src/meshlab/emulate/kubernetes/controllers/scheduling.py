@@ -1,4 +1,7 @@
-"""Which nodes a pod fits on: the scheduler's filters as pure functions, with the real one's reasons."""
+"""The scheduler's node filters, as pure functions.
+
+The ``_check_*`` functions return kube-scheduler's reasons for rejecting a node, if there are any.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ HOSTNAME = "kubernetes.io/hostname"
 
 @dataclass
 class Cluster:
-    """What the scheduler looks at: nodes, pods with their node (bound or assumed), volumes, claims, classes."""
+    """The scheduler's view of the cluster. Pods carry their bound or assumed node."""
 
     nodes: Sequence[Object]
     pods: Sequence[Object]
@@ -23,37 +26,40 @@ class Cluster:
     claims: Mapping[str, Object] = field(default_factory=dict)
     classes: Mapping[str, Object] = field(default_factory=dict)
     taken: Mapping[str, str] = field(default_factory=dict)
-    """Volumes already promised to claims: volume name to claim key."""
+    """The key of the claim that each volume is reserved for, by volume name."""
 
     def on(self, node: Object) -> list[Object]:
-        """The pods of a node that still use it."""
+        """Return the unfinished pods on a node."""
         name = meta.name_of(node)
-        return [p for p in self.pods if p["spec"].get("nodeName") == name and not meta.is_finished(p)]
+        return [pod for pod in self.pods if pod["spec"].get("nodeName") == name and not meta.is_finished(pod)]
 
 
 def node_labels(node: Object) -> dict[str, str]:
-    """The labels of a node."""
-    found: dict[str, str] = node["metadata"].get("labels") or {}
-    return found
+    labels: dict[str, str] = node["metadata"].get("labels") or {}
+    return labels
 
 
 def _term_fits(term: Object, node: Object) -> bool:
     labels = node_labels(node)
-    if not all(selectors.expression_matches(e, labels) for e in term.get("matchExpressions") or ()):
+    if not all(
+        selectors.expression_matches(expression, labels) for expression in term.get("matchExpressions") or ()
+    ):
         return False
     names = {"metadata.name": meta.name_of(node)}
-    return all(selectors.expression_matches(e, names) for e in term.get("matchFields") or ())
+    return all(
+        selectors.expression_matches(expression, names) for expression in term.get("matchFields") or ()
+    )
 
 
 def node_selector_fits(selector: Object | None, node: Object) -> bool:
-    """Whether a node fits a NodeSelector (any of its terms); an absent one fits."""
+    """Return whether a node matches any term of a NodeSelector. A missing selector matches all nodes."""
     if not selector:
         return True
-    return any(_term_fits(t, node) for t in selector.get("nodeSelectorTerms") or ())
+    return any(_term_fits(term, node) for term in selector.get("nodeSelectorTerms") or ())
 
 
 def tolerates(tolerations: Sequence[Object], taint: Object) -> bool:
-    """Whether any toleration covers a taint."""
+    """Return whether any toleration matches the taint."""
     for toleration in tolerations:
         if toleration.get("effect") not in (None, "", taint["effect"]):
             continue
@@ -62,9 +68,8 @@ def tolerates(tolerations: Sequence[Object], taint: Object) -> bool:
             return True
         if key != taint["key"]:
             continue
-        if toleration.get("operator", "Equal") == "Exists" or toleration.get("value", "") == taint.get(
-            "value", ""
-        ):
+        matches_any_value = toleration.get("operator", "Equal") == "Exists"
+        if matches_any_value or toleration.get("value", "") == taint.get("value", ""):
             return True
     return False
 
@@ -89,40 +94,39 @@ def _affinity_reason(pod: Object, node: Object) -> str | None:
     labels = node_labels(node)
     if any(labels.get(k) != v for k, v in (spec.get("nodeSelector") or {}).items()):
         return "node(s) didn't match Pod's node affinity/selector"
-    wanted = ((spec.get("affinity") or {}).get("nodeAffinity") or {}).get(
-        "requiredDuringSchedulingIgnoredDuringExecution"
-    )
-    return None if node_selector_fits(wanted, node) else "node(s) didn't match Pod's node affinity/selector"
+    node_affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
+    required = node_affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
+    return None if node_selector_fits(required, node) else "node(s) didn't match Pod's node affinity/selector"
 
 
 def requests(pod: Object) -> dict[str, float]:
-    """What a pod asks for: resource name to amount (cores, bytes)."""
+    """Return a pod's effective requests by resource name, in cores or bytes."""
     total: defaultdict[str, float] = defaultdict(float)
-    inits: defaultdict[str, float] = defaultdict(float)
-    regular = {c["name"] for c in pod["spec"].get("containers") or ()}
+    init_max: defaultdict[str, float] = defaultdict(float)
+    regular = {container["name"] for container in pod["spec"].get("containers") or ()}
     for container in containers(pod["spec"]):
-        asked = (container.get("resources") or {}).get("requests") or {}
-        amounts = {k: meta.quantity(v) for k, v in asked.items()}
+        requested = (container.get("resources") or {}).get("requests") or {}
+        amounts = {resource: meta.quantity(quantity) for resource, quantity in requested.items()}
         if container["name"] in regular:
-            for k, amount in amounts.items():
-                total[k] += amount
+            for resource, amount in amounts.items():
+                total[resource] += amount
         else:
-            for k, amount in amounts.items():
-                inits[k] = max(inits[k], amount)
-    for k, amount in inits.items():
-        total[k] = max(total[k], amount)
+            for resource, amount in amounts.items():
+                init_max[resource] = max(init_max[resource], amount)
+    for resource, amount in init_max.items():
+        total[resource] = max(total[resource], amount)
     return total
 
 
 def _resources_reasons(pod: Object, node: Object, cluster: Cluster) -> list[str]:
     allocatable = node.get("status", {}).get("allocatable") or {}
-    here = cluster.on(node)
+    node_pods = cluster.on(node)
     used: defaultdict[str, float] = defaultdict(float)
-    for other in here:
+    for other in node_pods:
         for name, amount in requests(other).items():
             used[name] += amount
     reasons = []
-    if len(here) + 1 > int(meta.quantity(allocatable.get("pods", 110))):
+    if len(node_pods) + 1 > int(meta.quantity(allocatable.get("pods", 110))):
         reasons.append("Too many pods")
     for name, amount in requests(pod).items():
         free = meta.quantity(allocatable.get(name, 0)) - used[name]
@@ -132,10 +136,9 @@ def _resources_reasons(pod: Object, node: Object, cluster: Cluster) -> list[str]
 
 
 def _terms(pod: Object, kind: str) -> list[Object]:
-    found: list[Object] = ((pod["spec"].get("affinity") or {}).get(kind) or {}).get(
-        "requiredDuringSchedulingIgnoredDuringExecution"
-    ) or []
-    return found
+    affinity = (pod["spec"].get("affinity") or {}).get(kind) or {}
+    terms: list[Object] = affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or []
+    return terms
 
 
 def _covers(term: Object, owner: Object, other: Object) -> bool:
@@ -148,27 +151,31 @@ def _covers(term: Object, owner: Object, other: Object) -> bool:
 
 
 def _inter_pod_reason(pod: Object, node: Object, cluster: Cluster) -> str | None:
-    by_name = {meta.name_of(n): node_labels(n) for n in cluster.nodes}
+    labels_by_node = {meta.name_of(n): node_labels(n) for n in cluster.nodes}
     labels = node_labels(node)
     placed = [
-        (other, by_name[other["spec"]["nodeName"]])
+        (other, labels_by_node[other["spec"]["nodeName"]])
         for other in cluster.pods
-        if other["spec"].get("nodeName") in by_name and not meta.is_finished(other)
+        if other["spec"].get("nodeName") in labels_by_node and not meta.is_finished(other)
     ]
     for term in _terms(pod, "podAffinity"):
         key = term["topologyKey"]
-        matching = [where for other, where in placed if _covers(term, pod, other)]
-        alone = not matching and _covers(term, pod, pod)
-        if key not in labels or not (alone or any(w.get(key) == labels[key] for w in matching)):
+        matching = [host_labels for other, host_labels in placed if _covers(term, pod, other)]
+        is_first_match = not matching and _covers(term, pod, pod)
+        if key not in labels or not (
+            is_first_match or any(peer_labels.get(key) == labels[key] for peer_labels in matching)
+        ):
             return "node(s) didn't match pod affinity rules"
     for term in _terms(pod, "podAntiAffinity"):
         key = term["topologyKey"]
-        if key in labels and any(_covers(term, pod, o) and w.get(key) == labels[key] for o, w in placed):
+        if key in labels and any(
+            _covers(term, pod, peer) and peer_labels.get(key) == labels[key] for peer, peer_labels in placed
+        ):
             return "node(s) didn't match pod anti-affinity rules"
-    for other, where in placed:
+    for other, host_labels in placed:
         for term in _terms(other, "podAntiAffinity"):
             key = term["topologyKey"]
-            if key in labels and where.get(key) == labels[key] and _covers(term, other, pod):
+            if key in labels and host_labels.get(key) == labels[key] and _covers(term, other, pod):
                 return "node(s) didn't satisfy existing pods anti-affinity rules"
     return None
 
@@ -181,39 +188,43 @@ def _spread_reason(pod: Object, node: Object, cluster: Cluster) -> str | None:
         labels = node_labels(node)
         if key not in labels:
             return "node(s) didn't match pod topology spread constraints (missing required label)"
-        eligible = [n for n in cluster.nodes if key in node_labels(n) and _affinity_reason(pod, n) is None]
-        counts = {node_labels(n)[key]: 0 for n in eligible}
-        where = {meta.name_of(n): node_labels(n)[key] for n in eligible}
+        eligible = [
+            candidate
+            for candidate in cluster.nodes
+            if key in node_labels(candidate) and _affinity_reason(pod, candidate) is None
+        ]
+        counts = {node_labels(candidate)[key]: 0 for candidate in eligible}
+        domain_by_node = {meta.name_of(candidate): node_labels(candidate)[key] for candidate in eligible}
         for other in cluster.pods:
-            at = where.get(other["spec"].get("nodeName", ""))
+            domain = domain_by_node.get(other["spec"].get("nodeName", ""))
             if (
-                at is not None
+                domain is not None
                 and meta.namespace_of(other) == meta.namespace_of(pod)
                 and not other["metadata"].get("deletionTimestamp")
                 and selectors.matches(rule.get("labelSelector"), selectors.labels_of(other))
             ):
-                counts[at] += 1
-        own = int(selectors.matches(rule.get("labelSelector"), selectors.labels_of(pod)))
+                counts[domain] += 1
+        self_match = int(selectors.matches(rule.get("labelSelector"), selectors.labels_of(pod)))
         smallest = min(counts.values(), default=0)
-        if counts.get(labels[key], 0) + own - smallest > rule["maxSkew"]:
+        if counts.get(labels[key], 0) + self_match - smallest > rule["maxSkew"]:
             return "node(s) didn't match pod topology spread constraints"
     return None
 
 
 def claim_names(pod: Object) -> list[str]:
-    """The keys (namespace/name) of the claims a pod uses."""
+    """Return the ``namespace/name`` keys of a pod's PersistentVolumeClaims."""
     namespace = meta.namespace_of(pod)
     return [
-        f"{namespace}/{v['persistentVolumeClaim']['claimName']}"
-        for v in pod["spec"].get("volumes") or ()
-        if "persistentVolumeClaim" in v
+        f"{namespace}/{volume['persistentVolumeClaim']['claimName']}"
+        for volume in pod["spec"].get("volumes") or ()
+        if "persistentVolumeClaim" in volume
     ]
 
 
 def volume_fits(volume: Object, claim: Object) -> bool:
-    """Whether a free volume satisfies a claim: class, modes, size, labels."""
+    """Return whether a volume is available to a claim and matches its class, modes, size and selector."""
     spec = volume["spec"]
-    wanted = claim["spec"]
+    claim_spec = claim["spec"]
     if volume["metadata"].get("deletionTimestamp"):
         return False
     reference = spec.get("claimRef")
@@ -226,15 +237,17 @@ def volume_fits(volume: Object, claim: Object) -> bool:
         return False
     if not reference and volume.get("status", {}).get("phase") not in ("Available", "Pending", None):
         return False
-    if spec.get("storageClassName", "") != (wanted.get("storageClassName") or ""):
+    if spec.get("storageClassName", "") != (claim_spec.get("storageClassName") or ""):
         return False
-    if not set(wanted.get("accessModes") or ()) <= set(spec.get("accessModes") or ()):
+    if not set(claim_spec.get("accessModes") or ()) <= set(spec.get("accessModes") or ()):
         return False
-    if spec.get("volumeMode", "Filesystem") != wanted.get("volumeMode", "Filesystem"):
+    if spec.get("volumeMode", "Filesystem") != claim_spec.get("volumeMode", "Filesystem"):
         return False
-    if wanted.get("selector") and not selectors.matches(wanted["selector"], selectors.labels_of(volume)):
+    if claim_spec.get("selector") and not selectors.matches(
+        claim_spec["selector"], selectors.labels_of(volume)
+    ):
         return False
-    size = meta.quantity((wanted.get("resources") or {}).get("requests", {}).get("storage", 0))
+    size = meta.quantity((claim_spec.get("resources") or {}).get("requests", {}).get("storage", 0))
     return meta.quantity(spec["capacity"]["storage"]) >= size
 
 
@@ -244,21 +257,21 @@ def _is_for(volume: Object, claim: Object) -> bool:
 
 
 def waits_for_consumer(claim: Object, classes: Mapping[str, Object]) -> bool:
-    """Whether a claim's class binds only when a pod is scheduled."""
-    found = classes.get(claim["spec"].get("storageClassName") or "")
-    return found is not None and found.get("volumeBindingMode") == "WaitForFirstConsumer"
+    """Return whether the claim's StorageClass delays binding until a pod is scheduled."""
+    storage_class = classes.get(claim["spec"].get("storageClassName") or "")
+    return storage_class is not None and storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
 
 
 @dataclass(frozen=True)
 class Fit:
-    """Whether a pod fits a node: the reasons why not, else the volume chosen for each unbound claim."""
+    """The reasons a node was rejected or, if there are none, the (claim key, volume name) pairs to bind."""
 
     reasons: tuple[str, ...]
     volumes: tuple[tuple[str, str], ...] = ()
 
 
 def pod_problem(pod: Object, cluster: Cluster) -> str | None:
-    """Why no node at all can take a pod now: a claim is missing, lost, or waits for the binder."""
+    """Return the reason if a missing, terminating, lost or unbound claim rules out every node."""
     for key in claim_names(pod):
         claim = cluster.claims.get(key)
         if claim is None:
@@ -286,30 +299,34 @@ def _volumes(pod: Object, node: Object, cluster: Cluster) -> Fit:
             if not node_selector_fits(affinity, node):
                 return Fit(("node(s) didn't match PersistentVolume's node affinity",))
             continue
-        promised = {n: v for n, v in cluster.volumes.items() if _is_for(v, claim)}
+        reserved = {
+            volume_name: candidate
+            for volume_name, candidate in cluster.volumes.items()
+            if _is_for(candidate, claim)
+        }
         free = [
-            v
-            for n, v in sorted((promised or cluster.volumes).items())
-            if n not in chosen
-            and cluster.taken.get(n) in (None, key)
-            and volume_fits(v, claim)
-            and node_selector_fits((v["spec"].get("nodeAffinity") or {}).get("required"), node)
+            candidate
+            for volume_name, candidate in sorted((reserved or cluster.volumes).items())
+            if volume_name not in chosen
+            and cluster.taken.get(volume_name) in (None, key)
+            and volume_fits(candidate, claim)
+            and node_selector_fits((candidate["spec"].get("nodeAffinity") or {}).get("required"), node)
         ]
         if not free:
             return Fit(("node(s) didn't find available persistent volumes to bind",))
-        smallest = min(free, key=lambda v: meta.quantity(v["spec"]["capacity"]["storage"]))
+        smallest = min(free, key=lambda candidate: meta.quantity(candidate["spec"]["capacity"]["storage"]))
         chosen[meta.name_of(smallest)] = key
     return Fit((), tuple((key, name) for name, key in chosen.items()))
 
 
 def fit(pod: Object, node: Object, cluster: Cluster) -> Fit:
-    """Runs all filters for one node, in the real scheduler's order; the first that refuses gives the reason."""
+    """Run the filters for one node in kube-scheduler's order and report the first rejection."""
     for reason in (_taint_reason(pod, node), _affinity_reason(pod, node)):
         if reason is not None:
             return Fit((reason,))
-    short = _resources_reasons(pod, node, cluster)
-    if short:
-        return Fit(tuple(short))
+    shortages = _resources_reasons(pod, node, cluster)
+    if shortages:
+        return Fit(tuple(shortages))
     volumes = _volumes(pod, node, cluster)
     if volumes.reasons:
         return volumes
@@ -326,5 +343,7 @@ def failure_message(total: int, reasons: Sequence[str]) -> str:
     head = f"0/{total} nodes are available" + (
         f": {text}." if text else ": no nodes available to schedule pods."
     )
-    helpless = f"preemption: 0/{total} nodes are available: {total} Preemption is not helpful for scheduling."
-    return f"{head} {helpless}" if text else head.replace(f"0/{total} nodes are available: ", "")
+    preemption_note = (
+        f"preemption: 0/{total} nodes are available: {total} Preemption is not helpful for scheduling."
+    )
+    return f"{head} {preemption_note}" if text else head.replace(f"0/{total} nodes are available: ", "")

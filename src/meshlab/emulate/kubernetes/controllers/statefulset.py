@@ -1,4 +1,4 @@
-"""StatefulSets: pods with a number, a name and claims of their own."""
+"""The StatefulSet controller, which manages pods with stable ordinals, names and volume claims."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def template_hash(template: Object) -> str:
 
 
 def ordinal(name: str) -> int:
-    """The number of a pod of a set; -1 when the name has none."""
+    """Return the ordinal at the end of a pod name, or -1 for a name without one."""
     match = re.search(r"-(\d+)$", name)
     return int(match[1]) if match else -1
 
 
 class StatefulSets(Controller):
-    """Keeps the pods of StatefulSets."""
+    """Create, scale and update the pods of StatefulSets."""
 
     name = "statefulset-controller"
 
@@ -48,26 +48,26 @@ class StatefulSets(Controller):
         self._known_revisions: set[tuple[str, str]] = set()
 
     async def sync(self) -> None:
-        for item in list(self._sets.items.values()):
-            if not item["metadata"].get("deletionTimestamp"):
-                await self.attempt([self._sync(item)])
+        for stateful_set in list(self._sets.items.values()):
+            if not stateful_set["metadata"].get("deletionTimestamp"):
+                await self.attempt([self._sync(stateful_set)])
 
     async def _sync(self, item: Object) -> None:
         spec = item["spec"]
-        update = f"{meta.name_of(item)}-{template_hash(spec['template'])}"
+        update_revision = f"{meta.name_of(item)}-{template_hash(spec['template'])}"
         pods = {
-            ordinal(meta.name_of(p)): p
-            for p in self._pods.items.values()
-            if is_owned_by(p, item) and not meta.is_finished(p)
+            ordinal(meta.name_of(pod)): pod
+            for pod in self._pods.items.values()
+            if is_owned_by(pod, item) and not meta.is_finished(pod)
         }
-        await self._revision(item, update)
+        await self._revision(item, update_revision)
         await self._replace_failed(item)
-        current = item.get("status", {}).get("currentRevision") or update
+        current_revision = item.get("status", {}).get("currentRevision") or update_revision
         first = (spec.get("ordinals") or {}).get("start", 0)
-        wanted = range(first, first + spec.get("replicas", 1))
-        if await self._scale(item, pods, wanted, update, current):
-            await self._roll(item, pods, wanted, update)
-        await self._status(item, update, current, wanted)
+        desired_ordinals = range(first, first + spec.get("replicas", 1))
+        if await self._scale(item, pods, desired_ordinals, update_revision, current_revision):
+            await self._roll(item, pods, desired_ordinals, update_revision)
+        await self._status(item, update_revision, current_revision, desired_ordinals)
 
     async def _revision(self, item: Object, name: str) -> None:
         known = self._known_revisions
@@ -104,22 +104,25 @@ class StatefulSets(Controller):
     async def _scale(
         self, item: Object, pods: dict[int, Object], wanted: range, update: str, current: str
     ) -> bool:
-        """Makes and removes pods; says whether an update may go on. In order, it may not while any pod is not Ready."""
+        """Create and delete pods, and return whether a rolling update may proceed.
+
+        Under the OrderedReady policy, it may not while any pod is not Ready.
+        """
         parallel = item["spec"].get("podManagementPolicy") == "Parallel"
         partition = (item["spec"]["updateStrategy"].get("rollingUpdate") or {}).get("partition", 0)
-        for number in wanted:
-            pod = pods.get(number)
+        for pod_ordinal in wanted:
+            pod = pods.get(pod_ordinal)
             if pod is None:
                 on_delete = item["spec"]["updateStrategy"]["type"] == "OnDelete"
-                revision = update if on_delete or number >= partition or current == update else current
-                pods[number] = await self._create(item, number, revision)
-                pod = pods[number]
+                revision = update if on_delete or pod_ordinal >= partition or current == update else current
+                pods[pod_ordinal] = await self._create(item, pod_ordinal, revision)
+                pod = pods[pod_ordinal]
             if not parallel and (pod["metadata"].get("deletionTimestamp") or not meta.is_ready(pod)):
                 return False
         surplus = sorted((n for n in pods if n not in wanted), reverse=True)
-        for number in surplus:
-            if not pods[number]["metadata"].get("deletionTimestamp"):
-                await self._remove(item, pods[number])
+        for pod_ordinal in surplus:
+            if not pods[pod_ordinal]["metadata"].get("deletionTimestamp"):
+                await self._remove(item, pods[pod_ordinal])
             if not parallel:
                 return False
         return True
@@ -129,12 +132,12 @@ class StatefulSets(Controller):
         if strategy["type"] != "RollingUpdate":
             return
         partition = (strategy.get("rollingUpdate") or {}).get("partition", 0)
-        for number in reversed(wanted):
-            pod = pods.get(number)
+        for pod_ordinal in reversed(wanted):
+            pod = pods.get(pod_ordinal)
             if pod is None or pod["metadata"].get("deletionTimestamp"):
                 return
             outdated = (pod["metadata"].get("labels") or {}).get(_REVISION) != update
-            if outdated and number >= partition:
+            if outdated and pod_ordinal >= partition:
                 await self._remove(item, pod)
                 return
             if not meta.is_ready(pod):
@@ -142,8 +145,8 @@ class StatefulSets(Controller):
 
     async def _remove(self, item: Object, pod: Object) -> None:
         await self.client.delete(PODS, meta.namespace_of(pod), meta.name_of(pod))
-        text = f"delete Pod {meta.name_of(pod)} in StatefulSet {meta.name_of(item)} successful"
-        await self._recorder.event(item, "Normal", "SuccessfulDelete", text)
+        message = f"delete Pod {meta.name_of(pod)} in StatefulSet {meta.name_of(item)} successful"
+        await self._recorder.event(item, "Normal", "SuccessfulDelete", message)
 
     async def _create(self, item: Object, number: int, revision: str) -> Object:
         name = f"{meta.name_of(item)}-{number}"
@@ -153,14 +156,14 @@ class StatefulSets(Controller):
         except KubeError as error:
             if error.code == 409:
                 raise
-            text = f"create Pod {name} in StatefulSet {meta.name_of(item)} failed error: {error}"
-            if self._refused.get(item["metadata"]["uid"]) != text:
-                self._refused[item["metadata"]["uid"]] = text
-                await self._recorder.event(item, "Warning", "FailedCreate", text)
+            message = f"create Pod {name} in StatefulSet {meta.name_of(item)} failed error: {error}"
+            if self._refused.get(item["metadata"]["uid"]) != message:
+                self._refused[item["metadata"]["uid"]] = message
+                await self._recorder.event(item, "Warning", "FailedCreate", message)
             raise
         self._pods.put(pod)
-        text = f"create Pod {name} in StatefulSet {meta.name_of(item)} successful"
-        await self._recorder.event(item, "Normal", "SuccessfulCreate", text)
+        message = f"create Pod {name} in StatefulSet {meta.name_of(item)} successful"
+        await self._recorder.event(item, "Normal", "SuccessfulCreate", message)
         return pod
 
     def _claim_name(self, template: Object, item: Object, number: int) -> str:
@@ -189,8 +192,11 @@ class StatefulSets(Controller):
                 if error.code != 409:
                     raise
                 continue
-            text = f"create Claim {name} Pod {meta.name_of(item)}-{number} in StatefulSet {meta.name_of(item)} success"
-            await self._recorder.event(item, "Normal", "SuccessfulCreate", text)
+            message = (
+                f"create Claim {name} Pod {meta.name_of(item)}-{number} "
+                f"in StatefulSet {meta.name_of(item)} success"
+            )
+            await self._recorder.event(item, "Normal", "SuccessfulCreate", message)
 
     def _pod(self, item: Object, name: str, number: int, revision: str) -> Object:
         template = copy.deepcopy(item["spec"]["template"])
@@ -209,42 +215,50 @@ class StatefulSets(Controller):
         spec = template["spec"]
         spec["hostname"] = name
         spec["subdomain"] = item["spec"].get("serviceName", "")
-        claims = {t["metadata"]["name"]: t for t in item["spec"].get("volumeClaimTemplates") or ()}
-        volumes = [v for v in spec.get("volumes") or () if v["name"] not in claims]
+        claims = {
+            claim_template["metadata"]["name"]: claim_template
+            for claim_template in item["spec"].get("volumeClaimTemplates") or ()
+        }
+        volumes = [volume for volume in spec.get("volumes") or () if volume["name"] not in claims]
         volumes += [
-            {"name": n, "persistentVolumeClaim": {"claimName": self._claim_name(t, item, number)}}
-            for n, t in claims.items()
+            {
+                "name": volume_name,
+                "persistentVolumeClaim": {"claimName": self._claim_name(claim_template, item, number)},
+            }
+            for volume_name, claim_template in claims.items()
         ]
         if volumes:
             spec["volumes"] = volumes
         return {"apiVersion": "v1", "kind": "Pod", **template}
 
     async def _status(self, item: Object, update: str, current: str, wanted: range) -> None:
-        pods = [p for p in self._pods.items.values() if is_owned_by(p, item) and not meta.is_finished(p)]
-        live = [p for p in pods if not p["metadata"].get("deletionTimestamp")]
+        pods = [
+            pod for pod in self._pods.items.values() if is_owned_by(pod, item) and not meta.is_finished(pod)
+        ]
+        live = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
 
-        def at(revision: str) -> int:
-            return sum((p["metadata"].get("labels") or {}).get(_REVISION) == revision for p in live)
+        def count_at_revision(revision: str) -> int:
+            return sum((pod["metadata"].get("labels") or {}).get(_REVISION) == revision for pod in live)
 
-        ready = sum(meta.is_ready(p) for p in pods)
-        done = at(update) == len(wanted) == len(pods) and ready == len(wanted)
+        ready = sum(meta.is_ready(pod) for pod in pods)
+        done = count_at_revision(update) == len(wanted) == len(pods) and ready == len(wanted)
         if done:
             current = update
-        state = {
+        status = {
             "observedGeneration": item["metadata"].get("generation", 1),
             "replicas": len(pods),
             "readyReplicas": ready,
             "availableReplicas": ready,
-            "currentReplicas": at(current),
-            "updatedReplicas": at(update),
+            "currentReplicas": count_at_revision(current),
+            "updatedReplicas": count_at_revision(update),
             "currentRevision": current,
             "updateRevision": update,
             "collisionCount": 0,
         }
-        state = {
-            k: v for k, v in state.items() if v or k in ("replicas", "availableReplicas", "collisionCount")
+        status = {
+            k: v for k, v in status.items() if v or k in ("replicas", "availableReplicas", "collisionCount")
         }
-        if item.get("status") == state:
+        if item.get("status") == status:
             return
-        changed = await self.client.update(SETS, {**item, "status": state}, "status")
-        self._sets.put(changed)
+        updated = await self.client.update(SETS, {**item, "status": status}, "status")
+        self._sets.put(updated)

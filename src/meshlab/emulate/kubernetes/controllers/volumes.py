@@ -1,4 +1,4 @@
-"""Static volumes: binds claims and volumes to each other, and lets go of them when they are no longer used."""
+"""Bind statically provisioned PersistentVolumes to claims, and release both when they are unused."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _VOLUME_PROTECTION = "kubernetes.io/pv-protection"
 
 
 class VolumeBinder(Controller):
-    """The persistent volume controller for volumes that are made by hand, and the two protection controllers."""
+    """The PersistentVolume controller for static volumes, plus the PV and PVC protection controllers."""
 
     name = "persistentvolume-binder"
     resync_s = 15.0
@@ -51,35 +51,41 @@ class VolumeBinder(Controller):
         claim = self._claim_of(volume)
         phase = volume.get("status", {}).get("phase")
         if not reference:
-            wanted = "Available"
+            desired_phase = "Available"
         elif claim is not None:
-            wanted = "Bound" if claim["spec"].get("volumeName") == meta.name_of(volume) else phase
+            desired_phase = "Bound" if claim["spec"].get("volumeName") == meta.name_of(volume) else phase
         elif reference.get("uid"):
-            wanted = "Released"
+            desired_phase = "Released"
         else:
-            wanted = "Available"
+            desired_phase = "Available"
         if metadata.get("deletionTimestamp"):
-            held = claim is not None and claim["spec"].get("volumeName") == meta.name_of(volume)
-            if not held and _VOLUME_PROTECTION in (metadata.get("finalizers") or ()):
+            is_bound = claim is not None and claim["spec"].get("volumeName") == meta.name_of(volume)
+            if not is_bound and _VOLUME_PROTECTION in (metadata.get("finalizers") or ()):
                 await self._let_go(VOLUMES, volume, _VOLUME_PROTECTION)
             return
-        if wanted == "Released" and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
-            wanted = "Failed"
-        if wanted and wanted != phase:
-            status = {**volume.get("status", {}), "phase": wanted, "lastPhaseTransitionTime": meta.now()}
+        if desired_phase == "Released" and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
+            desired_phase = "Failed"
+        if desired_phase and desired_phase != phase:
+            status = {
+                **volume.get("status", {}),
+                "phase": desired_phase,
+                "lastPhaseTransitionTime": meta.now(),
+            }
             self._volumes.put(await self.client.update(VOLUMES, {**volume, "status": status}, "status"))
 
     async def _let_go(self, resource: object, item: Object, finalizer: str) -> None:
         metadata = item["metadata"]
-        left = [f for f in metadata["finalizers"] if f != finalizer]
-        body = {**item, "metadata": {**metadata, "finalizers": left}}
+        remaining = [name for name in metadata["finalizers"] if name != finalizer]
+        body = {**item, "metadata": {**metadata, "finalizers": remaining}}
         await self.client.update(resource, body)  # type: ignore[arg-type]
 
     async def _claim(self, claim: Object) -> None:
         metadata = claim["metadata"]
         key = meta.key_of(claim)
         if metadata.get("deletionTimestamp"):
-            used = any(key in claim_names(p) and not meta.is_finished(p) for p in self._pods.items.values())
+            used = any(
+                key in claim_names(pod) and not meta.is_finished(pod) for pod in self._pods.items.values()
+            )
             if not used and _CLAIM_PROTECTION in (metadata.get("finalizers") or ()):
                 await self._let_go(CLAIMS, claim, _CLAIM_PROTECTION)
             return
@@ -87,22 +93,26 @@ class VolumeBinder(Controller):
         if name:
             await self._bound(claim, name)
             return
-        promised = next(
-            (v for v in self._volumes.items.values() if self._is_promised(v, claim)),
+        selected = next(
+            (volume for volume in self._volumes.items.values() if self._is_promised(volume, claim)),
             None,
         )
-        if promised is None and not waits_for_consumer(claim, self._classes.items):
+        if selected is None and not waits_for_consumer(claim, self._classes.items):
             free = [
-                v
-                for v in self._volumes.items.values()
-                if volume_fits(v, claim) and not v["spec"].get("claimRef")
+                volume
+                for volume in self._volumes.items.values()
+                if volume_fits(volume, claim) and not volume["spec"].get("claimRef")
             ]
             if free:
-                promised = min(
-                    free, key=lambda v: (meta.quantity(v["spec"]["capacity"]["storage"]), meta.name_of(v))
+                selected = min(
+                    free,
+                    key=lambda volume: (
+                        meta.quantity(volume["spec"]["capacity"]["storage"]),
+                        meta.name_of(volume),
+                    ),
                 )
-        if promised is not None:
-            await self._bind(claim, promised)
+        if selected is not None:
+            await self._bind(claim, selected)
         elif key not in self._told:
             await self._tell(claim, key)
 
@@ -110,11 +120,11 @@ class VolumeBinder(Controller):
         reference = volume["spec"].get("claimRef")
         if not reference:
             return False
-        same = (reference.get("namespace"), reference.get("name")) == (
+        same_name = (reference.get("namespace"), reference.get("name")) == (
             meta.namespace_of(claim),
             meta.name_of(claim),
         )
-        return same and reference.get("uid", claim["metadata"]["uid"]) == claim["metadata"]["uid"]
+        return same_name and reference.get("uid", claim["metadata"]["uid"]) == claim["metadata"]["uid"]
 
     async def _bind(self, claim: Object, volume: Object) -> None:
         reference = {
@@ -145,23 +155,23 @@ class VolumeBinder(Controller):
 
     async def _bound(self, claim: Object, name: str) -> None:
         volume = self._volumes.items.get(name)
-        state = claim.get("status", {})
+        status = claim.get("status", {})
         if volume is None:
-            if state.get("phase") != "Lost":
+            if status.get("phase") != "Lost":
                 await self._claim_status(claim, {"phase": "Lost"})
-                text = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
-                await self._recorder.event(claim, "Warning", "ClaimLost", text)
+                message = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
+                await self._recorder.event(claim, "Warning", "ClaimLost", message)
             return
         if not self._is_promised(volume, claim) and not volume["spec"].get("claimRef"):
             await self._bind(claim, volume)
             return
-        wanted = {
+        desired_status = {
             "phase": "Bound",
             "accessModes": volume["spec"]["accessModes"],
             "capacity": {"storage": volume["spec"]["capacity"]["storage"]},
         }
-        if any(state.get(k) != v for k, v in wanted.items()):
-            await self._claim_status(claim, wanted)
+        if any(status.get(k) != v for k, v in desired_status.items()):
+            await self._claim_status(claim, desired_status)
 
     async def _claim_status(self, claim: Object, state: Object) -> None:
         body = {**claim, "status": {**claim.get("status", {}), **state}}
@@ -170,8 +180,8 @@ class VolumeBinder(Controller):
     async def _tell(self, claim: Object, key: str) -> None:
         self._told.add(key)
         if waits_for_consumer(claim, self._classes.items):
-            text = "waiting for first consumer to be created before binding"
-            await self._recorder.event(claim, "Normal", "WaitForFirstConsumer", text)
+            message = "waiting for first consumer to be created before binding"
+            await self._recorder.event(claim, "Normal", "WaitForFirstConsumer", message)
         else:
-            text = "no persistent volumes available for this claim and no storage class is set"
-            await self._recorder.event(claim, "Normal", "FailedBinding", text)
+            message = "no persistent volumes available for this claim and no storage class is set"
+            await self._recorder.event(claim, "Normal", "FailedBinding", message)

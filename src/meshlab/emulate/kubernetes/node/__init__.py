@@ -1,1 +1,1 @@
-"""What runs on a node: the kubelet, its pods' status and mounts."""
+"""Node components: the kubelet, its HTTPS server, volume mounts and the pod network. Start with ``kubelet``."""

@@ -1,7 +1,8 @@
-"""What a Vault pod asks of Kubernetes with its service account, for a server that is a process of this machine.
+"""In-cluster Kubernetes API access for Vault servers that run as local processes.
 
-In a pod it finds its token under /var/run/secrets and the API by the cluster's DNS; here there is neither. So its
-reviews of tokens go by a proxy, and its pod is labelled for it: both as that account, which must be allowed to.
+A real pod has a token under /var/run/secrets and finds the API through cluster DNS. A local process has
+neither, so this module proxies its TokenReviews and labels its pod. Both impersonate the pod's service account,
+so RBAC still applies.
 """
 
 from __future__ import annotations
@@ -28,14 +29,14 @@ LOOK_S = 1.0
 
 
 class InCluster:
-    """Stands between the Vault pods of one machine and the Kubernetes API.
+    """A proxy between the Vault pods of one machine and the Kubernetes API.
 
     Parameters
     ----------
-    admin
-        Gives a new client that may act as any account.
-    serving
-        Gives the API's own TLS.
+    create_admin_client
+        Returns a new client that may impersonate any service account.
+    get_server_tls
+        Returns the API server's TLS context.
     """
 
     def __init__(
@@ -53,24 +54,24 @@ class InCluster:
         pods.proxies[machine] = self._door.port
 
     async def close(self) -> None:
-        """Ends it, as the machine's pods end."""
+        """Stop the proxy and the label updates."""
         self._pods.proxies.pop(self._machine, None)
         await end(self._labelling)
         await self._door.end()
 
     async def _label(self) -> None:
-        """Does what ``service_registration "kubernetes"`` does: the pod says whether its server leads."""
+        """Label each pod with whether its server is the leader, like ``service_registration "kubernetes"``."""
         for key, container in self._pods.containers(self._machine):
             if not container.label:
                 continue
-            now = container.started_at, await container.leads()
-            if self._told.get(key) != now:
+            state = container.started_at, await container.leads()
+            if self._told.get(key) != state:
                 namespace, _, name = key.partition("/")
-                change = {"metadata": {"labels": {container.label: json.dumps(now[1])}}}
+                patch = {"metadata": {"labels": {container.label: json.dumps(state[1])}}}
                 path = f"/api/v1/namespaces/{namespace}/pods/{name}"
                 with contextlib.suppress(KubeError):
-                    await self._as(container.account, "PATCH", path, change, MERGE)
-                    self._told[key] = now
+                    await self._as(container.account, "PATCH", path, patch, MERGE)
+                    self._told[key] = state
 
     async def _as(
         self, account: str, method: str, path: str, body: Any, kind: str = "application/json"
@@ -85,16 +86,15 @@ class InCluster:
             await client.close()
 
     async def _proxy(self, accepted: socket.socket, peer: Address) -> None:
-        """Serves one CONNECT to the API, and one review through it; the proxy's user is the pod's account."""
+        """Serve one CONNECT tunnel carrying one TokenReview. The proxy credentials name the service account."""
         reader, writer = await streams(accepted)
         try:
-            asked = await reader.readuntil(b"\r\n\r\n")
-            if not re.match(rb"CONNECT %b(\.cluster\.local)?:443 " % re.escape(API), asked):
+            connect_head = await reader.readuntil(b"\r\n\r\n")
+            if not re.match(rb"CONNECT %b(\.cluster\.local)?:443 " % re.escape(API), connect_head):
                 await _answer(writer, 502, {"message": "no such host"})
                 return
-            account = base64.b64decode(
-                _header(asked, b"Proxy-Authorization").removeprefix(b"Basic ")
-            ).decode()
+            credentials = _header(connect_head, b"Proxy-Authorization").removeprefix(b"Basic ")
+            account = base64.b64decode(credentials).decode()
             writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
             await writer.start_tls(self._serving())
             head = await reader.readuntil(b"\r\n\r\n")
@@ -116,8 +116,8 @@ class InCluster:
 
 
 def _header(head: bytes, name: bytes) -> bytes:
-    found = re.search(rb"(?im)^%b: *(.*?)\r$" % name, head)
-    return found[1] if found else b""
+    match = re.search(rb"(?im)^%b: *(.*?)\r$" % name, head)
+    return match[1] if match else b""
 
 
 async def _answer(writer: asyncio.StreamWriter, code: int, said: Any) -> None:

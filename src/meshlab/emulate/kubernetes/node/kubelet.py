@@ -1,4 +1,4 @@
-"""A kubelet stand-in: registers its node, renews its lease, runs the pods bound to it and reports what they do."""
+"""The kubelet emulator: register the node, renew its lease, run its pods and report their status."""
 
 from __future__ import annotations
 
@@ -38,9 +38,10 @@ _NO_NETWORK = (
 
 @dataclass(frozen=True)
 class NodeFacts:
-    """What a node says about itself; ``address`` is its cluster address, ``capacity`` are resource quantities.
+    """The properties that a kubelet reports for its node.
 
-    ``allocatable`` says of which there is less for pods.
+    ``address`` is the cluster address and ``capacity`` holds resource quantities. ``allocatable`` overrides the
+    capacity of resources that are only partly available to pods.
     """
 
     name: str
@@ -62,16 +63,16 @@ class NodeFacts:
 
 @dataclass(frozen=True)
 class KubeletTimes:
-    """The kubelet's constants, in seconds."""
+    """The kubelet's lease duration and update intervals."""
 
     lease_s: float = 40.0
     renew_s: float = 10.0
     status_s: float = 10.0
     report_s: float = 300.0
     look_s: float = 0.5
-    """How often the runtime is asked what a pod does (the real one hears from its runtime each second)."""
+    """How often pod state is read from the runtime. The real kubelet does so every second."""
     sync_s: float = 60.0
-    """How often the files of ConfigMaps and Secrets are brought up to date; at once where an annotation changes."""
+    """How often ConfigMap and Secret files are refreshed. Changing a pod annotation refreshes them immediately."""
 
 
 class Kubelet:
@@ -80,18 +81,18 @@ class Kubelet:
     Parameters
     ----------
     client
-        Client of the API as ``system:node:NAME`` (group ``system:nodes``), bound to the machine's address;
+        An API client for ``system:node:NAME`` (group ``system:nodes``), bound to the machine's address.
         :meth:`stop` closes it.
-    folder_of
-        The real directory of a path of the machine.
+    resolve_path
+        Maps a path on the emulated machine to a directory on the host.
     port
-        Port on 127.0.0.1 of the kubelet's own HTTPS server (10250 behind the fabric); 0 takes a free one.
+        The HTTPS port on 127.0.0.1, which the emulated network exposes as 10250. 0 selects a free port.
     published_port
-        Port that the node publishes for it; by default 10250, or the real one when ``published_port`` is 0.
-    static
-        Gives the pods that the machine runs by itself now.
+        The port reported in the node status. 0 reports the actual port.
+    get_static_pods
+        Returns the machine's current static pods.
     network
-        None: pods need no plugin.
+        The pod network, or None if pods need no CNI plugin.
     """
 
     def __init__(
@@ -130,10 +131,10 @@ class Kubelet:
         self._server = Serving(facts.address, runtime, tls, self._wake.__contains__, weather or Weather())
         self._labelled = False
 
-    # --- life --------------------------------------------------------------------------------------------------
+    # --- lifecycle ---------------------------------------------------------------------------------------------
 
     async def start(self) -> None:
-        """Starts the server and all loops; the node registers itself as soon as an API server answers."""
+        """Start the server and all loops. The node registers as soon as an API server is reachable."""
         self.port = await self._server.start(self.port)
         self._pods.start()
         self._tasks = [
@@ -143,15 +144,15 @@ class Kubelet:
         ]
 
     def describe(self, facts: NodeFacts) -> None:
-        """Changes what the node says about itself."""
+        """Change the properties reported for the node."""
         self.facts = facts
         self._labelled = False
 
     async def stop(self) -> None:
-        """Ends the kubelet; its pods run on until the runtime ends them."""
-        await self._pods.stop()  # first: what it still tells would begin another worker
+        """Stop the kubelet. Its pods keep running until the runtime stops them."""
+        await self._pods.stop()  # Stop this first: a late event would start a new worker.
         workers = [*self._tasks, *self._workers.values()]
-        self._tasks = []  # a worker that ends begins no other from now on
+        self._tasks = []  # Prevents exiting workers from starting replacements.
         for task in workers:
             task.cancel()
         await asyncio.gather(*workers, return_exceptions=True)
@@ -178,8 +179,8 @@ class Kubelet:
             spec |= {"podCIDR": facts.pod_cidr, "podCIDRs": [facts.pod_cidr]}
         if facts.taints:
             spec["taints"] = [
-                {**dict(zip(("key", "value"), k.split("=", 1), strict=False)), "effect": e}
-                for k, e in facts.taints
+                {**dict(zip(("key", "value"), taint.split("=", 1), strict=False)), "effect": effect}
+                for taint, effect in facts.taints
             ]
         metadata = {
             "name": facts.name,
@@ -194,7 +195,7 @@ class Kubelet:
 
     def _conditions(self, node: Object) -> list[Object]:
         now = meta.now()
-        wanted = (
+        desired = (
             (
                 "MemoryPressure",
                 "False",
@@ -207,21 +208,21 @@ class Kubelet:
             if self._ready
             else ("Ready", "False", "KubeletNotReady", _NO_NETWORK),
         )
-        found = []
-        for kind, value, reason, message in wanted:
-            old = meta.condition(node, kind)
-            same = old is not None and old["status"] == value
-            found.append(
+        conditions = []
+        for condition_type, value, reason, message in desired:
+            old = meta.condition(node, condition_type)
+            unchanged = old is not None and old["status"] == value
+            conditions.append(
                 {
-                    "type": kind,
+                    "type": condition_type,
                     "status": value,
                     "reason": reason,
                     "message": message,
                     "lastHeartbeatTime": now,
-                    "lastTransitionTime": old["lastTransitionTime"] if same and old else now,
+                    "lastTransitionTime": old["lastTransitionTime"] if unchanged and old else now,
                 }
             )
-        return found
+        return conditions
 
     def _status(self, node: Object) -> Object:
         facts = self.facts
@@ -250,8 +251,8 @@ class Kubelet:
         }
 
     async def _register(self) -> None:
-        """Registers, then reports status: each ``report_s``, at once when what the API shows is not right."""
-        reported = 0.0
+        """Register the node, then report its status every ``report_s`` and whenever the stored status is stale."""
+        reported_at = 0.0
         loop = asyncio.get_running_loop()
         registered = False
         while True:
@@ -260,59 +261,63 @@ class Kubelet:
                 if not registered:
                     registered = True
                     await self._recorder.event(node, "Normal", "Starting", "Starting kubelet.")
-                ready = meta.condition(node, "Ready")
-                said = self._ready
-                wrong = ready is None or ready["status"] != str(said)
-                changed = self._status(node)["nodeInfo"] != node.get("status", {}).get("nodeInfo")
-                if wrong or changed or loop.time() - reported >= self._times.report_s:
+                ready_condition = meta.condition(node, "Ready")
+                is_ready = self._ready
+                readiness_stale = ready_condition is None or ready_condition["status"] != str(is_ready)
+                info_changed = self._status(node)["nodeInfo"] != node.get("status", {}).get("nodeInfo")
+                if readiness_stale or info_changed or loop.time() - reported_at >= self._times.report_s:
                     await self._client.update(
                         NODES, {**node, "status": self._status(node)}, "status", timeout_s=10.0
                     )
-                    reported = loop.time()
-                    if wrong and said:
-                        text = f"Node {self.facts.name} status is now: NodeReady"
-                        await self._recorder.event(node, "Normal", "NodeReady", text)
-                # As fastNodeStatusUpdate does, a node that has just become ready says so at once.
+                    reported_at = loop.time()
+                    if readiness_stale and is_ready:
+                        message = f"Node {self.facts.name} status is now: NodeReady"
+                        await self._recorder.event(node, "Normal", "NodeReady", message)
+                # Like fastNodeStatusUpdate, report immediately when the node becomes ready.
                 due = loop.time() + self._times.status_s
-                while self._ready == said and (left := due - loop.time()) > 0:  # noqa: ASYNC110
-                    await asyncio.sleep(left if said else min(left, 0.1))
+                while self._ready == is_ready and (remaining_s := due - loop.time()) > 0:  # noqa: ASYNC110
+                    await asyncio.sleep(remaining_s if is_ready else min(remaining_s, 0.1))
             except KubeError as error:
                 log.debug("kubelet %s: %s", self.facts.name, error)
                 await asyncio.sleep(min(1.0, self._times.status_s))
 
     async def _present_node(self, registered: bool) -> Object:
-        """Gives its Node object. A kubelet makes one once only (kubelet_node_status.go, ``registrationCompleted``)."""
-        wanted = self._node()
+        """Fetch or create the Node object and sync its labels.
+
+        A kubelet registers only once, so it does not recreate a deleted Node (kubelet_node_status.go,
+        ``registrationCompleted``).
+        """
+        desired = self._node()
         try:
             node = await self._client.get(NODES, "", self.facts.name, timeout_s=10.0)
         except KubeError as error:
             if error.code != 404 or registered:
                 raise
-            return await self._client.create(NODES, wanted, timeout_s=10.0)
+            return await self._client.create(NODES, desired, timeout_s=10.0)
         if self._labelled:
             return node
         facts = self.facts
-        there = node["metadata"].get("labels") or {}
-        labels = there | wanted["metadata"]["labels"]
-        if labels != there:
+        current_labels = node["metadata"].get("labels") or {}
+        labels = current_labels | desired["metadata"]["labels"]
+        if labels != current_labels:
             body = {**node, "metadata": {**node["metadata"], "labels": labels}}
             node = await self._client.update(NODES, body, timeout_s=10.0)
         self._labelled = facts is self.facts
         return node
 
     async def _renew(self) -> None:
-        """Renews the node's lease; after a failure again in 0.2 s doubling to 7 s."""
-        delay = 0.2
+        """Renew the node lease periodically. After failures, back off exponentially from 0.2 s to 7 s."""
+        backoff_s = 0.2
         name = self.facts.name
         while True:
             try:
                 await self._renew_once(name)
-                delay = 0.2
+                backoff_s = 0.2
                 await asyncio.sleep(self._times.renew_s * (1 + 0.04 * random.random()))
             except KubeError as error:
                 log.debug("lease of %s: %s", name, error)
-                await asyncio.sleep(delay)
-                delay = min(7.0, delay * 2)
+                await asyncio.sleep(backoff_s)
+                backoff_s = min(7.0, backoff_s * 2)
 
     async def _renew_once(self, name: str) -> None:
         spec = {
@@ -321,10 +326,10 @@ class Kubelet:
             "renewTime": meta.now_micro(),
         }
         try:
-            held = self._lease or await self._client.get(LEASES, _LEASE_NAMESPACE, name, timeout_s=10.0)
-            self._lease = await self._client.update(LEASES, {**held, "spec": spec}, timeout_s=10.0)
+            lease = self._lease or await self._client.get(LEASES, _LEASE_NAMESPACE, name, timeout_s=10.0)
+            self._lease = await self._client.update(LEASES, {**lease, "spec": spec}, timeout_s=10.0)
         except KubeError as error:
-            self._lease = None  # deleted or written meanwhile: it is read again before the next try
+            self._lease = None  # It may have changed or been deleted, so fetch it again.
             if error.code != 404:
                 raise
             metadata: Object = {"name": name, "namespace": _LEASE_NAMESPACE}
@@ -348,7 +353,7 @@ class Kubelet:
             self._workers[key] = asyncio.create_task(self._work(key), name=f"pod {key}")
 
     async def _work(self, key: str) -> None:
-        """Follows one pod name from its first binding until nothing of that name is left."""
+        """Run successive pods with this key until none is left."""
         try:
             while (pod := self._pods.items.get(key)) is not None:
                 await self._one_life(key, pod)
@@ -361,36 +366,35 @@ class Kubelet:
 
     async def _one_life(self, key: str, pod: Object) -> None:
         uid = pod["metadata"]["uid"]
-        old = pod.get("status", {})
-        started_before = any("running" in (s.get("state") or {}) for s in old.get("containerStatuses") or ())
-        base = sum(s.get("restartCount", 0) for s in (old.get("containerStatuses") or [])[:1]) + int(
-            started_before
-        )
-        since = old.get("startTime") or meta.now()
+        old_status = pod.get("status", {})
+        statuses = old_status.get("containerStatuses") or []
+        started_before = any("running" in (status.get("state") or {}) for status in statuses)
+        prior_restarts = sum(status.get("restartCount", 0) for status in statuses[:1]) + int(started_before)
+        start_time = old_status.get("startTime") or meta.now()
         running = self._adopted(key, pod)
         if running:
-            base = 0
-        waiting = ""
-        synced = (pod["metadata"].get("annotations"), time.monotonic())
+            prior_restarts = 0
+        waiting_message = ""
+        last_refresh = (pod["metadata"].get("annotations"), time.monotonic())
         while True:
             current = self._pods.items.get(key)
-            gone = current is None or current["metadata"]["uid"] != uid
+            deleted = current is None or current["metadata"]["uid"] != uid
             try:
-                if gone or (current is not None and current["metadata"].get("deletionTimestamp")):
-                    await self._end(key, pod if gone or current is None else current, running, gone)
+                if deleted or (current is not None and current["metadata"].get("deletionTimestamp")):
+                    await self._end(key, pod if deleted or current is None else current, running, deleted)
                     return
                 assert current is not None
                 if not running and not meta.is_finished(current):
-                    running, waiting = await self._begin(key, current, waiting)
+                    running, waiting_message = await self._begin(key, current, waiting_message)
                 elif running:
-                    synced = await self._synced(key, current, synced)
-                await self._report(key, current, running, since, waiting, base)
+                    last_refresh = await self._synced(key, current, last_refresh)
+                await self._report(key, current, running, start_time, waiting_message, prior_restarts)
             except KubeError as error:
                 log.debug("pod %s on %s: %s", key, self.facts.name, error)
             await self._pause(key)
 
     def _adopted(self, key: str, pod: Object) -> bool:
-        """Whether the runtime still runs this pod (the kubelet alone was restarted)."""
+        """Return whether the pod is still running from before a kubelet restart."""
         return bool(pod.get("status", {}).get("startTime")) and self._runs(key)
 
     def _runs(self, key: str) -> bool:
@@ -410,6 +414,7 @@ class Kubelet:
         wake.clear()
 
     async def _begin(self, key: str, pod: Object, waiting: str) -> tuple[bool, str]:
+        """Try to start the pod. Return whether it started and, if not, the reason."""
         if self._network is not None and not self._network.up and not pod["spec"].get("hostNetwork"):
             return False, f"network is not ready: {_NO_NETWORK}"
         try:
@@ -419,9 +424,9 @@ class Kubelet:
                 await self._recorder.event(pod, "Warning", "FailedMount", str(error))
             return False, str(error)
         for container in pod["spec"]["containers"]:
-            text = f'Container image "{container["image"]}" already present on machine'
-            await self._recorder.event(pod, "Normal", "Pulled", text)
-        if self._runs(key):  # a kubelet that was stopped meanwhile had begun it, or one of that name
+            message = f'Container image "{container["image"]}" already present on machine'
+            await self._recorder.event(pod, "Normal", "Pulled", message)
+        if self._runs(key):  # An earlier kubelet started this pod, or another with the same name.
             await self._runtime.stop(self.facts.name, key, 0.0)
         await self._runtime.start(self.facts.name, pod, mounted.volumes, mounted.config)
         for container in pod["spec"]["containers"]:
@@ -429,12 +434,12 @@ class Kubelet:
         return True, ""
 
     async def _synced(self, key: str, pod: Object, last: tuple[object, float]) -> tuple[object, float]:
-        """Brings a running pod's mounted files up to date where that is due; gives what it was last done for."""
+        """Refresh a running pod's mounted files if due. Return the annotations and time of the last refresh."""
         annotations = pod["metadata"].get("annotations")
         now = time.monotonic()
         if annotations == last[0] and now - last[1] < self._times.sync_s:
             return last
-        with contextlib.suppress(NotMountable):  # what was mounted stays as it is
+        with contextlib.suppress(NotMountable):  # Keep the existing files.
             self._runtime.renew(key, await self._mounts.files(pod))
         return annotations, now
 
@@ -442,22 +447,23 @@ class Kubelet:
         self, key: str, pod: Object, running: bool, since: str, waiting: str, base: int
     ) -> None:
         if running and not self._runs(key):
-            return  # the machine lost its power just now
+            return  # The machine just lost power.
         state: RunState | None = self._runtime.state(key) if running else None
         address = self._runtime.address(key) if running else ""
-        wanted = pod_status(
+        new_status = pod_status(
             pod, state, host=self.facts.address, address=address, started=since, waiting=waiting, base=base
         )
-        present = pod.get("status") or {}
-        same = present.get("phase") == wanted["phase"] and meta.is_ready(pod) == meta.is_ready(
-            {"status": wanted}
-        )
-        if present == wanted or (same and self._reported.get(key) == wanted):
+        stored_status = pod.get("status") or {}
+        same_phase = stored_status.get("phase") == new_status["phase"]
+        same_phase_and_readiness = same_phase and meta.is_ready(pod) == meta.is_ready({"status": new_status})
+        if stored_status == new_status or (
+            same_phase_and_readiness and self._reported.get(key) == new_status
+        ):
             return
-        body = {**pod, "status": wanted}
+        body = {**pod, "status": new_status}
         try:
             self._pods.put(await self._client.update(PODS, body, "status", timeout_s=10.0))
-            self._reported[key] = wanted
+            self._reported[key] = new_status
         except KubeError as error:
             if error.code == 409:
                 fresh = await self._client.get(
@@ -471,15 +477,15 @@ class Kubelet:
                 raise
 
     async def _end(self, key: str, pod: Object, running: bool, gone: bool) -> None:
-        """Stops a pod within its grace and lets the API forget it."""
+        """Stop a pod within its grace period, then delete it from the API."""
         metadata = pod["metadata"]
-        grace = metadata.get("deletionGracePeriodSeconds")
+        grace_s = metadata.get("deletionGracePeriodSeconds")
         if running:
             for container in pod["spec"]["containers"]:
                 await self._recorder.event(
                     pod, "Normal", "Killing", f"Stopping container {container['name']}"
                 )
-            await self._runtime.stop(self.facts.name, key, float(30 if grace is None else grace))
+            await self._runtime.stop(self.facts.name, key, float(30 if grace_s is None else grace_s))
         if gone:
             return
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}}
@@ -490,7 +496,7 @@ class Kubelet:
                 if error.code not in (404, 409):
                     await asyncio.sleep(1.0)
                     continue
-            left = self._pods.items.get(key)
-            if left is not None and left["metadata"]["uid"] == metadata["uid"]:
+            cached = self._pods.items.get(key)
+            if cached is not None and cached["metadata"]["uid"] == metadata["uid"]:
                 self._pods.items.pop(key, None)
             return

@@ -1,4 +1,4 @@
-"""A kubelet's static pods as the API shows them: mirror pods, which come back when somebody deletes them.
+"""Mirror pods, which represent a kubelet's static pods in the API and are recreated when deleted.
 
 Source: kubernetes v1.36, ``pkg/kubelet/pod/mirror_client.go``.
 """
@@ -15,31 +15,33 @@ from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.objects.status import Object
 
 MIRROR = "kubernetes.io/config.mirror"
-"""An annotation: the hash of the static pod that a pod shows."""
+"""The annotation that holds the hash of the mirrored static pod."""
 
 
 def mirrored(pod: Object) -> str:
-    """Gives the hash of the static pod that a pod shows; nothing for any other pod."""
+    """Return the hash of the mirrored static pod, or an empty string if this is not a mirror pod."""
     return str((pod["metadata"].get("annotations") or {}).get(MIRROR, ""))
 
 
 async def show(client: KubeClient, node: str, static: Sequence[Object], bound: Iterable[Object]) -> None:
-    """Makes the mirror pods that a node lacks, and deletes those that show what it runs no more.
+    """Create a node's missing mirror pods and delete its outdated ones.
 
     Raises
     ------
     KubeError
-        The API did not do it.
+        An API request failed.
     """
     pods = resource_named("pods")
-    wanted = {_hash(pod): pod for pod in static}
-    shown = {mirrored(pod): pod for pod in bound if mirrored(pod)}
-    for pod in (pod for digest, pod in shown.items() if digest not in wanted):
+    desired = {_hash(pod): pod for pod in static}
+    existing = {mirrored(pod): pod for pod in bound if mirrored(pod)}
+    for digest, pod in existing.items():
+        if digest in desired:
+            continue
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
         await client.delete(pods, meta.namespace_of(pod), meta.name_of(pod), options)
-    for digest in sorted(wanted.keys() - shown.keys()):
+    for digest in sorted(desired.keys() - existing.keys()):
         owner = await client.get(resource_named("nodes"), "", node, timeout_s=10.0)
-        await client.create(pods, _mirror(wanted[digest], owner), timeout_s=10.0)
+        await client.create(pods, _mirror(desired[digest], owner), timeout_s=10.0)
 
 
 def _hash(pod: Object) -> str:
@@ -66,6 +68,6 @@ def _mirror(pod: Object, node: Object) -> Object:
         },
         "ownerReferences": [owner],
     }
-    stays = [{"operator": "Exists", "effect": "NoExecute"}]
-    spec = {**pod["spec"], "nodeName": name, "tolerations": stays}
+    tolerations = [{"operator": "Exists", "effect": "NoExecute"}]
+    spec = {**pod["spec"], "nodeName": name, "tolerations": tolerations}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}

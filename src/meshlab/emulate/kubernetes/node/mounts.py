@@ -1,4 +1,4 @@
-"""What a pod's volumes and variables need from the API: ConfigMaps, Secrets, tokens, local volumes."""
+"""Resolve a pod's volumes and environment sources: ConfigMaps, Secrets, tokens and local volumes."""
 
 from __future__ import annotations
 
@@ -20,38 +20,40 @@ VOLUMES = BY_PATH[("", "v1", "persistentvolumes")]
 
 
 class NotMountable(Exception):
-    """A volume or variable cannot be provided yet; the message is that of the kubelet's event."""
+    """A volume or environment source is not available yet. The message is used for the kubelet's event."""
 
 
 @dataclass
 class Mounted:
-    """Directory of each volume with data of its own, and the files of each configuration."""
+    """The host directory of each data volume, and the files of each ConfigMap, Secret or projected source."""
 
     volumes: dict[str, Path] = field(default_factory=dict)
     config: dict[str, dict[str, bytes]] = field(default_factory=dict)
 
 
 def content(item: Object) -> dict[str, bytes]:
-    """The files of a ConfigMap or Secret."""
-    found: dict[str, bytes] = {}
+    """Return the entries of a ConfigMap or Secret as file contents by name."""
+    files: dict[str, bytes] = {}
     if item["kind"] == "Secret":
         return {k: base64.b64decode(v) for k, v in (item.get("data") or {}).items()}
-    found |= {k: v.encode() for k, v in (item.get("data") or {}).items()}
-    found |= {k: base64.b64decode(v) for k, v in (item.get("binaryData") or {}).items()}
-    return found
+    files |= {k: v.encode() for k, v in (item.get("data") or {}).items()}
+    files |= {k: base64.b64decode(v) for k, v in (item.get("binaryData") or {}).items()}
+    return files
 
 
 def _picked(files: dict[str, bytes], items: list[Object] | None) -> dict[str, bytes]:
-    return {i["path"]: files[i["key"]] for i in items if i["key"] in files} if items else files
+    if not items:
+        return files
+    return {item["path"]: files[item["key"]] for item in items if item["key"] in files}
 
 
 class Mounts:
-    """Collects what one machine's pods need.
+    """Resolve the mounts of one machine's pods.
 
     Parameters
     ----------
-    folder_of
-        The real directory of a path of the machine (``/var/mnt/...``); ValueError where there can be none.
+    resolve_path
+        Maps a machine path (``/var/mnt/...``) to a host directory. Raises ValueError if that is impossible.
     """
 
     def __init__(self, client: KubeClient, folder_of: Callable[[str], Path]) -> None:
@@ -59,33 +61,33 @@ class Mounts:
         self._folder_of = folder_of
 
     async def of(self, pod: Object) -> Mounted:
-        """Everything a pod needs.
+        """Resolve all volumes and environment sources of a pod.
 
         Raises
         ------
-        NotMountable
-            Something is missing.
+        PodMountError
+            A required source is missing.
         """
-        found = Mounted()
+        mounts = Mounted()
         for volume in pod["spec"].get("volumes") or ():
-            await self._volume(pod, volume, found)
+            await self._volume(pod, volume, mounts)
         for container in containers(pod["spec"]):
-            await self._variables(pod, container, found)
-        return found
+            await self._variables(pod, container, mounts)
+        return mounts
 
     async def files(self, pod: Object) -> dict[str, dict[str, bytes]]:
-        """The files of a pod's ConfigMap and Secret volumes as they are now, by volume.
+        """Fetch the current files of a pod's ConfigMap and Secret volumes, by volume name.
 
         Raises
         ------
-        NotMountable
-            One of them is gone.
+        PodMountError
+            A required ConfigMap or Secret is missing.
         """
-        found = Mounted()
+        mounts = Mounted()
         for volume in pod["spec"].get("volumes") or ():
             if "configMap" in volume or "secret" in volume:
-                await self._volume(pod, volume, found)
-        return found.config
+                await self._volume(pod, volume, mounts)
+        return mounts.config
 
     async def _volume(self, pod: Object, volume: Object, found: Mounted) -> None:
         name = volume["name"]
@@ -117,16 +119,16 @@ class Mounts:
         for source in sources:
             for kind, field_name in (("ConfigMap", "configMap"), ("Secret", "secret")):
                 if field_name in source:
-                    inner = source[field_name]
-                    whole = await self._object(
-                        volume, namespace, kind, inner["name"], bool(inner.get("optional"))
+                    selector = source[field_name]
+                    all_files = await self._object(
+                        volume, namespace, kind, selector["name"], bool(selector.get("optional"))
                     )
-                    files |= _picked(whole, inner.get("items"))
+                    files |= _picked(all_files, selector.get("items"))
             if "serviceAccountToken" in source:
-                wanted = source["serviceAccountToken"]
+                token_source = source["serviceAccountToken"]
                 account = pod["spec"].get("serviceAccountName", "default")
                 spec: Object = {
-                    "expirationSeconds": wanted.get("expirationSeconds", 3600),
+                    "expirationSeconds": token_source.get("expirationSeconds", 3600),
                     "boundObjectRef": {
                         "kind": "Pod",
                         "apiVersion": "v1",
@@ -134,12 +136,12 @@ class Mounts:
                         "uid": pod["metadata"]["uid"],
                     },
                 }
-                if wanted.get("audience"):
-                    spec["audiences"] = [wanted["audience"]]
+                if token_source.get("audience"):
+                    spec["audiences"] = [token_source["audience"]]
                 path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
                 body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec}
-                answer = await self._client.request("POST", path, body=body)
-                files[wanted["path"]] = answer["status"]["token"].encode()
+                response = await self._client.request("POST", path, body=body)
+                files[token_source["path"]] = response["status"]["token"].encode()
             for item in (source.get("downwardAPI") or {}).get("items") or ():
                 reference = (item.get("fieldRef") or {}).get("fieldPath", "")
                 values = {"metadata.namespace": namespace, "metadata.name": meta.name_of(pod)}
@@ -157,8 +159,8 @@ class Mounts:
                 raise
             if optional:
                 return {}
-            text = f'MountVolume.SetUp failed for volume "{volume}" : {kind.lower()} "{name}" not found'
-            raise NotMountable(text) from None
+            message = f'MountVolume.SetUp failed for volume "{volume}" : {kind.lower()} "{name}" not found'
+            raise NotMountable(message) from None
 
     def _on_disk(self, volume: str, path: str) -> Path:
         try:
@@ -173,32 +175,34 @@ class Mounts:
             raise NotMountable(
                 f'Unable to attach or mount volumes: persistentvolumeclaim "{claim_name}" is not bound'
             )
-        found = await self._client.get(VOLUMES, "", name)
-        path = (found["spec"].get("local") or found["spec"].get("hostPath") or {}).get("path")
+        persistent_volume = await self._client.get(VOLUMES, "", name)
+        path = (
+            persistent_volume["spec"].get("local") or persistent_volume["spec"].get("hostPath") or {}
+        ).get("path")
         if path is None:
             raise NotMountable(
                 f'MountVolume.SetUp failed for volume "{name}" : only local volumes can be mounted here'
             )
         folder = self._on_disk(name, path)
         if not folder.is_dir():
-            text = f'MountVolume.NewMounter initialization failed for volume "{name}" : path "{path}" does not exist'
-            raise NotMountable(text)
+            message = f'MountVolume.NewMounter initialization failed for volume "{name}" : path "{path}" does not exist'
+            raise NotMountable(message)
         return folder
 
     async def _variables(self, pod: Object, container: Object, found: Mounted) -> None:
-        wanted: list[tuple[str, str, bool]] = []
+        references: list[tuple[str, str, bool]] = []
         for source in container.get("envFrom") or ():
             for kind, field_name in (("ConfigMap", "configMapRef"), ("Secret", "secretRef")):
                 if field_name in source:
-                    inner = source[field_name]
-                    wanted.append((kind, inner["name"], bool(inner.get("optional"))))
+                    selector = source[field_name]
+                    references.append((kind, selector["name"], bool(selector.get("optional"))))
         for variable in container.get("env") or ():
             source = variable.get("valueFrom") or {}
             for kind, field_name in (("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")):
                 if field_name in source:
-                    inner = source[field_name]
-                    wanted.append((kind, inner["name"], bool(inner.get("optional"))))
-        for kind, name, optional in wanted:
+                    selector = source[field_name]
+                    references.append((kind, selector["name"], bool(selector.get("optional"))))
+        for kind, name, optional in references:
             if name not in found.config:
                 try:
                     found.config[name] = await self._object(

@@ -1,7 +1,8 @@
-"""The pod network of one machine: there only where a plugin's pod runs, and fenced only where one keeps policies.
+"""The pod network of one machine: CNI plugin readiness and NetworkPolicy enforcement.
 
-A node is not Ready until a plugin has left its configuration in ``/etc/cni/net.d``, which Talos 1.13 keeps over a
-reboot (v1.13.9 ``pkg/machinery/constants``, Overlays); a pod with its own network starts only while the plugin runs.
+A node is not Ready until a plugin has written its configuration to ``/etc/cni/net.d``, which Talos 1.13
+preserves across reboots (v1.13.9 ``pkg/machinery/constants``, Overlays). Pods without host networking start
+only while the plugin runs. Policies apply only while a plugin that enforces them runs.
 """
 
 from __future__ import annotations
@@ -26,21 +27,21 @@ _PLUGINS = (
     "meshlab/cni",
 )
 _KEEPERS = ("networking/kube-network-policies", "cilium/cilium", "calico/node")
-"""How the names of images end that give pods a network, and of those that keep policies."""
+"""Both tuples hold suffixes of image names."""
 LOOK_S = 0.2
 
 
 class PodNetwork:
-    """Follows which plugin runs on a machine.
+    """Track the CNI plugin on a machine and apply network policies to its connections.
 
     Parameters
     ----------
     folder
         The machine's ``/etc/cni/net.d``.
-    client
-        Gives a new client that may read pods, namespaces and policies.
+    create_client
+        Returns a new client that may read pods, namespaces and network policies.
     on_configured
-        Called when a plugin has first left its configuration.
+        Called when a plugin first writes its configuration.
     """
 
     def __init__(
@@ -62,29 +63,31 @@ class PodNetwork:
 
     @property
     def up(self) -> bool:
-        """Whether a pod gets a network now. Stricter than the real ones: not before its policies are known."""
-        if self._runs(_KEEPERS) and not (self._known and all(one.synced.is_set() for one in self._read())):
+        """Whether new pods get a network. Unlike real plugins, this waits until the policies are synced."""
+        if self._runs(_KEEPERS) and not (
+            self._known and all(informer.synced.is_set() for informer in self._read())
+        ):
             return False
         return self.configured and self._runs(_PLUGINS)
 
     def admits(self, opening: Opening) -> bool:
-        """Whether a connection from or to this machine passes; a machine itself always reaches its pods."""
+        """Return whether policies allow a connection from or to this machine. A node can always reach its pods."""
         if self._known is None:
             return True
         source = self._end(self._pods.of_process(opening.pid), opening.source)
         target = self._end(self._pods.at(opening.host), opening.target)
         if opening.source == opening.target and (source.pod is None or source.address == target.address):
             return True
-        places: dict[Direction, str] = {"Ingress": opening.target, "Egress": opening.source}
+        machines: dict[Direction, str] = {"Ingress": opening.target, "Egress": opening.source}
         policies = self._read()[0].items.values()
         return all(
             allowed(policies, direction, source, target, opening.port)
-            for direction, place in places.items()
-            if place == self._machine
+            for direction, machine in machines.items()
+            if machine == self._machine
         )
 
     async def close(self) -> None:
-        """Ends it, as the machine's pods end."""
+        """Stop polling and stop the informers."""
         await end(self._looking)
         await self._forget()
 
@@ -101,19 +104,23 @@ class PodNetwork:
             self._read()
 
     async def _forget(self) -> None:
-        known, self._known = self._known, None
-        if known is not None:
-            await known.stop()
-            await known.client.close()
+        informers, self._known = self._known, None
+        if informers is not None:
+            await informers.stop()
+            await informers.client.close()
 
     def _runs(self, images: tuple[str, ...]) -> bool:
-        running = (one.image.partition("@")[0] for _, one in self._pods.containers(self._machine))
+        running = (container.image.partition("@")[0] for _, container in self._pods.containers(self._machine))
         return any(name.rsplit(":", 1)[0].endswith(images) for name in running)
 
     def _read(self) -> tuple[Informer, Informer, Informer]:
         assert self._known is not None
-        of = self._known.of
-        return of("networkpolicies", "networking.k8s.io"), of("pods"), of("namespaces")
+        get_informer = self._known.of
+        return (
+            get_informer("networkpolicies", "networking.k8s.io"),
+            get_informer("pods"),
+            get_informer("namespaces"),
+        )
 
     def _end(self, key: str | None, machine: str) -> End:
         if key is None:

@@ -1,4 +1,4 @@
-"""The status a kubelet reports of a pod, from what its runtime says."""
+"""Build the pod status that a kubelet reports from the runtime's state."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshlab.emulate.kubernetes.objects.status import Object
 
 
 def stamp(seconds: float) -> str:
-    """Unix seconds as a Kubernetes time."""
+    """Format Unix seconds as a Kubernetes timestamp."""
     return datetime.datetime.fromtimestamp(seconds, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
@@ -36,21 +36,26 @@ def _waiting_reason(message: str) -> str:
 
 
 def _containers(pod: Object, state: RunState | None, waiting: str, base: int) -> list[Object]:
-    found = []
+    statuses = []
     for container in pod["spec"]["containers"]:
-        own = state.containers.get(container["name"]) if state is not None else None
-        restarts = (own.restarts if own is not None else 0) + base
+        container_state = state.containers.get(container["name"]) if state is not None else None
+        restarts = (container_state.restarts if container_state is not None else 0) + base
         digest = hashlib.sha256(
             f"{pod['metadata']['uid']}/{container['name']}/{restarts}".encode()
         ).hexdigest()
-        running = state is not None and own is not None and own.running and state.started_at is not None
+        running = (
+            state is not None
+            and container_state is not None
+            and container_state.running
+            and state.started_at is not None
+        )
         entry: Object = {
             "name": container["name"],
             "image": container["image"],
             "imageID": "",
-            "ready": bool(own is not None and own.ready),
+            "ready": bool(container_state is not None and container_state.ready),
             "restartCount": restarts,
-            "started": bool(own is not None and own.started),
+            "started": bool(container_state is not None and container_state.started),
         }
         if running and state is not None and state.started_at is not None:
             entry["state"] = {"running": {"startedAt": stamp(state.started_at)}}
@@ -59,25 +64,28 @@ def _containers(pod: Object, state: RunState | None, waiting: str, base: int) ->
                 f"{container['image']}@sha256:{hashlib.sha256(container['image'].encode()).hexdigest()}"
             )
         elif state is not None and state.phase in ("Succeeded", "Failed"):
-            good = state.phase == "Succeeded"
+            succeeded = state.phase == "Succeeded"
             entry["state"] = {
-                "terminated": {"exitCode": 0 if good else 1, "reason": "Completed" if good else "Error"}
+                "terminated": {
+                    "exitCode": 0 if succeeded else 1,
+                    "reason": "Completed" if succeeded else "Error",
+                }
             }
         else:
-            message = waiting or (
-                own.message if own is not None else state.message if state is not None else ""
-            )
+            message = waiting
+            if not message and state is not None:
+                message = container_state.message if container_state is not None else state.message
             reason: Object = {"reason": _waiting_reason(message)}
             if message:
                 reason["message"] = message
             entry["state"] = {"waiting": reason}
-        if own is not None and (code := own.ended_before) is not None:
-            code = code if code >= 0 else 128 - code  # by a signal
+        if container_state is not None and (code := container_state.ended_before) is not None:
+            code = code if code >= 0 else 128 - code  # A negative code is a signal number.
             entry["lastState"] = {
                 "terminated": {"exitCode": code, "reason": "Error" if code else "Completed"}
             }
-        found.append(entry)
-    return found
+        statuses.append(entry)
+    return statuses
 
 
 def pod_status(
@@ -90,16 +98,16 @@ def pod_status(
     waiting: str = "",
     base: int = 0,
 ) -> Object:
-    """The whole status.
+    """Build the ``status`` of a pod.
 
     Parameters
     ----------
     state
-        What the runtime says; None while the pod is not started.
-    waiting
-        Why it is not started.
-    base
-        Restarts before this start of the pod (of an earlier life of the machine).
+        The runtime's state, or None if the pod has not started.
+    waiting_message
+        The reason the pod has not started.
+    prior_restarts
+        The restart count carried over from earlier boots of the machine.
     """
     phase = state.phase if state is not None else "Pending"
     ready = state is not None and phase == "Running" and state.ready
@@ -113,9 +121,9 @@ def pod_status(
         _condition(pod, "ContainersReady", ready, reason, unready),
         _condition(pod, "PodScheduled", True, "", ""),
     ]
-    own = {c["type"] for c in conditions}
-    conditions += [c for c in pod.get("status", {}).get("conditions") or () if c["type"] not in own]
-    found: Object = {
+    managed_types = {c["type"] for c in conditions}
+    conditions += [c for c in pod.get("status", {}).get("conditions") or () if c["type"] not in managed_types]
+    status: Object = {
         "phase": phase,
         "conditions": conditions,
         "hostIP": host,
@@ -125,5 +133,5 @@ def pod_status(
         "containerStatuses": _containers(pod, state, waiting, base),
     }
     if state is not None and address:
-        found |= {"podIP": address, "podIPs": [{"ip": address}]}
-    return found
+        status |= {"podIP": address, "podIPs": [{"ip": address}]}
+    return status

@@ -1,7 +1,9 @@
-"""Whether network policies let a TCP connection be opened.
+"""Evaluate NetworkPolicies for a TCP connection.
 
-Source: kubernetes.io, "Network Policies", and ``networking.k8s.io/v1`` of Kubernetes 1.36. Policies only add to each
-other: a pod that none selects for a direction is open in it, one that any selects is open as far as one of them says.
+Policies are additive. If none selects a pod for a direction, all traffic in that direction is allowed.
+Otherwise at least one of the selecting policies must allow it.
+
+Source: kubernetes.io, "Network Policies", and ``networking.k8s.io/v1`` of Kubernetes 1.36.
 """
 
 from __future__ import annotations
@@ -20,10 +22,7 @@ Direction = Literal["Ingress", "Egress"]
 
 @dataclass(frozen=True)
 class End:
-    """One end of a connection: a cluster address, and the pod that has it, unless that is a machine's own.
-
-    `namespace` are the labels of the pod's namespace.
-    """
+    """The source or target of a connection. ``pod`` is None if the address belongs to a machine."""
 
     address: str
     pod: Object | None = None
@@ -31,19 +30,24 @@ class End:
 
 
 def allowed(policies: Iterable[Object], direction: Direction, source: End, target: End, port: int) -> bool:
-    """Whether the target lets a connection in (``Ingress``), or the source lets it out (``Egress``)."""
-    own, other, peers = (target, source, "from") if direction == "Ingress" else (source, target, "to")
-    selecting = [one for one in policies if direction in _types(one) and _selects(one, own)]
-    return not selecting or any(
-        _any(rule.get(peers), [_is(peer, other, meta.namespace_of(policy)) for peer in rule.get(peers) or ()])
-        and _any(rule.get("ports"), [_at(one, target, port) for one in rule.get("ports") or ()])
-        for policy in selecting
-        for rule in policy["spec"].get(direction.lower()) or ()
-    )
+    """Return whether the target's ``Ingress`` policies, or the source's ``Egress`` policies, allow a connection."""
+    local, remote, peers_key = (target, source, "from") if direction == "Ingress" else (source, target, "to")
+    applicable = [policy for policy in policies if direction in _types(policy) and _selects(policy, local)]
+    if not applicable:
+        return True
+    for policy in applicable:
+        for rule in policy["spec"].get(direction.lower()) or ():
+            peers = rule.get(peers_key) or ()
+            if not _any(peers, [_is(peer, remote, meta.namespace_of(policy)) for peer in peers]):
+                continue
+            ports = rule.get("ports") or ()
+            if _any(ports, [_at(port_rule, target, port) for port_rule in ports]):
+                return True
+    return False
 
 
 def _any(named: object, fitting: list[bool]) -> bool:
-    """A rule that names no peer, or no port, is for all."""
+    """Return whether any entry matched. An empty list of peers or ports matches everything."""
     return not named or any(fitting)
 
 
@@ -60,27 +64,28 @@ def _is(peer: Object, end: End, namespace: str) -> bool:
     if "ipBlock" in peer:
         block = peer["ipBlock"]
         address = ipaddress.ip_address(end.address)
-        within = [address in ipaddress.ip_network(one) for one in (block["cidr"], *block.get("except", ()))]
-        # Cilium takes no block for a pod (docs.cilium.io, "Network Policy"); the standard leaves that open.
+        within = [address in ipaddress.ip_network(cidr) for cidr in (block["cidr"], *block.get("except", ()))]
+        # In Cilium an ipBlock never matches a pod (docs.cilium.io, "Network Policy"). Kubernetes leaves this
+        # undefined.
         return end.pod is None and within[0] and not any(within[1:])
     if end.pod is None:
         return False
     if "namespaceSelector" in peer:
-        there = matches(peer["namespaceSelector"], end.namespace)
+        in_namespace = matches(peer["namespaceSelector"], end.namespace)
     else:
-        there = meta.namespace_of(end.pod) == namespace
-    return there and matches(peer.get("podSelector", {}), end.pod["metadata"].get("labels") or {})
+        in_namespace = meta.namespace_of(end.pod) == namespace
+    return in_namespace and matches(peer.get("podSelector", {}), end.pod["metadata"].get("labels") or {})
 
 
 def _at(rule: Object, target: End, port: int) -> bool:
     if rule.get("protocol", "TCP") != "TCP":
         return False
-    first = rule.get("port", port)
-    if isinstance(first, int):
-        return bool(first <= port <= rule.get("endPort", first))
+    rule_port = rule.get("port", port)
+    if isinstance(rule_port, int):
+        return bool(rule_port <= port <= rule.get("endPort", rule_port))
     containers = target.pod["spec"]["containers"] if target.pod else ()
     return any(
-        (one.get("name"), one["containerPort"]) == (first, port)
+        (container_port.get("name"), container_port["containerPort"]) == (rule_port, port)
         for container in containers
-        for one in container.get("ports") or ()
+        for container_port in container.get("ports") or ()
     )

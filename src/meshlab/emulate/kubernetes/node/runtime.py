@@ -1,4 +1,4 @@
-"""What a kubelet stand-in runs pods with."""
+"""The container runtime and pod network interfaces that the kubelet depends on."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.emulate.processes.output import Wish
 
 
 class ContainerRun(Protocol):
-    """What one container does; ``started`` is past its startup probe."""
+    """The state of one container. ``started`` means that its startup probe has passed."""
 
     @property
     def running(self) -> bool: ...
@@ -34,7 +34,7 @@ class ContainerRun(Protocol):
 
 
 class RunState(Protocol):
-    """What a pod's containers do; ``started_at`` is Unix seconds."""
+    """The state of a pod and its containers. ``started_at`` is in Unix seconds."""
 
     @property
     def phase(self) -> str: ...
@@ -56,7 +56,7 @@ class RunState(Protocol):
 
 
 class Network(Protocol):
-    """The pod network of a machine: whether a plugin was ever `configured`, and whether it is `up` now."""
+    """Whether a CNI plugin has ever been ``configured`` on a machine, and whether it is ``up`` now."""
 
     @property
     def configured(self) -> bool: ...
@@ -66,7 +66,7 @@ class Network(Protocol):
 
 
 class PodRuntime(Protocol):
-    """Runs the containers of pods, with their probes and restarts."""
+    """A runtime that runs, probes and restarts the containers of pods."""
 
     async def start(
         self,

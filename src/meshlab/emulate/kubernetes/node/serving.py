@@ -1,4 +1,4 @@
-"""A kubelet's own HTTPS server, by which an API server reads logs, runs commands and forwards ports."""
+"""The kubelet's HTTPS server, which handles log, exec and port-forward requests from the API server."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ CONNECT_S = 30.0
 
 @dataclass(frozen=True)
 class KubeletTls:
-    """Serving certificate of the kubelet and the CA of its clients, PEM."""
+    """The kubelet's serving certificate, key and client CA, in PEM format."""
 
     certificate: bytes
     key: bytes = field(repr=False)
     client_ca: bytes
 
     def context(self) -> ssl.SSLContext:
-        """TLS for incoming connections; a client certificate is required."""
+        """Create a server TLS context that requires a client certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         load_pair(context, self.certificate, self.key)
         context.load_verify_locations(cadata=self.client_ca.decode())
@@ -42,7 +42,7 @@ class KubeletTls:
 
 
 class Serving:
-    """The server of the machine at `address`; `has` says whether a pod, by ``namespace/name``, is bound to it."""
+    """The kubelet API of the machine at ``address``. ``has_pod`` checks whether a ``namespace/name`` is bound to it."""
 
     def __init__(
         self, address: str, runtime: PodRuntime, tls: KubeletTls, has: Callable[[str], bool], weather: Weather
@@ -55,7 +55,7 @@ class Serving:
         self._runner: web.AppRunner | None = None
 
     async def start(self, port: int) -> int:
-        """Listens at a port of 127.0.0.1, and gives it; 0 takes a free one."""
+        """Listen on 127.0.0.1 and return the port. Port 0 selects a free port."""
         from aiohttp import web
 
         application = web.Application()
@@ -65,13 +65,13 @@ class Serving:
         application.router.add_get("/portForward/{namespace}/{pod}", self._forward)
         runner = web.AppRunner(application, access_log=None, handler_cancellation=True, shutdown_timeout=0.5)
         await runner.setup()
-        door = listening("127.0.0.1", port)
-        await web.SockSite(runner, door, ssl_context=self._tls.context()).start()
+        listen_socket = listening("127.0.0.1", port)
+        await web.SockSite(runner, listen_socket, ssl_context=self._tls.context()).start()
         self._runner = runner
         return int(runner.addresses[0][1])
 
     async def stop(self) -> None:
-        """Listens no more."""
+        """Stop listening."""
         runner, self._runner = self._runner, None
         if runner is not None:
             await runner.cleanup()
@@ -89,13 +89,13 @@ class Serving:
         if not self._has(key):
             return web.Response(status=404, text=f'pod "{key}" not found')
         try:
-            wish = Wish.of(request.query)
+            log_options = Wish.of(request.query)
         except ValueError as error:
             return web.Response(status=400, text=f"Unable to decode query: {error}")
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})
         started = False
         try:
-            async for chunk in self._runtime.logs(key, container, wish):
+            async for chunk in self._runtime.logs(key, container, log_options):
                 if not started:
                     await response.prepare(request)
                     started = True
@@ -121,10 +121,10 @@ class Serving:
             return web.Response(status=404, text="pod does not exist")
         command = request.query.getall("command", [])
         try:
-            ran = await asyncio.to_thread(self._runtime.run, key, request.match_info["container"], command)
+            result = await asyncio.to_thread(self._runtime.run, key, request.match_info["container"], command)
         except KeyError as error:
             return web.Response(status=500, text=f"container not found ({error})")
-        return await execute(request, ran)
+        return await execute(request, result)
 
     async def _forward(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
@@ -133,14 +133,16 @@ class Serving:
         if not self._has(key):
             return web.Response(status=404, text="pod does not exist")
         address = self._runtime.address(key)
-        own = loopback(self._address)
+        source_address = loopback(self._address)
 
         async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
             async with asyncio.timeout(CONNECT_S):
-                return await asyncio.open_connection(sock=await dialled(loopback(address), port, own))
+                return await asyncio.open_connection(
+                    sock=await dialled(loopback(address), port, source_address)
+                )
 
         if spdy.wanted(request):
             return await spdy.tunnel(request, connect)
         ports = [int(port) for port in request.query.get("port", "").split(",")]
-        trouble = self._weather.strikes("vault") if ports == [API_PORT] else None
-        return await forward(request, ports, connect, trouble)
+        fault = self._weather.strikes("vault") if ports == [API_PORT] else None
+        return await forward(request, ports, connect, fault)

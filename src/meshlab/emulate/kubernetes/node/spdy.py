@@ -1,7 +1,7 @@
-"""Ports of a pod as `kubectl port-forward` asks for them: SPDY/3.1 inside a websocket (Kubernetes' KEP-4006).
+"""The ``kubectl port-forward`` protocol: SPDY/3.1 tunnelled through a WebSocket (KEP-4006).
 
-For each connection kubectl opens two streams with one ``requestid``: first one for errors, then one for the data.
-Frames and the dictionary of their headers: "SPDY Protocol - Draft 3.1", 2.2 and 2.6.
+For each connection, kubectl opens an error stream and then a data stream with the same ``requestid``. For the
+frame format and the header dictionary, see "SPDY Protocol - Draft 3.1", 2.2 and 2.6.
 """
 
 from __future__ import annotations
@@ -45,23 +45,23 @@ _DICTIONARY = b"".join(struct.pack(">I", len(word)) + word.encode() for word in 
 
 
 def wanted(request: web.Request) -> bool:
-    """Whether a request is kubectl's."""
+    """Return whether the request offers the SPDY tunnel subprotocol."""
     return PROTOCOL in request.headers.get("Sec-WebSocket-Protocol", "")
 
 
 async def tunnel(request: web.Request, connect: Connect) -> web.StreamResponse:
-    """Joins each of the client's streams with a connection to the pod, until the client goes."""
+    """Connect each client stream to the pod until the client disconnects."""
     from aiohttp import web
 
     socket = web.WebSocketResponse(protocols=(PROTOCOL,))
     await socket.prepare(request)
     session = _Session(socket, connect)
-    unread = bytearray()
+    buffer = bytearray()
     try:
         with contextlib.suppress(ConnectionError):
             async for message in socket:
-                unread += message.data if isinstance(message.data, bytes) else b""
-                for frame in _frames(unread):
+                buffer += message.data if isinstance(message.data, bytes) else b""
+                for frame in _frames(buffer):
                     await session.take(*frame)
     finally:
         session.end()
@@ -69,25 +69,25 @@ async def tunnel(request: web.Request, connect: Connect) -> web.StreamResponse:
 
 
 def _frames(unread: bytearray) -> Iterator[tuple[int, int, bytes]]:
-    """Takes the whole frames off some bytes; gives of each its first word, its flags and what it holds."""
+    """Remove complete frames from the buffer and yield each as (first word, flags, payload)."""
     while len(unread) >= 8:
-        first, second = struct.unpack_from(">II", unread)
-        end = 8 + (second & 0xFFFFFF)
+        first_word, second_word = struct.unpack_from(">II", unread)
+        end = 8 + (second_word & 0xFFFFFF)
         if len(unread) < end:
             return
-        held = bytes(unread[8:end])
+        payload = bytes(unread[8:end])
         del unread[:end]
-        yield first, second >> 24, held
+        yield first_word, second_word >> 24, payload
 
 
 def _headers(block: bytes) -> dict[str, str]:
-    words = []
-    at = 4
-    while at < len(block):
-        (length,) = struct.unpack_from(">I", block, at)
-        words.append(block[at + 4 : at + 4 + length].decode())
-        at += 4 + length
-    return dict(zip(words[::2], words[1::2], strict=True))
+    strings = []
+    offset = 4
+    while offset < len(block):
+        (length,) = struct.unpack_from(">I", block, offset)
+        strings.append(block[offset + 4 : offset + 4 + length].decode())
+        offset += 4 + length
+    return dict(zip(strings[::2], strings[1::2], strict=True))
 
 
 class _Session:
@@ -110,34 +110,36 @@ class _Session:
             self._close(int.from_bytes(held[:4]))
         elif first in self._open:
             writer = self._open[first][0]
-            with contextlib.suppress(OSError):  # the pod has ended this one, which its answers tell
+            with contextlib.suppress(OSError):  # The pod closed the connection; the relay task reports that.
                 writer.write(held)
                 await writer.drain()
                 if flags & _FIN:
                     writer.write_eof()
 
     async def _opened(self, stream: int, said: dict[str, str]) -> None:
-        none = self._pack.compress(bytes(4)) + self._pack.flush(zlib.Z_SYNC_FLUSH)
-        await self._send(_CONTROL | _SYN_REPLY, stream.to_bytes(4) + none)
+        empty_headers = self._pack.compress(bytes(4)) + self._pack.flush(zlib.Z_SYNC_FLUSH)
+        await self._send(_CONTROL | _SYN_REPLY, stream.to_bytes(4) + empty_headers)
         if said["streamtype"] == "error":
             self._for_errors[said["requestid"]] = stream
             return
-        errors = self._for_errors.pop(said["requestid"])
+        error_stream = self._for_errors.pop(said["requestid"])
         try:
             reader, writer = await self._connect(int(said["port"]))
         except (OSError, TimeoutError) as error:
-            await self._send(errors, f"error forwarding port {said['port']} to pod: {error}".encode(), _FIN)
+            await self._send(
+                error_stream, f"error forwarding port {said['port']} to pod: {error}".encode(), _FIN
+            )
             await self._send(stream, b"", _FIN)
             return
-        self._open[stream] = writer, asyncio.create_task(self._answers(reader, stream, errors))
+        self._open[stream] = writer, asyncio.create_task(self._answers(reader, stream, error_stream))
 
     async def _answers(self, reader: asyncio.StreamReader, stream: int, errors: int) -> None:
         with contextlib.suppress(ConnectionError):
             while data := await reader.read(32768):
                 await self._send(stream, data)
         with contextlib.suppress(ConnectionError):
-            for one in (stream, errors):
-                await self._send(one, b"", _FIN)
+            for stream_id in (stream, errors):
+                await self._send(stream_id, b"", _FIN)
         self._open.pop(stream)[0].close()
 
     async def _send(self, first: int, held: bytes, flags: int = 0) -> None:
@@ -145,8 +147,8 @@ class _Session:
 
     def _close(self, stream: int) -> None:
         if stream in self._open:
-            writer, answering = self._open.pop(stream)
-            answering.cancel()
+            writer, relay_task = self._open.pop(stream)
+            relay_task.cancel()
             writer.close()
 
     def end(self) -> None:

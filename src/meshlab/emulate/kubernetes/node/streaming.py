@@ -1,7 +1,7 @@
-"""What a kubelet does over a websocket (subprotocol v4.channel.k8s.io): a command in a container, ports of a pod.
+"""The kubelet's exec and port-forward streams over WebSocket (subprotocol v4.channel.k8s.io).
 
-Each message begins with the number of its channel. After ``pkg/kubelet/server`` of Kubernetes 1.36; kubectl asks
-for commands by v5, which only adds a way to close their input, and for ports by `spdy`.
+Each message starts with its channel number. Modelled on ``pkg/kubelet/server`` of Kubernetes 1.36. kubectl uses
+v5 for exec, which only adds closing stdin, and the ``spdy`` module's protocol for port forwarding.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ _OUT = b"\x01"
 _ERRORS = b"\x02"
 _STATUS = b"\x03"
 _HANDSHAKE = 2
-"""How often a client of TLS 1.3 writes before its request."""
+"""The number of writes a TLS 1.3 client makes before it sends its request."""
 Connect = Callable[[int], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
-"""Opens a connection to a port of the pod."""
+"""A function that opens a connection to a port of the pod."""
 
 
 async def execute(request: web.Request, ran: Ran) -> web.StreamResponse:
-    """Tells what a command wrote, and how it ended."""
+    """Send a command's output and exit status to the client."""
     from aiohttp import web
 
     socket = web.WebSocketResponse(protocols=("v5.channel.k8s.io", PROTOCOL))
@@ -58,9 +58,10 @@ def _status(code: int) -> dict[str, object]:
 async def forward(
     request: web.Request, ports: list[int], connect: Connect, trouble: Trouble | None = None
 ) -> web.StreamResponse:
-    """Joins the client's channels with connections to a pod: channel 2i is data of port i, 2i+1 its errors.
+    """Relay the client's channels to a pod. Channel 2i carries the data of port i, and 2i+1 its errors.
 
-    What passes is the pod's own TLS, so trouble can only refuse a connection, or cut it before its first answer.
+    The traffic is encrypted, so an injected fault can only refuse the connection or drop it before the first
+    response.
     """
     from aiohttp import WSMsgType, web
 
@@ -68,10 +69,10 @@ async def forward(
     await socket.prepare(request)
     writers: dict[int, asyncio.StreamWriter] = {}
     tasks: list[asyncio.Task[None]] = []
-    sent = 0
+    client_writes = 0
 
-    def lost() -> bool:
-        return trouble is not None and sent > _HANDSHAKE
+    def should_drop() -> bool:
+        return trouble is not None and client_writes > _HANDSHAKE
 
     try:
         for index, port in enumerate(ports):
@@ -85,10 +86,10 @@ async def forward(
                 await socket.send_bytes(bytes([2 * index + 1]) + str(error).encode())
                 continue
             writers[2 * index] = writer
-            tasks.append(asyncio.create_task(_pump(reader, socket, 2 * index, lost)))
+            tasks.append(asyncio.create_task(_pump(reader, socket, 2 * index, should_drop)))
         async for message in socket:
             if message.type == WSMsgType.BINARY and message.data and message.data[0] in writers:
-                sent += 1
+                client_writes += 1
                 writers[message.data[0]].write(message.data[1:])
                 await writers[message.data[0]].drain()
     except ConnectionError:

@@ -1,1 +1,1 @@
-"""Kubernetes objects by themselves: kinds, schemas, defaults, validation, patches, their wire forms."""
+"""Kubernetes object handling: schemas, defaults, validation, patches and wire formats. Start with ``resources``."""

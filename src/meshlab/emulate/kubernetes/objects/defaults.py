@@ -1,4 +1,4 @@
-"""The defaults that the real server writes into objects beyond those its schemas declare."""
+"""The defaults that kube-apiserver applies in addition to those in its OpenAPI schemas."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from meshlab.emulate.kubernetes.objects.status import Object
 
 
 def containers(spec: Object) -> Iterator[Object]:
-    """All containers of a pod spec, init containers first."""
+    """Yield all containers of a pod spec, init containers first."""
     for field in ("initContainers", "containers", "ephemeralContainers"):
         yield from spec.get(field) or ()
 
@@ -35,7 +35,7 @@ def _probe(probe: Object) -> None:
 
 
 def pod_spec(spec: Object) -> None:
-    """Defaults of a pod spec, in a pod or a template."""
+    """Apply the defaults shared by pods and pod templates."""
     spec.setdefault("restartPolicy", "Always")
     spec.setdefault("terminationGracePeriodSeconds", 30)
     spec.setdefault("dnsPolicy", "ClusterFirst")
@@ -93,12 +93,12 @@ def _pod(pod: Object) -> None:
 
 
 def _tolerates(toleration: Object, key: str) -> bool:
-    wanted_key = toleration.get("key", "")
-    return wanted_key in ("", key) and toleration.get("effect", "") in ("", "NoExecute")
+    tolerated_key = toleration.get("key", "")
+    return tolerated_key in ("", key) and toleration.get("effect", "") in ("", "NoExecute")
 
 
 def quality(spec: Object) -> str:
-    """The QoS class of a pod: Guaranteed, Burstable or BestEffort."""
+    """Return Guaranteed, Burstable or BestEffort."""
     resources = [c.get("resources") or {} for c in containers(spec)]
     if not any(r.get("requests") or r.get("limits") for r in resources):
         return "BestEffort"
@@ -142,7 +142,7 @@ def _stateful_set(item: Object) -> None:
     spec.setdefault("podManagementPolicy", "OrderedReady")
     spec.setdefault("revisionHistoryLimit", 10)
     strategy = spec.setdefault("updateStrategy", {})
-    if "type" not in strategy:  # who names the type is given no partition
+    if "type" not in strategy:  # With an explicit type, rollingUpdate is not defaulted.
         strategy.setdefault("rollingUpdate", {})
     if (
         strategy.setdefault("type", "RollingUpdate") == "RollingUpdate"
@@ -222,10 +222,10 @@ def _storage_class(item: Object) -> None:
 def _secret(item: Object) -> None:
     import base64
 
-    text = item.pop("stringData", None)
-    if text:
+    string_data = item.pop("stringData", None)
+    if string_data:
         data = item.setdefault("data", {})
-        for key, value in text.items():
+        for key, value in string_data.items():
             data[key] = base64.b64encode(value.encode()).decode()
     item.setdefault("type", "Opaque")
 
@@ -271,8 +271,8 @@ _BY_KIND: dict[str, Callable[[Object], None]] = {
 
 
 def apply_defaults(kind: str, item: Object, schema: Object) -> None:
-    """Completes an object in place, as the real server's defaulting and mutating admission do."""
+    """Fill in defaults in place, like kube-apiserver's defaulting and mutating admission."""
     schemas.fill_defaults(item, schema)
-    special: Any = _BY_KIND.get(kind)
-    if special is not None:
-        special(item)
+    defaulter: Any = _BY_KIND.get(kind)
+    if defaulter is not None:
+        defaulter(item)

@@ -1,10 +1,13 @@
-"""Field ownership: which manager set which field, conflicts, and the merge of server-side apply.
+"""Field sets, the ``managedFields`` encoding, and the merge algorithm of server-side apply.
 
-A field set is a set of paths; a path is a tuple of elements: ``("f", name)`` for a field or map key, ``("k", key
-values)`` for
-an element of a keyed list, ``("v", value)`` for an element of a set. The rules are those of structured-merge-diff:
-leaves are
-owned; atomic maps and lists are one leaf; an element of a keyed list is owned besides its leaves.
+A field set is a set of paths. A path is a tuple of these elements:
+
+- ``("f", name)``: a field or map key.
+- ``("k", key_values)``: an element of a keyed list.
+- ``("v", value)``: an element of a set.
+
+Ownership follows structured-merge-diff. Managers own leaves, and an atomic map or list counts as one leaf. An
+element of a keyed list is owned in addition to its leaves.
 
 References
 ----------
@@ -60,14 +63,14 @@ def _keys(schema: Object) -> list[str] | None:
 
 
 def _element_key(value: Object, keys: list[str], element: Object) -> Element:
-    found = []
+    key_values = []
     for key in keys:
-        inner = value.get(key, _ABSENT)
-        if inner is _ABSENT:
-            inner = (schemas.field(element, key) or {}).get("default", _ABSENT)
-        if inner is not _ABSENT:
-            found.append((key, inner))
-    return ("k", tuple(sorted(found)))
+        child = value.get(key, _ABSENT)
+        if child is _ABSENT:
+            child = (schemas.field(element, key) or {}).get("default", _ABSENT)
+        if child is not _ABSENT:
+            key_values.append((key, child))
+    return ("k", tuple(sorted(key_values)))
 
 
 def _is_atomic(value: Any, schema: Object) -> bool:
@@ -79,10 +82,10 @@ def _is_atomic(value: Any, schema: Object) -> bool:
 
 
 def paths(value: Any, schema: Object, at: Path = ()) -> FieldSet:
-    """The set of fields that a value sets."""
-    found: set[Path] = set()
-    _collect(value, schema, at, found)
-    return frozenset(found)
+    """Return the paths of all fields set in a value."""
+    collected: set[Path] = set()
+    _collect(value, schema, at, collected)
+    return frozenset(collected)
 
 
 def _collect(value: Any, schema: Object, at: Path, found: set[Path]) -> None:
@@ -91,26 +94,26 @@ def _collect(value: Any, schema: Object, at: Path, found: set[Path]) -> None:
     elif isinstance(value, dict):
         if not value and at:
             found.add(at)
-        for name, inner in value.items():
-            _collect(inner, schemas.field(schema, name) or {}, (*at, ("f", name)), found)
+        for name, child in value.items():
+            _collect(child, schemas.field(schema, name) or {}, (*at, ("f", name)), found)
     elif isinstance(value, list):
         keys = _keys(schema)
-        element = schemas.items(schema)
+        element_schema = schemas.items(schema)
         if not value:
             found.add(at)
-        for inner in value:
+        for child in value:
             if keys is None:
-                found.add((*at, ("v", json.dumps(inner, sort_keys=True))))
+                found.add((*at, ("v", json.dumps(child, sort_keys=True))))
             else:
-                here = (*at, _element_key(inner, keys, element))
-                found.add(here)
-                _collect(inner, element, here, found)
+                child_path = (*at, _element_key(child, keys, element_schema))
+                found.add(child_path)
+                _collect(child, element_schema, child_path, found)
 
 
 def owned(item: Object, schema: Object, subresource: str = "") -> FieldSet:
-    """The fields of a whole object that a manager can own by setting them (identity and server-set ones left out)."""
-    everything = paths(item, schema)
-    return frozenset(p for p in everything if _can_own(p, subresource))
+    """Return the paths in an object that a manager can own, excluding identity and server-set fields."""
+    all_paths = paths(item, schema)
+    return frozenset(path for path in all_paths if _can_own(path, subresource))
 
 
 def _can_own(path: Path, subresource: str) -> bool:
@@ -123,7 +126,7 @@ def _can_own(path: Path, subresource: str) -> bool:
 
 
 def lookup(value: Any, schema: Object, path: Path) -> Any:
-    """What stands at a path, or a marker that equals nothing but itself."""
+    """Return the value at a path, or a sentinel if the path is absent."""
     for position, (kind, name) in enumerate(path):
         if kind == "f":
             if not isinstance(value, dict) or name not in value:
@@ -131,23 +134,23 @@ def lookup(value: Any, schema: Object, path: Path) -> Any:
             value = value[name]
             schema = schemas.field(schema, name) or {}
         elif kind == "v":
-            wanted = json.loads(name)
-            return wanted if isinstance(value, list) and wanted in value else _ABSENT
+            member = json.loads(name)
+            return member if isinstance(value, list) and member in value else _ABSENT
         else:
             keys = _keys(schema) or []
-            element = schemas.items(schema)
-            match = [v for v in value or [] if _element_key(v, keys, element) == (kind, name)]
+            element_schema = schemas.items(schema)
+            match = [v for v in value or [] if _element_key(v, keys, element_schema) == (kind, name)]
             if not match:
                 return _ABSENT
             value = match[0]
-            schema = element
+            schema = element_schema
             if position == len(path) - 1:
                 return True
     return value
 
 
 def merge(live: Any, applied: Any, schema: Object) -> Any:
-    """The live value with what is applied written over it, lists merged by their keys."""
+    """Merge the applied value into the live value, matching list elements by key."""
     if _is_atomic(applied, schema) and not (isinstance(applied, dict) and schema.get("properties")):
         return copy.deepcopy(applied)
     if isinstance(applied, dict):
@@ -158,68 +161,68 @@ def merge(live: Any, applied: Any, schema: Object) -> Any:
             merged[name] = merge(merged.get(name), value, schemas.field(schema, name) or {})
         return merged
     keys = _keys(schema)
-    element = schemas.items(schema)
+    element_schema = schemas.items(schema)
     result = list(live) if isinstance(live, list) else []
     if keys is None:
         return result + [v for v in applied if v not in result]
     for value in applied:
-        key = _element_key(value, keys, element)
-        place = next((i for i, v in enumerate(result) if _element_key(v, keys, element) == key), None)
-        if place is None:
+        key = _element_key(value, keys, element_schema)
+        index = next((i for i, v in enumerate(result) if _element_key(v, keys, element_schema) == key), None)
+        if index is None:
             result.append(copy.deepcopy(value))
         else:
-            result[place] = merge(result[place], value, element)
+            result[index] = merge(result[index], value, element_schema)
     return result
 
 
 def remove(value: Any, schema: Object, path: Path) -> Any:
-    """The value without what stands at a path."""
+    """Return the value with the given path removed."""
     (kind, name), rest = path[0], path[1:]
     if kind == "f":
         if not isinstance(value, dict) or name not in value:
             return value
-        left = dict(value)
+        remaining = dict(value)
         if not rest:
-            left.pop(name)
+            remaining.pop(name)
         else:
-            left[name] = remove(left[name], schemas.field(schema, name) or {}, rest)
-            if left[name] in ({}, []) and value[name] not in ({}, []):
-                left.pop(name)
-        return left
+            remaining[name] = remove(remaining[name], schemas.field(schema, name) or {}, rest)
+            if remaining[name] in ({}, []) and value[name] not in ({}, []):
+                remaining.pop(name)
+        return remaining
     if not isinstance(value, list):
         return value
     if kind == "v":
         return [v for v in value if v != json.loads(name)]
     keys = _keys(schema) or []
-    element = schemas.items(schema)
+    element_schema = schemas.items(schema)
     result = []
-    for inner in value:
-        if _element_key(inner, keys, element) != (kind, name):
-            result.append(inner)
+    for child in value:
+        if _element_key(child, keys, element_schema) != (kind, name):
+            result.append(child)
         elif rest:
-            result.append(remove(inner, element, rest))
+            result.append(remove(child, element_schema, rest))
     return result
 
 
 def encode(fields: Iterable[Path]) -> Object:
-    """The FieldsV1 form of a field set."""
+    """Encode a field set as FieldsV1."""
     tree: Object = {}
-    whole = set(fields)
-    for path in sorted(whole, key=repr):
-        at = tree
+    all_paths = set(fields)
+    for path in sorted(all_paths, key=repr):
+        node = tree
         for element in path:
-            at = at.setdefault(_encoded(element), {})
-    _mark(tree, (), whole)
+            node = node.setdefault(_encoded(element), {})
+    _mark(tree, (), all_paths)
     return tree
 
 
 def _mark(tree: Object, at: Path, whole: set[Path]) -> None:
-    for name, below in tree.items():
-        here = (*at, _decoded(name))
-        if below:
-            _mark(below, here, whole)
-            if here in whole:
-                below["."] = {}
+    for name, subtree in tree.items():
+        child_path = (*at, _decoded(name))
+        if subtree:
+            _mark(subtree, child_path, whole)
+            if child_path in whole:
+                subtree["."] = {}
 
 
 def _encoded(element: Element) -> str:
@@ -237,42 +240,42 @@ def _decoded(text: str) -> Element:
 
 
 def decode(tree: Object, at: Path = ()) -> FieldSet:
-    """The field set of a FieldsV1 value."""
-    found: set[Path] = set()
-    for name, below in tree.items():
+    """Decode FieldsV1 into a field set."""
+    collected: set[Path] = set()
+    for name, subtree in tree.items():
         if name == ".":
-            found.add(at)
+            collected.add(at)
             continue
-        here = (*at, _decoded(name))
-        if below:
-            found |= decode(below, here)
+        child_path = (*at, _decoded(name))
+        if subtree:
+            collected |= decode(subtree, child_path)
         else:
-            found.add(here)
-    return frozenset(found)
+            collected.add(child_path)
+    return frozenset(collected)
 
 
 def entries(item: Object) -> list[Entry]:
-    """The entries of an object's ``managedFields``."""
+    """Parse an object's ``managedFields``."""
     return [
         Entry(
-            e.get("manager", ""),
-            e.get("operation", ""),
-            e.get("subresource", ""),
-            e.get("apiVersion", ""),
-            e.get("time", ""),
-            decode(e.get("fieldsV1") or {}),
+            entry.get("manager", ""),
+            entry.get("operation", ""),
+            entry.get("subresource", ""),
+            entry.get("apiVersion", ""),
+            entry.get("time", ""),
+            decode(entry.get("fieldsV1") or {}),
         )
-        for e in item.get("metadata", {}).get("managedFields") or ()
+        for entry in item.get("metadata", {}).get("managedFields") or ()
     ]
 
 
 def to_managed_fields(found: Iterable[Entry]) -> list[Object]:
-    """``managedFields`` from entries; those that own nothing are left out."""
+    """Encode entries as ``managedFields``, omitting those that own no fields."""
     result = []
-    for entry in sorted(found, key=lambda e: (e.operation, e.time, e.manager)):
+    for entry in sorted(found, key=lambda entry: (entry.operation, entry.time, entry.manager)):
         if not entry.fields:
             continue
-        shown: Object = {
+        encoded: Object = {
             "manager": entry.manager,
             "operation": entry.operation,
             "apiVersion": entry.api_version,
@@ -281,13 +284,13 @@ def to_managed_fields(found: Iterable[Entry]) -> list[Object]:
             "fieldsV1": encode(entry.fields),
         }
         if entry.subresource:
-            shown["subresource"] = entry.subresource
-        result.append(shown)
+            encoded["subresource"] = entry.subresource
+        result.append(encoded)
     return result
 
 
 def shown(path: Path) -> str:
-    """A path as conflict messages print it: ``.spec.containers[name="x"].image``."""
+    """Format a path for a conflict message, such as ``.spec.containers[name="x"].image``."""
     text = ""
     for kind, value in path:
         if kind == "f":

@@ -1,4 +1,4 @@
-"""Small facts about objects: names, times, identifiers, quantities."""
+"""Helpers for object metadata, conditions, timestamps and quantities."""
 
 from __future__ import annotations
 
@@ -14,33 +14,32 @@ _SAFE = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def now() -> str:
-    """The present as Kubernetes writes times: UTC, whole seconds."""
+    """Return the current time as a Kubernetes Time (UTC, whole seconds)."""
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def now_micro() -> str:
-    """The present as MicroTime (leases, new events)."""
+    """Return the current time as a MicroTime, the format of leases and events.k8s.io events."""
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def after(seconds: float) -> str:
-    """The time so many seconds from now."""
+    """Return the Kubernetes Time ``seconds`` from now."""
     moment = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=seconds)
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def parse_time(text: str) -> float:
-    """Seconds since the epoch of a Time or MicroTime."""
+    """Convert a Time or MicroTime to Unix seconds."""
     return datetime.datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp()
 
 
 def new_uid() -> str:
-    """A fresh object uid."""
     return str(uuid.uuid4())
 
 
 def suffix(length: int = 5) -> str:
-    """A random name ending of the alphabet that Kubernetes uses."""
+    """Return a random name suffix from the alphabet of ``generateName``."""
     return "".join(secrets.choice(_SAFE) for _ in range(length))
 
 
@@ -52,23 +51,22 @@ def quantity(value: Any) -> float:
 
 
 def name_of(item: Object) -> str:
-    """The name of an object."""
     return str(item["metadata"]["name"])
 
 
 def namespace_of(item: Object) -> str:
-    """The namespace of an object; empty for one without."""
+    """Return the namespace, or an empty string for a cluster-scoped object."""
     return str(item["metadata"].get("namespace", ""))
 
 
 def key_of(item: Object) -> str:
-    """``namespace/name``, or just the name."""
+    """Return ``namespace/name``, or only the name for a cluster-scoped object."""
     namespace = namespace_of(item)
     return f"{namespace}/{name_of(item)}" if namespace else name_of(item)
 
 
 def controller_of(item: Object) -> Object | None:
-    """The owner reference of the object's controller."""
+    """Return a copy of the controlling owner reference, or None."""
     for reference in item["metadata"].get("ownerReferences") or ():
         if reference.get("controller"):
             return dict(reference)
@@ -76,7 +74,7 @@ def controller_of(item: Object) -> Object | None:
 
 
 def condition(item: Object, kind: str) -> Object | None:
-    """The condition of a type in an object's status."""
+    """Return a copy of the status condition of the given type, or None."""
     for entry in item.get("status", {}).get("conditions") or ():
         if entry.get("type") == kind:
             return dict(entry)
@@ -84,11 +82,11 @@ def condition(item: Object, kind: str) -> Object | None:
 
 
 def is_ready(pod: Object) -> bool:
-    """Whether a pod's Ready condition is True."""
-    found = condition(pod, "Ready")
-    return found is not None and found["status"] == "True"
+    """Return whether a pod's Ready condition is True."""
+    ready = condition(pod, "Ready")
+    return ready is not None and ready["status"] == "True"
 
 
 def is_finished(pod: Object) -> bool:
-    """Whether a pod has ended for good."""
+    """Return whether a pod is in a terminal phase."""
     return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")

@@ -1,4 +1,4 @@
-"""The three patch formats besides apply: JSON patch, merge patch, strategic merge patch."""
+"""JSON patch, JSON merge patch and strategic merge patch. Server-side apply is in ``fields``."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from meshlab.emulate.kubernetes.objects.status import ApiError, Object, bad_requ
 
 
 def json_patch(target: Object, operations: Any) -> Object:
-    """A target after RFC 6902 operations.
+    """Return the target with RFC 6902 operations applied.
 
     Raises
     ------
     ApiError
-        400 for operations that are not well formed, 422 when one does not fit the target.
+        400 if the operations are malformed, 422 if one cannot be applied.
     """
     import jsonpatch
     import jsonpointer
@@ -32,7 +32,7 @@ def json_patch(target: Object, operations: Any) -> Object:
 
 
 def merge_patch(target: Any, patch: Any) -> Any:
-    """A target after an RFC 7386 merge patch."""
+    """Return the target with an RFC 7386 merge patch applied."""
     if not isinstance(patch, dict):
         return copy.deepcopy(patch)
     merged = dict(target) if isinstance(target, dict) else {}
@@ -45,7 +45,7 @@ def merge_patch(target: Any, patch: Any) -> Any:
 
 
 def strategic_merge(target: Any, patch: Any, schema: Object) -> Any:
-    """A target after a strategic merge patch: lists merge by the key that their schema names.
+    """Return the target with a strategic merge patch applied. Lists are merged by their schema's merge key.
 
     Raises
     ------
@@ -71,8 +71,8 @@ def strategic_merge(target: Any, patch: Any, schema: Object) -> Any:
         elif value is None:
             merged.pop(name, None)
         else:
-            below = schemas.field(schema, name) or {}
-            merged[name] = _strategic_field(merged.get(name), value, below)
+            field_schema = schemas.field(schema, name) or {}
+            merged[name] = _strategic_field(merged.get(name), value, field_schema)
     for name, order in patch.items():
         if name.startswith("$setElementOrder/"):
             field = name.split("/", 1)[1]
@@ -100,29 +100,31 @@ def _keyed(old: list[Any], new: list[Any], key: str, element: Object) -> list[An
     for value in new:
         if not isinstance(value, dict) or key not in value:
             raise bad_request(f"map: {value!r} does not contain declared merge key: {key}")
-        place = next((i for i, v in enumerate(merged) if v.get(key) == value[key]), None)
+        index = next((i for i, v in enumerate(merged) if v.get(key) == value[key]), None)
         if value.get("$patch") == "delete":
             merged = [v for v in merged if v.get(key) != value[key]]
-        elif place is None:
+        elif index is None:
             merged.append(strategic_merge({}, value, element))
         else:
-            merged[place] = strategic_merge(merged[place], value, element)
+            merged[index] = strategic_merge(merged[index], value, element)
     return merged
 
 
 def _ordered(values: list[Any], order: list[Any], schema: Object) -> list[Any]:
-    """Elements named in the order come in that order; the others keep their place after the element before them."""
+    """Sort the elements that appear in ``order``. All other elements keep their positions."""
     key = schema.get("x-kubernetes-patch-merge-key")
 
-    def identity(value: Any) -> Any:
+    def identify(value: Any) -> Any:
         return value.get(key) if key and isinstance(value, dict) else value
 
-    wanted = [identity(v) for v in order]
-    named = sorted((v for v in values if identity(v) in wanted), key=lambda v: wanted.index(identity(v)))
+    ordered_ids = [identify(v) for v in order]
+    sorted_values = sorted(
+        (v for v in values if identify(v) in ordered_ids), key=lambda v: ordered_ids.index(identify(v))
+    )
     result: list[Any] = []
     for value in values:
-        if identity(value) in wanted:
-            result.append(named.pop(0))
+        if identify(value) in ordered_ids:
+            result.append(sorted_values.pop(0))
         else:
             result.append(value)
     return result

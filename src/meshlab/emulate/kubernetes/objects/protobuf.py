@@ -1,9 +1,7 @@
-"""Request bodies in Kubernetes' protobuf encoding, which kubectl's typed clients send, as the JSON objects they
-stand for.
+"""Decode the protobuf request bodies of kubectl's typed clients into JSON objects.
 
-Only decoding is needed: every client that sends protobuf also accepts JSON answers. Go's encoder writes non-pointer
-fields even
-when they are empty; those are left out again, as Go's JSON encoder would.
+No encoder is needed, because every client that sends protobuf also accepts JSON responses. Go's protobuf
+encoder writes non-pointer fields even when they are empty. The decoder omits these, as Go's JSON encoder would.
 """
 
 from __future__ import annotations
@@ -61,9 +59,9 @@ _EMPTY_IS_ABSENT = {
 
 @cache
 def _messages() -> dict[str, dict[str, list[str]]]:
-    packed = (Path(__file__).parent / "protos.json.gz").read_bytes()
-    found: dict[str, dict[str, list[str]]] = json.loads(gzip.decompress(packed))
-    return found
+    compressed = (Path(__file__).parent / "protos.json.gz").read_bytes()
+    message_types: dict[str, dict[str, list[str]]] = json.loads(gzip.decompress(compressed))
+    return message_types
 
 
 def _varint(data: bytes, at: int) -> tuple[int, int]:
@@ -78,20 +76,20 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def _fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    at = 0
-    while at < len(data):
-        key, at = _varint(data, at)
+    offset = 0
+    while offset < len(data):
+        key, offset = _varint(data, offset)
         number = key >> 3
-        wire = key & 7
-        if wire == 0:
-            value, at = _varint(data, at)
+        wire_type = key & 7
+        if wire_type == 0:
+            value, offset = _varint(data, offset)
             yield number, value
         else:
-            length, at = {1: (8, at), 5: (4, at)}.get(wire) or _varint(data, at)
-            if at + length > len(data):
+            length, offset = {1: (8, offset), 5: (4, offset)}.get(wire_type) or _varint(data, offset)
+            if offset + length > len(data):
                 raise IndexError("truncated field")
-            yield number, data[at : at + length]
-            at += length
+            yield number, data[offset : offset + length]
+            offset += length
 
 
 def _signed(value: int) -> int:
@@ -103,24 +101,24 @@ def _text(message: dict[int, Any], number: int) -> str:
 
 
 def _special(kind: str, data: bytes) -> tuple[bool, Any]:
-    """Messages that are not objects in JSON: (whether this is one, its value)."""
+    """Decode a type with a custom JSON form, such as Quantity. Return (whether it is such a type, value)."""
     name = kind.rpartition(".")[2]
     if kind.endswith("api.resource.Quantity"):
         return True, _text(dict(_fields(data)), 1)
     if kind in (_META + "Time", _META + "MicroTime", _META + "Timestamp"):
         import datetime
 
-        found = dict(_fields(data))
-        if not found.get(1):
+        fields = dict(_fields(data))
+        if not fields.get(1):
             return True, None
-        moment = datetime.datetime.fromtimestamp(_signed(int(found[1])), datetime.UTC)
+        moment = datetime.datetime.fromtimestamp(_signed(int(fields[1])), datetime.UTC)
         if name == "MicroTime":
-            moment = moment.replace(microsecond=int(found.get(2, 0)) // 1000)
+            moment = moment.replace(microsecond=int(fields.get(2, 0)) // 1000)
             return True, moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         return True, moment.strftime("%Y-%m-%dT%H:%M:%SZ")
     if kind.endswith("intstr.IntOrString"):
-        found = dict(_fields(data))
-        return True, _text(found, 3) if found.get(1) else _signed(int(found.get(2, 0)))
+        fields = dict(_fields(data))
+        return True, _text(fields, 3) if fields.get(1) else _signed(int(fields.get(2, 0)))
     if kind == _META + "FieldsV1" or kind.endswith("runtime.RawExtension"):
         raw = _text(dict(_fields(data)), 1)
         return True, json.loads(raw) if raw else None
@@ -141,31 +139,31 @@ def _value(kind: str, raw: int | bytes) -> Any:
 
 
 def _message(kind: str, data: bytes) -> Object:
-    known = _messages()[kind]
+    field_types = _messages()[kind]
     schema_name = "io.k8s." + kind.removeprefix("k8s.io.")
     try:
         properties: Object | None = schemas.definition(schema_name).get("properties", {})
     except KeyError:
         properties = None
-    found: Object = {}
+    decoded: Object = {}
     for number, raw in _fields(data):
-        if str(number) not in known:
+        if str(number) not in field_types:
             continue
-        name, inner, rule = known[str(number)]
+        name, field_type, rule = field_types[str(number)]
         if rule == "map":
             assert isinstance(raw, bytes)
             entry = dict(_fields(raw))
             empty: int | bytes = b""
-            found.setdefault(name, {})[_text(entry, 1)] = _value(inner, entry.get(2, empty))
+            decoded.setdefault(name, {})[_text(entry, 1)] = _value(field_type, entry.get(2, empty))
             continue
-        value = _value(inner, raw)
+        value = _value(field_type, raw)
         if rule == "list":
-            found.setdefault(name, []).append(value)
+            decoded.setdefault(name, []).append(value)
         elif properties is not None and name not in properties and isinstance(value, dict):
-            found |= value
+            decoded |= value
         elif not _absent(name, value):
-            found[name] = value
-    return found
+            decoded[name] = value
+    return decoded
 
 
 def _absent(name: str, value: Any) -> bool:
@@ -179,12 +177,12 @@ def _absent(name: str, value: Any) -> bool:
 
 
 def decode(body: bytes) -> Object:
-    """The object of a protobuf body (the magic number, then a runtime.Unknown envelope).
+    """Decode a body that consists of the magic number and a runtime.Unknown envelope.
 
     Raises
     ------
     ApiError
-        400, when the body is not such an encoding or of a kind that is not known.
+        400 if the body is malformed or its kind is unknown.
     """
     if not body.startswith(MAGIC):
         raise status.bad_request(

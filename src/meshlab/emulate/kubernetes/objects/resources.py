@@ -1,4 +1,4 @@
-"""The resource kinds the stand-in serves: names, scope, verbs and subresources, as discovery lists them."""
+"""The API resources that the emulator serves, with their names, scope, verbs and subresources."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "up
 
 @dataclass(frozen=True)
 class Resource:
-    """One resource kind of one group version.
+    """One resource of an API group version.
 
-    ``subresources`` maps each name to (verbs, group, version, kind) as discovery shows them; ``storage`` names the
-    group and
-    plural under which objects are kept when another group shows the same ones (events.k8s.io).
+    ``subresources`` holds (name, verbs, (group, version, kind)) entries for discovery. ``storage`` is set for a
+    resource that is a view of another, such as events.k8s.io. It holds the (group, plural) of the stored
+    resource.
     """
 
     group: str
@@ -30,7 +30,7 @@ class Resource:
 
     @property
     def api_version(self) -> str:
-        """``v1`` or ``group/version``, as objects carry it."""
+        """The ``apiVersion`` of its objects: ``v1`` or ``group/version``."""
         return f"{self.group}/{self.version}" if self.group else self.version
 
     @property
@@ -50,11 +50,10 @@ class Resource:
         return f"/registry/{group or 'core'}/{plural}/"
 
     def key(self, namespace: str, name: str) -> str:
-        """The storage key of one object."""
+        """Return the storage key of an object."""
         return f"{self.prefix}{namespace}/{name}" if self.namespaced else f"{self.prefix}{name}"
 
     def has(self, subresource: str) -> bool:
-        """Whether a subresource of that name exists."""
         return any(name == subresource for name, _, _ in self.subresources)
 
 
@@ -68,8 +67,10 @@ _SCALE = ("scale", ("get", "patch", "update"), ("autoscaling", "v1", "Scale"))
 
 
 def _apps(plural: str, kind: str, short: str, *, scale: bool = True) -> Resource:
-    below = _own("apps", "v1", kind) + ((_SCALE,) if scale else ())
-    return Resource("apps", "v1", plural, kind, short=(short,), categories=("all",), subresources=below)
+    subresources = _own("apps", "v1", kind) + ((_SCALE,) if scale else ())
+    return Resource(
+        "apps", "v1", plural, kind, short=(short,), categories=("all",), subresources=subresources
+    )
 
 
 def _rbac(plural: str, kind: str, namespaced: bool) -> Resource:
@@ -212,22 +213,26 @@ RESOURCES: tuple[Resource, ...] = (
     ),
 )
 
-BY_PATH: dict[tuple[str, str, str], Resource] = {(r.group, r.version, r.plural): r for r in RESOURCES}
-BY_KIND: dict[tuple[str, str], Resource] = {(r.api_version, r.kind): r for r in RESOURCES}
+BY_PATH: dict[tuple[str, str, str], Resource] = {
+    (resource.group, resource.version, resource.plural): resource for resource in RESOURCES
+}
+BY_KIND: dict[tuple[str, str], Resource] = {
+    (resource.api_version, resource.kind): resource for resource in RESOURCES
+}
 
 
 def stored() -> list[Resource]:
-    """The kinds that are kept in storage, each storage prefix once."""
-    return [r for r in RESOURCES if "list" in r.verbs and r.storage is None]
+    """Return the persisted resources, one per storage prefix."""
+    return [resource for resource in RESOURCES if "list" in resource.verbs and resource.storage is None]
 
 
 def groups() -> list[str]:
-    """The named API groups, in the order kubectl lists them."""
-    return sorted({r.group for r in RESOURCES if r.group} | {"autoscaling"})
+    """Return the named API groups in the order kubectl lists them."""
+    return sorted({resource.group for resource in RESOURCES if resource.group} | {"autoscaling"})
 
 
 def of_kind(api_version: str, kind: str) -> Resource:
-    """The resource of a manifest's apiVersion and kind.
+    """Return the resource for a manifest's ``apiVersion`` and ``kind``.
 
     Raises
     ------
@@ -238,5 +243,5 @@ def of_kind(api_version: str, kind: str) -> Resource:
 
 
 def resource_named(plural: str) -> Resource:
-    """The stored resource of a plural name."""
-    return next(r for r in RESOURCES if r.plural == plural and r.storage is None)
+    """Return the resource with this plural name, ignoring views of other resources."""
+    return next(resource for resource in RESOURCES if resource.plural == plural and resource.storage is None)

@@ -1,4 +1,4 @@
-"""The published OpenAPI schemas of Kubernetes: what fields exist, how lists merge, and the OpenAPI documents."""
+"""Load the published Kubernetes OpenAPI schemas, and check and default objects against them."""
 
 from __future__ import annotations
 
@@ -22,33 +22,33 @@ def _document() -> Object:
 
 
 def version() -> str:
-    """The Kubernetes version the schemas were published with, such as ``v1.36.3``."""
+    """Return the Kubernetes version of the schemas, such as ``v1.36.3``."""
     return str(_document()["version"])
 
 
 def definition(name: str) -> Object:
-    """A schema by its full name, such as ``io.k8s.api.core.v1.Pod``."""
-    found: Object = _document()["schemas"][name]
-    return found
+    """Return a schema by its full name, such as ``io.k8s.api.core.v1.Pod``."""
+    schema: Object = _document()["schemas"][name]
+    return schema
 
 
 @cache
 def _by_kind() -> dict[tuple[str, str, str], str]:
-    found: dict[tuple[str, str, str], str] = {}
+    names: dict[tuple[str, str, str], str] = {}
     for name, schema in _document()["schemas"].items():
         for gvk in schema.get("x-kubernetes-group-version-kind", ()):
-            found.setdefault((gvk["group"], gvk["version"], gvk["kind"]), name)
-    return found
+            names.setdefault((gvk["group"], gvk["version"], gvk["kind"]), name)
+    return names
 
 
 def kind_schema(group: str, api_version: str, kind: str) -> Object | None:
-    """The schema of a kind; None for a kind that has none."""
+    """Return the schema of a kind, or None."""
     name = _by_kind().get((group, api_version, kind))
     return None if name is None else definition(name)
 
 
 def resolve(schema: Object) -> Object:
-    """The schema with its reference followed; keywords beside the reference (merge keys, defaults) win."""
+    """Follow a schema's ``$ref``. Sibling keywords, such as merge keys, override those of the target."""
     reference = schema.get("$ref")
     if reference is None and len(schema.get("allOf", ())) == 1:
         reference = schema["allOf"][0].get("$ref")
@@ -58,7 +58,7 @@ def resolve(schema: Object) -> Object:
 
 
 class _Held:
-    """Keeps a schema alive and hashable by identity for the cache of :func:`_merged`."""
+    """A cache key that hashes a schema by identity and keeps it alive."""
 
     def __init__(self, schema: Object) -> None:
         self.schema = schema
@@ -73,12 +73,12 @@ class _Held:
 @lru_cache(maxsize=8192)
 def _merged(reference: str, _identity: int, held: _Held) -> Object:
     target = definition(reference.removeprefix(_REF))
-    beside = {k: v for k, v in held.schema.items() if k not in ("$ref", "allOf", "description", "default")}
-    return {**target, **beside} if beside else target
+    siblings = {k: v for k, v in held.schema.items() if k not in ("$ref", "allOf", "description", "default")}
+    return {**target, **siblings} if siblings else target
 
 
 def field(schema: Object, name: str) -> Object | None:
-    """The schema of one field of an object; for a map, of its values; None when the field is not known."""
+    """Return the schema of an object field or map value, or None if the field is unknown."""
     properties = schema.get("properties")
     if properties is not None and name in properties:
         return resolve(properties[name])
@@ -91,52 +91,48 @@ def field(schema: Object, name: str) -> Object | None:
 
 
 def items(schema: Object) -> Object:
-    """The schema of a list's elements."""
+    """Return the schema of a list's elements."""
     return resolve(schema.get("items", {}))
 
 
 def is_open(schema: Object) -> bool:
-    """Whether anything may stand here (raw extensions, FieldsV1, quantities' unions)."""
-    return not any(k in schema for k in ("properties", "additionalProperties", "items")) and schema.get(
-        "type"
-    ) in (
-        None,
-        "object",
-    )
+    """Return whether the schema accepts any structure, as RawExtension, FieldsV1 and Quantity do."""
+    has_structure = any(keyword in schema for keyword in ("properties", "additionalProperties", "items"))
+    return not has_structure and schema.get("type") in (None, "object")
 
 
 def unknown_fields(value: Any, schema: Object, path: str = "") -> list[str]:
-    """The paths of fields that the schema does not know, as the strict decoder names them."""
-    found: list[str] = []
+    """Return the paths of fields missing from the schema, in the strict decoder's format."""
+    unknown: list[str] = []
     if isinstance(value, dict):
         if is_open(schema):
-            return found
-        for name, inner in value.items():
-            below = field(schema, name)
-            here = f"{path}.{name}" if path else name
-            if below is None:
-                found.append(here)
+            return unknown
+        for name, child in value.items():
+            child_schema = field(schema, name)
+            child_path = f"{path}.{name}" if path else name
+            if child_schema is None:
+                unknown.append(child_path)
             else:
-                found += unknown_fields(inner, below, here)
+                unknown += unknown_fields(child, child_schema, child_path)
     elif isinstance(value, list) and "items" in schema:
-        element = items(schema)
-        for index, inner in enumerate(value):
-            found += unknown_fields(inner, element, f"{path}[{index}]")
-    return found
+        element_schema = items(schema)
+        for index, child in enumerate(value):
+            unknown += unknown_fields(child, element_schema, f"{path}[{index}]")
+    return unknown
 
 
 def drop_unknown(value: Any, schema: Object) -> Any:
-    """The value without the fields that the schema does not know and without nulls, as a typed decoder leaves it."""
+    """Return the value without unknown fields and nulls, as a typed decoder would."""
     if isinstance(value, dict) and not is_open(schema):
-        kept = {}
-        for name, inner in value.items():
-            below = field(schema, name)
-            if below is not None and inner is not None:
-                kept[name] = drop_unknown(inner, below)
-        return kept
+        pruned = {}
+        for name, child in value.items():
+            child_schema = field(schema, name)
+            if child_schema is not None and child is not None:
+                pruned[name] = drop_unknown(child, child_schema)
+        return pruned
     if isinstance(value, list) and "items" in schema:
-        element = items(schema)
-        return [drop_unknown(inner, element) for inner in value]
+        element_schema = items(schema)
+        return [drop_unknown(child, element_schema) for child in value]
     return value
 
 
@@ -144,12 +140,12 @@ _JSON_NAMES = {dict: "object", list: "array", str: "string", bool: "bool", int: 
 
 
 def type_error(value: Any, schema: Object, path: str = "", owner: str = "") -> str | None:
-    """How a value does not fit its schema, in the words of Go's JSON decoder; None when it fits."""
-    wanted = schema.get("type")
+    """Return the first type mismatch as a Go JSON decoder message, or None."""
+    expected_type = schema.get("type")
     if value is None or "oneOf" in schema or schema.get("format") == "int-or-string":
         return None
-    found = _JSON_NAMES[type(value)]
-    fits = {
+    actual_type = _JSON_NAMES[type(value)]
+    matches_type = {
         "object": isinstance(value, dict),
         "array": isinstance(value, list),
         "string": isinstance(value, str),
@@ -157,42 +153,46 @@ def type_error(value: Any, schema: Object, path: str = "", owner: str = "") -> s
         "integer": isinstance(value, int) and not isinstance(value, bool),
         "number": isinstance(value, (int, float)) and not isinstance(value, bool),
     }
-    if wanted in fits and not fits[wanted]:
-        go = {"integer": schema.get("format", "int64"), "boolean": "bool"}.get(wanted, wanted)
-        return f"json: cannot unmarshal {found} into Go struct field {owner}{path} of type {go}"
+    if expected_type in matches_type and not matches_type[expected_type]:
+        go_type = {"integer": schema.get("format", "int64"), "boolean": "bool"}.get(
+            expected_type, expected_type
+        )
+        return f"json: cannot unmarshal {actual_type} into Go struct field {owner}{path} of type {go_type}"
     if isinstance(value, dict):
-        for name, inner in value.items():
-            below = field(schema, name)
-            if below is not None and (error := type_error(inner, below, f"{path}.{name}", owner)):
+        for name, child in value.items():
+            child_schema = field(schema, name)
+            if child_schema is not None and (
+                error := type_error(child, child_schema, f"{path}.{name}", owner)
+            ):
                 return error
     elif isinstance(value, list) and "items" in schema:
-        element = items(schema)
-        for inner in value:
-            if error := type_error(inner, element, path, owner):
+        element_schema = items(schema)
+        for child in value:
+            if error := type_error(child, element_schema, path, owner):
                 return error
     return None
 
 
 def missing_required(value: Any, schema: Object, path: str = "") -> list[str]:
-    """The paths of required fields that are absent; the first of each object."""
-    found: list[str] = []
+    """Return the paths of all missing required fields."""
+    missing: list[str] = []
     if isinstance(value, dict):
         for name in schema.get("required", ()):
             if name not in value:
-                found.append(f"{path}.{name}" if path else name)
-        for name, inner in value.items():
-            below = field(schema, name)
-            if below:
-                found += missing_required(inner, below, f"{path}.{name}" if path else name)
+                missing.append(f"{path}.{name}" if path else name)
+        for name, child in value.items():
+            child_schema = field(schema, name)
+            if child_schema:
+                missing += missing_required(child, child_schema, f"{path}.{name}" if path else name)
     elif isinstance(value, list) and "items" in schema:
-        element = items(schema)
-        for index, inner in enumerate(value):
-            found += missing_required(inner, element, f"{path}[{index}]")
-    return found
+        element_schema = items(schema)
+        for index, child in enumerate(value):
+            missing += missing_required(child, element_schema, f"{path}[{index}]")
+    return missing
 
 
 def fill_defaults(value: Any, schema: Object) -> None:
-    """Writes the defaults that the schema itself declares (protocol TCP, probe periods, …) into a value, in place."""
+    """Fill in the defaults that the schema declares, such as protocol TCP, in place."""
     if isinstance(value, dict) and "properties" in schema:
         for name, raw in schema["properties"].items():
             if name in value:
@@ -201,20 +201,20 @@ def fill_defaults(value: Any, schema: Object) -> None:
             elif raw.get("default") not in (None, "", 0, False) and raw["default"] != {}:
                 value[name] = copy.deepcopy(raw["default"])
     elif isinstance(value, dict) and isinstance(schema.get("additionalProperties"), dict):
-        below = resolve(schema["additionalProperties"])
-        for inner in value.values():
-            fill_defaults(inner, below)
+        child_schema = resolve(schema["additionalProperties"])
+        for child in value.values():
+            fill_defaults(child, child_schema)
     elif isinstance(value, list) and "items" in schema:
-        element = items(schema)
-        for inner in value:
-            fill_defaults(inner, element)
+        element_schema = items(schema)
+        for child in value:
+            fill_defaults(child, element_schema)
 
 
 def group_versions() -> list[str]:
-    """The served paths (``api/v1``, ``apis/apps/v1``, …) that have an OpenAPI v3 document."""
+    """Return the paths that have an OpenAPI v3 document, such as ``api/v1`` and ``apis/apps/v1``."""
     return sorted(_document()["members"])
 
 
 def members(group_version: str) -> dict[str, Object]:
-    """The schemas that belong into one group version's OpenAPI document."""
+    """Return the schemas in one group version's OpenAPI document."""
     return {name: definition(name) for name in _document()["members"][group_version]}

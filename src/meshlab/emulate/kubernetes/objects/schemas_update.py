@@ -1,10 +1,10 @@
-"""Rewrite ``schemas.json.gz`` and ``protos.json.gz`` from the Kubernetes sources of one version.
+"""Regenerate ``schemas.json.gz`` and ``protos.json.gz`` from the sources of one Kubernetes version.
 
-Run ``python -m meshlab.emulate.kubernetes.objects.schemas_update KUBERNETES API APIMACHINERY VERSION``: the source
-directories of the
-modules k8s.io/kubernetes, k8s.io/api and k8s.io/apimachinery. What is kept are the schemas (unchanged) and the
-field numbers of
-the groups that the stand-in serves; Kubernetes is under the Apache License 2.0, as meshlab is.
+Run ``python -m meshlab.emulate.kubernetes.objects.schemas_update KUBERNETES API APIMACHINERY VERSION``.
+The first three arguments are the source directories of k8s.io/kubernetes, k8s.io/api and k8s.io/apimachinery.
+
+The output holds the unmodified schemas and the protobuf field numbers of the groups that the emulator serves.
+Kubernetes, like meshlab, is licensed under the Apache License 2.0.
 """
 
 from __future__ import annotations
@@ -44,21 +44,21 @@ def _packed(value: object) -> bytes:
 
 def schemas(kubernetes: Path, version: str) -> bytes:
     """The OpenAPI schemas of all served group versions as gzipped JSON."""
-    found: dict[str, object] = {}
+    definitions: dict[str, object] = {}
     members: dict[str, list[str]] = {}
     for group_version in GROUP_VERSIONS:
         name = group_version.replace("/", "__") + "_openapi.json"
         document = json.loads((kubernetes / "api/openapi-spec/v3" / name).read_text())
-        found |= document["components"]["schemas"]
+        definitions |= document["components"]["schemas"]
         members[group_version] = sorted(document["components"]["schemas"])
-    return _packed({"version": version, "members": members, "schemas": found})
+    return _packed({"version": version, "members": members, "schemas": definitions})
 
 
 def messages(api: Path, machinery: Path) -> bytes:
-    """The protobuf messages of all served group versions: full name to field number to (name, type, rule)."""
+    """Return the protobuf types as gzipped JSON: ``{message name: {field number: [name, type, rule]}}``."""
     files = [api / group / "v1/generated.proto" for group in GROUP_VERSIONS.values()]
     files += [machinery / part / "generated.proto" for part in _MACHINERY]
-    found: dict[str, dict[str, list[str]]] = {}
+    message_types: dict[str, dict[str, list[str]]] = {}
     for file in files:
         text = re.sub(r"//.*", "", file.read_text())
         package = re.search(r"package ([\w.]+);", text)
@@ -69,10 +69,15 @@ def messages(api: Path, machinery: Path) -> bytes:
                 kind = (match["value"] or match["type"]).removeprefix(".")
                 if kind[0].isupper():
                     kind = f"{package[1]}.{kind}"
-                rule = "map" if match["value"] else "list" if match["rule"] == "repeated" else ""
+                if match["value"]:
+                    rule = "map"
+                elif match["rule"] == "repeated":
+                    rule = "list"
+                else:
+                    rule = ""
                 fields[match["number"]] = [match["name"], kind, rule]
-            found[f"{package[1]}.{name}"] = fields
-    return _packed(found)
+            message_types[f"{package[1]}.{name}"] = fields
+    return _packed(message_types)
 
 
 if __name__ == "__main__":

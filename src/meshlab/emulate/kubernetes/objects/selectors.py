@@ -1,4 +1,4 @@
-"""Label and field selectors, as query strings and as objects carry them."""
+"""Parse and evaluate label and field selectors, in query string and object form."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def _term(text: str) -> Predicate:
 
 
 def label_query(text: str) -> Predicate:
-    """The predicate of a ``labelSelector`` query such as ``app=vault,tier in (a,b),!old``.
+    """Parse a ``labelSelector`` such as ``app=vault,tier in (a,b),!old`` into a predicate.
 
     Raises
     ------
@@ -51,7 +51,7 @@ def label_query(text: str) -> Predicate:
 
 
 def matches(selector: Mapping[str, Any] | None, labels: Labels) -> bool:
-    """Whether labels fit a LabelSelector object; an empty one fits all, an absent one fits none."""
+    """Return whether labels match a LabelSelector. An empty selector matches everything, and None matches nothing."""
     if selector is None:
         return False
     if any(labels.get(k) != v for k, v in (selector.get("matchLabels") or {}).items()):
@@ -60,23 +60,23 @@ def matches(selector: Mapping[str, Any] | None, labels: Labels) -> bool:
 
 
 def expression_matches(expression: Mapping[str, Any], labels: Labels) -> bool:
-    """Whether labels fit one match expression (In, NotIn, Exists, DoesNotExist, Gt, Lt)."""
+    """Return whether labels satisfy a match expression (In, NotIn, Exists, DoesNotExist, Gt, Lt)."""
     key = expression["key"]
     operator = expression["operator"]
     values = expression.get("values") or []
-    found = labels.get(key)
+    label_value = labels.get(key)
     match operator:
         case "In":
-            return found in values
+            return label_value in values
         case "NotIn":
-            return found not in values
+            return label_value not in values
         case "Exists":
             return key in labels
         case "DoesNotExist":
             return key not in labels
         case "Gt" | "Lt":
             try:
-                left, right = int(found or ""), int(values[0])
+                left, right = int(label_value or ""), int(values[0])
             except (ValueError, IndexError):
                 return False
             return left > right if operator == "Gt" else left < right
@@ -84,7 +84,6 @@ def expression_matches(expression: Mapping[str, Any], labels: Labels) -> bool:
 
 
 def labels_of(item: Object) -> Labels:
-    """The labels of an object."""
     labels: Labels = item.get("metadata", {}).get("labels") or {}
     return labels
 
@@ -133,7 +132,7 @@ def _read(item: Object, path: str) -> str:
 
 
 def field_query(text: str, plural: str) -> Callable[[Object], bool]:
-    """The predicate of a ``fieldSelector`` query; only the fields the real server indexes are known.
+    """Parse a ``fieldSelector`` into a predicate. Only the fields that kube-apiserver indexes are supported.
 
     Raises
     ------

@@ -1,4 +1,4 @@
-"""What the API answers when it says no: the Status object with the code, reason and wording of the real server."""
+"""API errors and their constructors, with the codes, reasons and messages of kube-apiserver."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ Object = dict[str, Any]
 
 
 class ApiError(Exception):
-    """A request that fails; ``status`` is the body of the answer (kind Status, apiVersion v1)."""
+    """A failed request. ``status`` is the response body, a v1 Status object."""
 
     def __init__(
         self,
@@ -85,29 +85,29 @@ def conflict(resource: str, group: str, name: str, why: str | None = None) -> Ap
 
 
 def bad_request(message: str) -> ApiError:
-    """400: the request cannot be understood."""
+    """400: the request is malformed."""
     return ApiError(400, "BadRequest", message)
 
 
 def forbidden(resource: str, group: str, name: str, why: str) -> ApiError:
-    """403: the request is understood and refused."""
+    """403: the request is not permitted."""
     subject = f' "{name}"' if name else ""
     message = f"{_qualified(resource, group)}{subject} is forbidden: {why}"
     return ApiError(403, "Forbidden", message, details=_details(resource, group, name))
 
 
 def unauthorized() -> ApiError:
-    """401: nobody known asks."""
+    """401: the caller is not authenticated."""
     return ApiError(401, "Unauthorized", "Unauthorized")
 
 
 def expired(message: str) -> ApiError:
-    """410: the revision asked for is no longer kept."""
+    """410: the requested revision has been compacted."""
     return ApiError(410, "Expired", message)
 
 
 def invalid(kind: str, group: str, name: str, causes: Sequence[tuple[str, str, str]]) -> ApiError:
-    """422: the object is well formed and not valid; ``causes`` are (field, reason, message without the field)."""
+    """422: the object failed validation. Each cause is (field, reason, message without the field)."""
     lines = [f"{field}: {message}" for field, _, message in causes]
     text = lines[0] if len(lines) == 1 else "[" + ", ".join(lines) + "]"
     details = _details(kind, group, name)
@@ -118,7 +118,7 @@ def invalid(kind: str, group: str, name: str, causes: Sequence[tuple[str, str, s
 
 
 def storage_timed_out() -> ApiError:
-    """500: etcd did not answer in time, as when it has no quorum."""
+    """500: etcd timed out, for example because it has no quorum."""
     return ApiError(500, "", "etcdserver: request timed out")
 
 

@@ -1,4 +1,4 @@
-"""What makes an object of a built-in kind invalid, with the field and the wording of the real server."""
+"""Validate built-in kinds, with the field paths and messages of kube-apiserver."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshlab.emulate.kubernetes.objects import selectors
 from meshlab.emulate.kubernetes.objects.status import Object
 
 Cause = tuple[str, str, str]
-"""(field, reason, message): one line of an Invalid answer."""
+"""One validation error: (field, reason, message)."""
 
 _LABEL = re.compile(r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")
 _SUBDOMAIN = re.compile(r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$")
@@ -34,24 +34,24 @@ _LABEL_NAMES = {"Namespace", "Service"}
 
 
 def required(field: str) -> Cause:
-    """The cause of an absent field."""
+    """Build the error for a missing field."""
     return (field, "FieldValueRequired", "Required value")
 
 
 def bad(field: str, value: Any, why: str) -> Cause:
-    """The cause of a value that is not valid."""
-    shown = f'"{value}"' if isinstance(value, str) else str(value)
-    return (field, "FieldValueInvalid", f"Invalid value: {shown}: {why}")
+    """Build the error for an invalid value."""
+    formatted = f'"{value}"' if isinstance(value, str) else str(value)
+    return (field, "FieldValueInvalid", f"Invalid value: {formatted}: {why}")
 
 
 def unsupported(field: str, value: str, known: list[str]) -> Cause:
-    """The cause of a value outside an enumeration."""
-    listed = ", ".join(f'"{k}"' for k in known)
+    """Build the error for a value outside an enumeration."""
+    listed = ", ".join(f'"{option}"' for option in known)
     return (field, "FieldValueNotSupported", f'Unsupported value: "{value}": supported values: {listed}')
 
 
 def metadata(kind: str, item: Object) -> list[Cause]:
-    """What is wrong with the name, labels and annotations."""
+    """Validate the name, labels and annotations."""
     causes: list[Cause] = []
     meta = item["metadata"]
     name = meta.get("name", "")
@@ -78,7 +78,6 @@ def metadata(kind: str, item: Object) -> list[Cause]:
 
 
 def labels(found: dict[str, str], field: str) -> list[Cause]:
-    """What is wrong with a label map."""
     causes = []
     for key, value in found.items():
         if not _QUALIFIED.match(key):
@@ -105,7 +104,6 @@ def labels(found: dict[str, str], field: str) -> list[Cause]:
 
 
 def quantities(found: Object | None, field: str) -> list[Cause]:
-    """What is wrong with a map of resource quantities."""
     return [
         bad(
             f"{field}[{name}]",
@@ -118,7 +116,7 @@ def quantities(found: Object | None, field: str) -> list[Cause]:
 
 
 def pod_spec(spec: Object, at: str) -> list[Cause]:
-    """What is wrong with a pod spec."""
+    """Validate a pod spec, reporting field paths under ``spec_path``."""
     causes: list[Cause] = []
     if not spec.get("containers"):
         causes.append(required(f"{at}.containers"))
@@ -129,33 +127,32 @@ def pod_spec(spec: Object, at: str) -> list[Cause]:
     volumes: set[str] = set()
     for index, volume in enumerate(spec.get("volumes") or ()):
         name = volume.get("name", "")
-        here = f"{at}.volumes[{index}]"
+        path = f"{at}.volumes[{index}]"
         if not name:
-            causes.append(required(f"{here}.name"))
+            causes.append(required(f"{path}.name"))
         elif not _LABEL.match(name):
-            causes.append(bad(f"{here}.name", name, _LABEL_TEXT))
+            causes.append(bad(f"{path}.name", name, _LABEL_TEXT))
         elif name in volumes:
-            causes.append((f"{here}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
+            causes.append((f"{path}.name", "FieldValueDuplicate", f'Duplicate value: "{name}"'))
         volumes.add(name)
     names: set[str] = set()
     for field in ("initContainers", "containers"):
         for index, container in enumerate(spec.get(field) or ()):
             causes += _container(container, f"{at}.{field}[{index}]", volumes, names)
     for index, spread in enumerate(spec.get("topologySpreadConstraints") or ()):
-        here = f"{at}.topologySpreadConstraints[{index}]"
+        path = f"{at}.topologySpreadConstraints[{index}]"
         if spread.get("whenUnsatisfiable") not in ("DoNotSchedule", "ScheduleAnyway"):
             causes.append(
                 unsupported(
-                    f"{here}.whenUnsatisfiable",
+                    f"{path}.whenUnsatisfiable",
                     spread.get("whenUnsatisfiable", ""),
                     ["DoNotSchedule", "ScheduleAnyway"],
                 )
             )
         if spread.get("maxSkew", 0) <= 0:
-            causes.append(bad(f"{here}.maxSkew", spread.get("maxSkew", 0), "must be greater than 0"))
-    terms = ((spec.get("affinity") or {}).get("podAntiAffinity") or {}).get(
-        "requiredDuringSchedulingIgnoredDuringExecution"
-    )
+            causes.append(bad(f"{path}.maxSkew", spread.get("maxSkew", 0), "must be greater than 0"))
+    anti_affinity = (spec.get("affinity") or {}).get("podAntiAffinity") or {}
+    terms = anti_affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
     for index, term in enumerate(terms or ()):
         if not term.get("topologyKey"):
             causes.append(
@@ -233,15 +230,17 @@ def _workload(item: Object, old: Object | None) -> list[Cause]:
                 + ": `selector` does not match template `labels`",
             )
         )
-    claims = [c.get("metadata", {}).get("name", "") for c in spec.get("volumeClaimTemplates") or ()]
-    inner = dict(spec.get("template", {}).get("spec") or {})
-    inner["volumes"] = [
-        *(v for v in inner.get("volumes") or () if v.get("name") not in claims),
-        *({"name": c, "emptyDir": {}} for c in claims),
+    claims = [claim.get("metadata", {}).get("name", "") for claim in spec.get("volumeClaimTemplates") or ()]
+    template_spec = dict(spec.get("template", {}).get("spec") or {})
+    template_spec["volumes"] = [
+        *(volume for volume in template_spec.get("volumes") or () if volume.get("name") not in claims),
+        *({"name": claim, "emptyDir": {}} for claim in claims),
     ]
-    causes += pod_spec(inner, "spec.template.spec")
-    if inner.get("restartPolicy") in ("Never", "OnFailure"):
-        causes.append(unsupported("spec.template.spec.restartPolicy", inner["restartPolicy"], ["Always"]))
+    causes += pod_spec(template_spec, "spec.template.spec")
+    if template_spec.get("restartPolicy") in ("Never", "OnFailure"):
+        causes.append(
+            unsupported("spec.template.spec.restartPolicy", template_spec["restartPolicy"], ["Always"])
+        )
     if spec.get("replicas", 1) < 0:
         causes.append(bad("spec.replicas", spec["replicas"], "must be greater than or equal to 0"))
     return causes
@@ -261,8 +260,8 @@ _STATEFUL_MUTABLE = {
 def _stateful_set(item: Object, old: Object | None) -> list[Cause]:
     causes = _workload(item, old)
     if old is not None:
-        fixed = {k: v for k, v in item["spec"].items() if k not in _STATEFUL_MUTABLE}
-        if fixed != {k: v for k, v in old["spec"].items() if k not in _STATEFUL_MUTABLE}:
+        immutable = {k: v for k, v in item["spec"].items() if k not in _STATEFUL_MUTABLE}
+        if immutable != {k: v for k, v in old["spec"].items() if k not in _STATEFUL_MUTABLE}:
             causes.append(
                 (
                     "spec",
@@ -323,17 +322,11 @@ def _claim(item: Object, old: Object | None) -> list[Cause]:
         causes.append(required("spec.resources[storage]"))
     causes += quantities(requests, "spec.resources")
     if old is not None:
-        fixed = {
-            k: v for k, v in spec.items() if k not in ("resources", "volumeName", "volumeAttributesClassName")
-        }
-        was = {
-            k: v
-            for k, v in old["spec"].items()
-            if k not in ("resources", "volumeName", "volumeAttributesClassName")
-        }
-        if fixed != was or (
-            old["spec"].get("volumeName") and spec.get("volumeName") != old["spec"]["volumeName"]
-        ):
+        mutable = ("resources", "volumeName", "volumeAttributesClassName")
+        new_immutable = {key: value for key, value in spec.items() if key not in mutable}
+        old_immutable = {key: value for key, value in old["spec"].items() if key not in mutable}
+        bound_volume = old["spec"].get("volumeName")
+        if new_immutable != old_immutable or (bound_volume and spec.get("volumeName") != bound_volume):
             causes.append(
                 (
                     "spec",
@@ -458,18 +451,18 @@ _BY_KIND: dict[str, Callable[[Object, Object | None], list[Cause]]] = {
 
 
 def causes(kind: str, item: Object, old: Object | None = None) -> list[Cause]:
-    """Everything that makes an object invalid; with ``old``, also what may not change."""
-    found = metadata(kind, item)
-    special = _BY_KIND.get(kind)
-    if special is not None:
-        found += special(item, old)
+    """Return all validation errors of an object. If ``old`` is given, also check immutable fields."""
+    errors = metadata(kind, item)
+    validator = _BY_KIND.get(kind)
+    if validator is not None:
+        errors += validator(item, old)
     if kind == "Pod" and old is not None:
-        found += _pod_update(item, old)
-    return found
+        errors += _pod_update(item, old)
+    return errors
 
 
 def _pod_update(item: Object, old: Object) -> list[Cause]:
-    def fixed(pod: Object) -> Object:
+    def get_immutable_fields(pod: Object) -> Object:
         spec = {
             k: v
             for k, v in pod["spec"].items()
@@ -482,7 +475,7 @@ def _pod_update(item: Object, old: Object) -> list[Cause]:
             ]
         return spec
 
-    if fixed(item) == fixed(old):
+    if get_immutable_fields(item) == get_immutable_fields(old):
         return []
     text = (
         "Forbidden: pod updates may not change fields other than `spec.containers[*].image`,"

@@ -1,1 +1,1 @@
-"""The API server: REST, identity, discovery, streams, watches."""
+"""The emulated kube-apiserver. Start with ``apiserver`` for its lifecycle and ``rest`` for request handling."""

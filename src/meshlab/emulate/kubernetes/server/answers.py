@@ -1,4 +1,4 @@
-"""Answers in the form that clients of Kubernetes ask for, and what an API server says of itself."""
+"""JSON responses, content negotiation, and routing of the discovery endpoints."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ JSON = "application/json"
 
 
 def dumps(body: Any) -> bytes:
-    """Gives an object as the API server writes it."""
+    """Encode an object as compact JSON with a trailing newline, like kube-apiserver."""
     return json.dumps(body, separators=(",", ":")).encode() + b"\n"
 
 
 def answer(body: Any, code: int = 200, warnings: list[str] | None = None) -> web.Response:
-    """Gives an object as an answer, with warnings for who asked."""
+    """Build a JSON response with one ``Warning`` header per warning."""
     from aiohttp import web
     from multidict import CIMultiDict
 
@@ -33,7 +33,7 @@ def answer(body: Any, code: int = 200, warnings: list[str] | None = None) -> web
 
 
 def document(request: web.Request, path: str, address: str) -> web.StreamResponse:
-    """Answers what is asked of the API as such: its versions, groups, kinds and schemas."""
+    """Serve a version, discovery or OpenAPI document."""
     from aiohttp import web
 
     accept = request.headers.get("Accept", "")
@@ -42,8 +42,8 @@ def document(request: web.Request, path: str, address: str) -> web.StreamRespons
     if path in ("/api", "/apis") and discovery.AGGREGATED in accept:
         version = "v2" if "v=v2;" in accept.replace(",", ";") + ";" else "v2beta1"
         body = dumps(discovery.aggregated(path == "/api", version))
-        kind = f"{JSON};g=apidiscovery.k8s.io;v={version};{discovery.AGGREGATED}"
-        return web.Response(body=body, headers={"Content-Type": kind, "Vary": "Accept"})
+        content_type = f"{JSON};g=apidiscovery.k8s.io;v={version};{discovery.AGGREGATED}"
+        return web.Response(body=body, headers={"Content-Type": content_type, "Vary": "Accept"})
     if path == "/api":
         return answer(discovery.api_versions(address))
     if path == "/apis":
@@ -60,20 +60,20 @@ def document(request: web.Request, path: str, address: str) -> web.StreamRespons
             return web.Response(body=openapi_v2.document(), headers=headers)
         return web.Response(body=discovery.openapi_v2(), content_type=JSON)
     parts = path.strip("/").split("/")
-    found: Object | None = None
+    listing: Object | None = None
     if parts[0] == "api" and len(parts) == 2:
-        found = discovery.resource_list("", parts[1])
+        listing = discovery.resource_list("", parts[1])
     elif parts[0] == "apis" and len(parts) == 3:
-        found = discovery.resource_list(parts[1], parts[2])
+        listing = discovery.resource_list(parts[1], parts[2])
     elif parts[0] == "apis" and len(parts) == 2:
-        found = discovery.one_group(parts[1])
-    if found is None:
+        listing = discovery.one_group(parts[1])
+    if listing is None:
         raise status.no_such_path()
-    return answer(found)
+    return answer(listing)
 
 
 def wanted_table(request: web.Request) -> str | None:
-    """Gives what of each object a table is to hold, where the client wants a table; else None."""
+    """Return the ``includeObject`` policy if the client requested a Table, otherwise None."""
     accept = request.headers.get("Accept", "")
     return request.query.get("includeObject", "Metadata") if _table_wanted(accept) else None
 

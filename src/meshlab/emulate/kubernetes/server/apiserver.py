@@ -1,4 +1,4 @@
-"""One API server: starts and stops the HTTPS server on one storage."""
+"""The emulated API server's lifecycle, TLS setup and fault injection."""
 
 from __future__ import annotations
 
@@ -30,20 +30,19 @@ if TYPE_CHECKING:
 
 _RETRY_S = 1.0
 _held_back: ContextVar[bool] = ContextVar("held_back", default=False)
-"""Whether the answer to the call that is under way must not go out."""
+"""Whether an injected fault suppresses the response to the current request."""
 
 
 class _HeldBack(Exception):
-    """An answer was about to go out, and must not."""
+    """Raised to abort a suppressed response before it is sent."""
 
 
 @dataclass(frozen=True)
 class ServingTls:
-    """TLS material of an API server, all PEM.
+    """The certificates and keys of an API server, in PEM format.
 
-    ``client_ca`` signs client certificates; ``service_account_key`` signs tokens and is shared by all servers of a
-    cluster;
-    the kubelet pair is what the server shows to kubelets.
+    ``client_ca`` verifies client certificates. ``service_account_key`` signs tokens and is shared by all API
+    servers of a cluster. The kubelet certificate and key authenticate the server to kubelets.
     """
 
     certificate: bytes
@@ -54,7 +53,7 @@ class ServingTls:
     kubelet_key: bytes = field(default=b"", repr=False)
 
     def serving_context(self) -> ssl.SSLContext:
-        """TLS for incoming connections; client certificates are verified when shown."""
+        """Create the server TLS context. Client certificates are optional, and verified if presented."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         load_pair(context, self.certificate, self.key)
@@ -64,7 +63,9 @@ class ServingTls:
         return context
 
     def kubelet_context(self) -> ssl.SSLContext | None:
-        """TLS towards kubelets, whose certificates are not verified (as Talos' API servers do by default)."""
+        """Create the TLS context for kubelet connections. As on Talos by default, their certificates are not
+        verified.
+        """
         if not self.kubelet_certificate:
             return None
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -75,7 +76,7 @@ class ServingTls:
 
 
 def dial_loopback(address: str, port: int) -> tuple[str, int]:
-    """A cluster address by the loopback rule, the port as it is."""
+    """Map a cluster address to its loopback address, keeping the port."""
     return loopback(address), port
 
 
@@ -85,19 +86,19 @@ class ApiServer:
     Parameters
     ----------
     storage
-        Where objects are kept; several servers on one etcd agree.
+        The object store. Several servers can share one etcd cluster.
     tls
         Certificates and keys.
     port
-        Port on 127.0.0.1 to listen on; 0 takes a free one (see :attr:`port`).
+        The port to listen on. 0 selects a free port (see :attr:`port`).
     advertise
-        Cluster address of the machine it runs on; connections to kubelets and pods come from its loopback address.
+        The machine's cluster address. Connections to kubelets and pods come from its loopback address.
     endpoints
-        Cluster addresses of all API servers, for the ``kubernetes`` service's endpoints.
+        The cluster addresses of all API servers, for the endpoints of the ``kubernetes`` Service.
     dial
-        Where a cluster address is served; by default the loopback rule.
+        Maps a cluster address and port to the host and port to connect to.
     pod_security
-        Level enforced where a namespace has no label of its own.
+        The Pod Security level enforced in namespaces that do not set one.
     """
 
     def __init__(
@@ -125,17 +126,19 @@ class ApiServer:
         self._service_network = service_network
         self.registry = Registry(storage, Admission(service_network, pod_security))
         tokens = Tokens(tls.service_account_key, issuer)
-        local = loopback(advertise) if advertise else None
-        self._streams = Streams(self.registry, dial, local, tls.kubelet_context())
-        shown = f"{advertise or host}:6443"
-        self._rest = Rest(self.registry, tokens, self._streams, shown, bookmark_every_s, self._weather)
+        local_address = loopback(advertise) if advertise else None
+        self._streams = Streams(self.registry, dial, local_address, tls.kubelet_context())
+        advertised_address = f"{advertise or host}:6443"
+        self._rest = Rest(
+            self.registry, tokens, self._streams, advertised_address, bookmark_every_s, self._weather
+        )
         self._task: asyncio.Task[None] | None = None
         self._runner: object | None = None
         self._transports: weakref.WeakSet[asyncio.Transport] = weakref.WeakSet()
         self.port = port
 
     async def start(self) -> None:
-        """Listens; the server is ready (``/readyz``) once storage answered and the bootstrap objects exist."""
+        """Start listening. ``/readyz`` succeeds once storage is reachable and the bootstrap objects exist."""
         from aiohttp import web
 
         self.registry.start()
@@ -150,8 +153,8 @@ class ApiServer:
             auto_decompress=True,
         )
         await runner.setup()
-        door = listening(self._host, self._wanted_port, backlog=512)
-        site = web.SockSite(runner, door, ssl_context=self._tls.serving_context(), backlog=512)
+        listen_socket = listening(self._host, self._wanted_port, backlog=512)
+        site = web.SockSite(runner, listen_socket, ssl_context=self._tls.serving_context(), backlog=512)
         await site.start()
         self._runner = runner
         self.port = runner.addresses[0][1]
@@ -160,14 +163,14 @@ class ApiServer:
     async def _handle(self, request: web.Request) -> web.StreamResponse:
         if request.transport is not None:
             self._transports.add(request.transport)
-            if self._task is None:  # its handshake outlasted the stop: a watch here would never tell anything
+            if self._task is None:  # The handshake finished after stop(); a watch would get no events.
                 abort(request.transport)
-        users = is_users(request) and "watch" not in request.query
-        trouble = self._weather.strikes("kubernetes") if users else None
-        return await (self._rest.handle(request) if trouble is None else self._struck(request, trouble))
+        may_inject = is_users(request) and "watch" not in request.query
+        fault = self._weather.strikes("kubernetes") if may_inject else None
+        return await (self._rest.handle(request) if fault is None else self._struck(request, fault))
 
     async def _struck(self, request: web.Request, trouble: Trouble) -> web.StreamResponse:
-        """Answers a call that the weather strikes."""
+        """Respond with an injected fault. Some faults process the request first and discard its response."""
         from aiohttp import web
 
         if trouble is Trouble.THROTTLED:
@@ -197,19 +200,19 @@ class ApiServer:
             await asyncio.sleep(_RETRY_S)
 
     async def wait_ready(self, deadline_s: float = 30.0) -> None:
-        """Waits until the bootstrap objects exist.
+        """Wait until the bootstrap objects exist.
 
         Raises
         ------
         TimeoutError
-            They do not within ``deadline_s`` seconds.
+            They were not created within ``deadline_s`` seconds.
         """
         assert self._task is not None, "start() first"
         async with asyncio.timeout(deadline_s):
             await asyncio.shield(self._task)
 
     async def stop(self) -> None:
-        """Closes all connections, its storage's too, and stops listening."""
+        """Stop listening, and close all client and storage connections."""
         from aiohttp import web
 
         if self._task is not None:
@@ -219,18 +222,21 @@ class ApiServer:
         if isinstance(self._runner, web.AppRunner):
             await self._runner.cleanup()
             self._runner = None
-        for transport in list(self._transports):  # else TLS waits 30 s for clients to say goodbye
+        for transport in list(self._transports):  # Otherwise TLS shutdown waits 30 s for clients.
             abort(transport)
         await self._streams.close()
         await self.registry.close()
         await self.registry.storage.close()
 
     async def kill(self) -> None:
-        """Ends it at once: it has no other way."""
+        """Stop the server. This equals :meth:`stop`, because it has no graceful shutdown."""
         await self.stop()
 
 
 async def _hold_back(request: web.Request, response: web.StreamResponse) -> None:
-    """Stops what a pod or a kubelet answers before its first byte: it is passed on while the call is under way."""
+    """Abort a suppressed response before its first byte.
+
+    This needs a hook because responses from pods and kubelets are streamed before the handler returns.
+    """
     if _held_back.get():
         raise _HeldBack

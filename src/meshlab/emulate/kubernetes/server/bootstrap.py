@@ -1,4 +1,4 @@
-"""What every API server makes sure exists: namespaces, roles, priority classes, the ``kubernetes`` service."""
+"""The objects an API server creates at startup: namespaces, roles, priority classes and the ``kubernetes`` Service."""
 
 from __future__ import annotations
 
@@ -116,13 +116,13 @@ _PRIORITIES = {"system-cluster-critical": 2000000000, "system-node-critical": 20
 
 
 def objects(service_address: str, endpoints: list[str], port: int) -> list[Object]:
-    """The manifests, in the order in which they are made."""
-    found: list[Object] = [
+    """Build the bootstrap manifests in creation order."""
+    manifests: list[Object] = [
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in NAMESPACES
     ]
     labels = {"kubernetes.io/bootstrapping": "rbac-defaults"}
     for name, rules in _ROLES.items():
-        found.append(
+        manifests.append(
             {
                 "apiVersion": _RBAC,
                 "kind": "ClusterRole",
@@ -131,7 +131,7 @@ def objects(service_address: str, endpoints: list[str], port: int) -> list[Objec
             }
         )
     for name, group in _BINDINGS.items():
-        found.append(
+        manifests.append(
             {
                 "apiVersion": _RBAC,
                 "kind": "ClusterRoleBinding",
@@ -141,7 +141,7 @@ def objects(service_address: str, endpoints: list[str], port: int) -> list[Objec
             }
         )
     for name, value in _PRIORITIES.items():
-        found.append(
+        manifests.append(
             {
                 "apiVersion": "scheduling.k8s.io/v1",
                 "kind": "PriorityClass",
@@ -150,7 +150,7 @@ def objects(service_address: str, endpoints: list[str], port: int) -> list[Objec
             }
         )
     labels = {"component": "apiserver", "provider": "kubernetes"}
-    found.append(
+    manifests.append(
         {
             "apiVersion": "v1",
             "kind": "Service",
@@ -162,7 +162,7 @@ def objects(service_address: str, endpoints: list[str], port: int) -> list[Objec
         }
     )
     if endpoints:
-        found.append(
+        manifests.append(
             {
                 "apiVersion": "v1",
                 "kind": "Endpoints",
@@ -175,23 +175,23 @@ def objects(service_address: str, endpoints: list[str], port: int) -> list[Objec
                 ],
             }
         )
-    return found
+    return manifests
 
 
 async def ensure(registry: Registry, manifests: list[Object]) -> None:
-    """Creates what does not exist yet.
+    """Create the objects that do not exist yet.
 
     Raises
     ------
     ApiError
-        Storage does not answer, or an object is refused.
+        Storage is unavailable, or an object was rejected.
     """
-    how = Writing(manager="kube-apiserver")
+    write_options = Writing(manager="kube-apiserver")
     for manifest in manifests:
         resource = of_kind(manifest["apiVersion"], manifest["kind"])
         namespace = manifest["metadata"].get("namespace", "")
         try:
-            await registry.create(resource, namespace, manifest, how)
+            await registry.create(resource, namespace, manifest, write_options)
         except ApiError as error:
             if error.reason not in ("AlreadyExists", "Invalid"):
                 raise

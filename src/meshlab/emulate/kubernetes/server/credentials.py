@@ -1,4 +1,4 @@
-"""What the programs of a control plane show each other, whether they are real or emulated."""
+"""The TLS credentials of control-plane components, real or emulated."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from meshlab.live.key_pair import load_pair
 
 @dataclass(frozen=True)
 class Pair:
-    """A certificate and its key, PEM."""
+    """A certificate and its private key, in PEM format."""
 
     certificate: bytes
     key: bytes = field(repr=False)
 
 
 def client_context(authority: bytes, pair: Pair) -> ssl.SSLContext:
-    """TLS of a client of the API: the cluster CA (PEM) and the client's own pair."""
+    """Create a client TLS context from the cluster CA and a client certificate."""
     context = ssl.create_default_context(cadata=authority.decode())
     load_pair(context, pair.certificate, pair.key)
     return context
@@ -26,7 +26,7 @@ def client_context(authority: bytes, pair: Pair) -> ssl.SSLContext:
 
 @dataclass(frozen=True)
 class ControlPlaneTls:
-    """What one control-plane machine needs: ``authority`` is the CA that signs certificates, which pods are told.
+    """The TLS credentials of one control-plane node, including the signing CA that is published to pods.
 
     ``manager`` is issued to ``system:kube-controller-manager``, ``scheduler`` to ``system:kube-scheduler`` (CN).
     """

@@ -1,4 +1,4 @@
-"""What the server says about itself: groups, resources, versions and OpenAPI documents."""
+"""Build the version, discovery and OpenAPI documents."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def version_info() -> Object:
 def _versions(group: str) -> list[str]:
     if group == "autoscaling":
         return ["v1"]
-    return sorted({r.version for r in RESOURCES if r.group == group})
+    return sorted({resource.version for resource in RESOURCES if resource.group == group})
 
 
 def _group(group: str) -> Object:
@@ -84,8 +84,10 @@ def resource_list(group: str, version: str) -> Object | None:
     """The body of ``/api/v1`` or ``/apis/GROUP/VERSION``."""
     if (group and group not in groups()) or (version not in _versions(group)):
         return None
-    found: list[Object] = []
-    for resource in (r for r in RESOURCES if (r.group, r.version) == (group, version)):
+    entries: list[Object] = []
+    for resource in (
+        candidate for candidate in RESOURCES if (candidate.group, candidate.version) == (group, version)
+    ):
         entry: Object = {
             "name": resource.plural,
             "singularName": resource.single,
@@ -99,23 +101,23 @@ def resource_list(group: str, version: str) -> Object | None:
             entry["categories"] = list(resource.categories)
         if "list" in resource.verbs:
             entry["storageVersionHash"] = _hash(f"{resource.api_version}/{resource.kind}")
-        found.append(entry)
-        for name, verbs, (g, v, kind) in resource.subresources:
-            below: Object = {
+        entries.append(entry)
+        for name, verbs, (sub_group, sub_version, kind) in resource.subresources:
+            subresource_entry: Object = {
                 "name": f"{resource.plural}/{name}",
                 "singularName": "",
                 "namespaced": resource.namespaced,
                 "kind": kind,
                 "verbs": list(verbs),
             }
-            if (g, v) != (resource.group, resource.version):
-                below |= {"group": g, "version": v}
-            found.append(below)
+            if (sub_group, sub_version) != (resource.group, resource.version):
+                subresource_entry |= {"group": sub_group, "version": sub_version}
+            entries.append(subresource_entry)
     return {
         "kind": "APIResourceList",
         "apiVersion": "v1",
         "groupVersion": f"{group}/{version}" if group else version,
-        "resources": found,
+        "resources": entries,
     }
 
 
@@ -135,10 +137,10 @@ def _aggregated_resource(resource: Resource) -> Object:
         entry["subresources"] = [
             {
                 "subresource": name,
-                "responseKind": {"group": g, "version": v, "kind": kind},
+                "responseKind": {"group": group, "version": version, "kind": kind},
                 "verbs": list(verbs),
             }
-            for name, verbs, (g, v, kind) in resource.subresources
+            for name, verbs, (group, version, kind) in resource.subresources
         ]
     return entry
 
@@ -146,24 +148,26 @@ def _aggregated_resource(resource: Resource) -> Object:
 @cache
 def aggregated(core: bool, version: str) -> Object:
     """Aggregated discovery of the core group or of all named ones, in ``version`` v2 or v2beta1."""
-    found = []
+    items = []
     for group in [""] if core else groups():
         versions = [
             {
-                "version": v,
+                "version": group_version,
                 "resources": [
-                    _aggregated_resource(r) for r in RESOURCES if (r.group, r.version) == (group, v)
+                    _aggregated_resource(resource)
+                    for resource in RESOURCES
+                    if (resource.group, resource.version) == (group, group_version)
                 ],
                 "freshness": "Current",
             }
-            for v in _versions(group)
+            for group_version in _versions(group)
         ]
-        found.append({"metadata": {"name": group} if group else {}, "versions": versions})
+        items.append({"metadata": {"name": group} if group else {}, "versions": versions})
     return {
         "kind": "APIGroupDiscoveryList",
         "apiVersion": f"apidiscovery.k8s.io/{version}",
         "metadata": {},
-        "items": found,
+        "items": items,
     }
 
 
@@ -194,25 +198,25 @@ def _operation(resource: Resource, action: str, method: str) -> Object:
 
 
 def _schema_name(resource: Resource) -> str:
-    wanted = {"group": resource.group, "version": resource.version, "kind": resource.kind}
+    gvk = {"group": resource.group, "version": resource.version, "kind": resource.kind}
     for name, schema in schemas.members(resource.path).items():
-        if wanted in schema.get("x-kubernetes-group-version-kind", ()) and not name.endswith("List"):
+        if gvk in schema.get("x-kubernetes-group-version-kind", ()) and not name.endswith("List"):
             return name
-    raise LookupError(f"no schema for {wanted}")
+    raise LookupError(f"no schema for {gvk}")
 
 
 def _paths(path: str) -> Object:
-    found: Object = {}
-    for resource in (r for r in RESOURCES if r.path == path):
+    paths: Object = {}
+    for resource in (candidate for candidate in RESOURCES if candidate.path == path):
         base = f"/{path}/namespaces/{{namespace}}/" if resource.namespaced else f"/{path}/"
         collection: Object = {}
         if "list" in resource.verbs:
             collection["get"] = _operation(resource, "list", "get")
         if "create" in resource.verbs:
             collection["post"] = _operation(resource, "post", "post")
-        found[base + resource.plural] = collection
+        paths[base + resource.plural] = collection
         if "patch" in resource.verbs:
-            found[base + resource.plural + "/{name}"] = {
+            paths[base + resource.plural + "/{name}"] = {
                 method: _operation(resource, action, method)
                 for method, action in (
                     ("get", "get"),
@@ -221,7 +225,7 @@ def _paths(path: str) -> Object:
                     ("delete", "delete"),
                 )
             }
-    return found
+    return paths
 
 
 @cache
@@ -240,13 +244,13 @@ def openapi_v3(path: str) -> bytes | None:
 
 @cache
 def openapi_index() -> Object:
-    """The body of ``/openapi/v3``: where each group version's document is, with its hash."""
-    found = {}
+    """The body of ``/openapi/v3``: the URL of each group version's document, including its hash."""
+    paths = {}
     for path in schemas.group_versions():
         document = openapi_v3(path) or b""
         digest = hashlib.sha512(document).hexdigest().upper()
-        found[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={digest}"}
-    return {"paths": found}
+        paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={digest}"}
+    return {"paths": paths}
 
 
 @cache
@@ -267,12 +271,12 @@ def openapi_v2() -> bytes:
 
 
 def _unwrapped(value: object) -> object:
-    """References in version 2 stand alone, not in an ``allOf`` of one."""
+    """Replace each single-element ``allOf`` with the bare reference that OpenAPI v2 uses."""
     if isinstance(value, dict):
-        inner = value.get("allOf")
-        if isinstance(inner, list) and len(inner) == 1:
-            kept = {k: v for k, v in value.items() if k not in ("allOf", "default")}
-            return {k: _unwrapped(v) for k, v in kept.items()} | inner[0]
+        all_of = value.get("allOf")
+        if isinstance(all_of, list) and len(all_of) == 1:
+            siblings = {k: v for k, v in value.items() if k not in ("allOf", "default")}
+            return {k: _unwrapped(v) for k, v in siblings.items()} | all_of[0]
         return {k: _unwrapped(v) for k, v in value.items()}
     if isinstance(value, list):
         return [_unwrapped(v) for v in value]

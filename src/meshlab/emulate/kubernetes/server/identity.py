@@ -1,4 +1,4 @@
-"""Who asks, and may they: client certificates, service-account tokens, RBAC."""
+"""Authentication and authorization: client certificates, service account tokens, RBAC and the node authorizer."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from meshlab.emulate.kubernetes.storage.registry import Registry
 MASTERS = "system:masters"
 _TRUSTED_USERS = {"system:kube-controller-manager", "system:kube-scheduler", "system:apiserver"}
 PROBES = ("livez", "readyz", "healthz")
-"""Paths that say how the server is, to whoever has credentials."""
+"""The health endpoints, which every authenticated user may read."""
 
 
 @dataclass(frozen=True)
 class User:
-    """A known caller."""
+    """An authenticated user."""
 
     name: str
     groups: tuple[str, ...] = ()
@@ -31,22 +31,22 @@ class User:
 
     @property
     def trusted(self) -> bool:
-        """Whether it is an administrator, or one of the cluster's own programs: RBAC is not asked about them."""
+        """Whether the user bypasses RBAC, as administrators and control-plane components do."""
         return self.name in _TRUSTED_USERS or MASTERS in self.groups
 
     @property
     def info(self) -> Object:
-        """The UserInfo of reviews."""
-        shown: Object = {"username": self.name, "groups": list(self.groups)}
+        """The UserInfo object used in reviews."""
+        user_info: Object = {"username": self.name, "groups": list(self.groups)}
         if self.uid:
-            shown["uid"] = self.uid
+            user_info["uid"] = self.uid
         if self.extra:
-            shown["extra"] = dict(self.extra)
-        return shown
+            user_info["extra"] = dict(self.extra)
+        return user_info
 
 
 def from_certificate(certificate: Mapping[str, Any] | None) -> User | None:
-    """The user of a verified client certificate: CN is the name, each O a group."""
+    """Return the user of a verified client certificate. The CN is the name and each O is a group."""
     if not certificate:
         return None
     name = ""
@@ -61,18 +61,20 @@ def from_certificate(certificate: Mapping[str, Any] | None) -> User | None:
 
 
 def acting_as(user: User, name: str, groups: Iterable[str]) -> User:
-    """Whom an administrator's request is made for (``Impersonate-User``); the user itself where it names nobody.
+    """Return the user named by ``Impersonate-User``, or ``user`` if the name is empty.
 
     Raises
     ------
     ApiError
-        403: the user is no administrator.
+        403 if ``user`` is not an administrator.
     """
     if not name:
         return user
     if MASTERS not in user.groups:
-        why = f'User "{user.name}" cannot impersonate resource "users" in API group "" at the cluster scope'
-        raise status.forbidden("users", "", name, why)
+        message = (
+            f'User "{user.name}" cannot impersonate resource "users" in API group "" at the cluster scope'
+        )
+        raise status.forbidden("users", "", name, message)
     return User(name, tuple(dict.fromkeys((*groups, "system:authenticated"))))
 
 
@@ -94,16 +96,16 @@ class Tokens:
     def issue(
         self, account: Object, audiences: list[str] | None, seconds: int, bound: Object | None = None
     ) -> tuple[str, float]:
-        """A token for a service account and when it ends (seconds since the epoch)."""
+        """Return a new service account token and its expiry in Unix seconds."""
         now = int(time.time())
         namespace = account["metadata"]["namespace"]
         name = account["metadata"]["name"]
-        private: Object = {
+        kube_claims: Object = {
             "namespace": namespace,
             "serviceaccount": {"name": name, "uid": account["metadata"]["uid"]},
         }
         if bound:
-            private[bound["kind"].lower()] = {"name": bound["name"], "uid": bound.get("uid", "")}
+            kube_claims[bound["kind"].lower()] = {"name": bound["name"], "uid": bound.get("uid", "")}
         claims = {
             "aud": audiences or [self._issuer],
             "exp": now + seconds,
@@ -111,20 +113,20 @@ class Tokens:
             "nbf": now,
             "iss": self._issuer,
             "sub": f"system:serviceaccount:{namespace}:{name}",
-            "kubernetes.io": private,
+            "kubernetes.io": kube_claims,
         }
         return self._signer.token(claims), now + seconds
 
     def audiences(self, token: str, asked: Iterable[str]) -> list[str]:
-        """Those of some audiences that a genuine token is for; the API's own where none is asked for."""
+        """Return the requested audiences that a valid token includes. With none requested, match the issuer."""
         return sorted((set(asked) or {self._issuer}) & set(self._signer.claims(token)["aud"]))
 
     async def user(self, token: str, registry: Registry, audiences: Iterable[str] = ()) -> User | None:
-        """The service account of a token that is genuine, not over, and of an account that still exists."""
+        """Return the token's user, or None if the token is invalid or expired or its service account was deleted."""
         claims = self._signer.claims(token)
         try:
-            private = claims["kubernetes.io"]
-            namespace, account = private["namespace"], private["serviceaccount"]
+            kube_claims = claims["kubernetes.io"]
+            namespace, account = kube_claims["namespace"], kube_claims["serviceaccount"]
         except (KeyError, TypeError):
             return None
         if claims["iss"] != self._issuer or claims["exp"] < time.time():
@@ -132,24 +134,24 @@ class Tokens:
         if not self.audiences(token, audiences):
             return None
         try:
-            found = await registry.get(resource_named("serviceaccounts"), namespace, account["name"])
+            stored_account = await registry.get(resource_named("serviceaccounts"), namespace, account["name"])
         except ApiError as error:
             if error.code == 404:
                 return None
             raise
-        if found["metadata"]["uid"] != account["uid"]:
+        if stored_account["metadata"]["uid"] != account["uid"]:
             return None
         extra = {}
-        if "pod" in private:
-            extra["authentication.kubernetes.io/pod-name"] = [private["pod"]["name"]]
-            extra["authentication.kubernetes.io/pod-uid"] = [private["pod"]["uid"]]
+        if "pod" in kube_claims:
+            extra["authentication.kubernetes.io/pod-name"] = [kube_claims["pod"]["name"]]
+            extra["authentication.kubernetes.io/pod-uid"] = [kube_claims["pod"]["uid"]]
         groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}", "system:authenticated")
         return User(claims["sub"], groups, extra, account["uid"])
 
 
 @dataclass(frozen=True)
 class Attributes:
-    """What is asked for, in the terms of RBAC."""
+    """The attributes of a request that authorization is based on."""
 
     verb: str
     group: str = ""
@@ -158,17 +160,16 @@ class Attributes:
     name: str = ""
     path: str = ""
     selector: str = ""
-    """Of fields, in a list or a watch."""
+    """The field selector of a list or watch."""
 
 
 class Authorizer:
-    """Role-based access control over the roles and bindings that are stored."""
+    """Authorization by the stored RBAC roles and bindings."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
 
     async def allowed(self, user: User, what: Attributes) -> bool:
-        """Whether a user may do something."""
         if user.trusted:
             return True
         if what.path and what.path.startswith(("/api", "/openapi", "/version")) and what.verb == "get":
@@ -181,20 +182,14 @@ class Authorizer:
         return any(_covers(rule, what) for rule in rules)
 
     async def insist(self, user: User, what: Attributes) -> None:
-        """Returns where a user may do something.
-
-        Raises
-        ------
-        ApiError
-            403.
-        """
+        """Raise a 403 ``ApiError`` unless the user is allowed this access."""
         if not await self.allowed(user, what):
             raise refuse(user, what)
 
     async def insist_on_giving(self, user: User, what: Attributes, written: Any) -> None:
-        """Returns where a user may give the rights that a role or a binding gives; other objects give none.
+        """Require the ``escalate`` verb to write a role, and ``bind`` to write a binding. Ignore other objects.
 
-        Stricter than Kubernetes, where it is also enough to have these rights oneself.
+        This is stricter than Kubernetes, which also lets users grant permissions that they already hold.
         """
         if user.trusted or what.group != "rbac.authorization.k8s.io":
             return
@@ -202,24 +197,24 @@ class Authorizer:
             await self.insist(user, replace(what, verb="escalate"))
             return
         role = (written.get("roleRef") if isinstance(written, dict) else None) or {}
-        roles = "roles" if role.get("kind") == "Role" else "clusterroles"
-        await self.insist(user, replace(what, verb="bind", resource=roles, name=role.get("name", "")))
+        role_resource = "roles" if role.get("kind") == "Role" else "clusterroles"
+        await self.insist(user, replace(what, verb="bind", resource=role_resource, name=role.get("name", "")))
 
     async def rules(self, user: User, namespace: str) -> list[Object]:
-        """All rules that apply to a user in a namespace."""
-        found: list[Object] = []
-        for plural, where in (("clusterrolebindings", ""), ("rolebindings", namespace)):
+        """Return all rules that apply to a user in a namespace."""
+        rules: list[Object] = []
+        for plural, scope in (("clusterrolebindings", ""), ("rolebindings", namespace)):
             if plural == "rolebindings" and not namespace:
                 continue
-            bindings = await self._listed(plural, where)
+            bindings = await self._listed(plural, scope)
             for binding in bindings:
-                if any(_names(s, user, binding) for s in binding.get("subjects") or ()):
-                    found += await self._role_rules(binding["roleRef"], namespace)
-        return found
+                if any(_names(subject, user, binding) for subject in binding.get("subjects") or ()):
+                    rules += await self._role_rules(binding["roleRef"], namespace)
+        return rules
 
     async def _listed(self, plural: str, namespace: str) -> list[Object]:
-        found = await self._registry.list(resource_named(plural), namespace, lambda _: True, cached=True)
-        items: list[Object] = found["items"]
+        listing = await self._registry.list(resource_named(plural), namespace, lambda _: True, cached=True)
+        items: list[Object] = listing["items"]
         return items
 
     async def _role_rules(self, reference: Object, namespace: str) -> list[Object]:
@@ -243,26 +238,28 @@ def _names(subject: Object, user: User, binding: Object) -> bool:
 
 
 def _covers(rule: Object, what: Attributes) -> bool:
-    def has(field: str, value: str) -> bool:
+    def includes(field: str, value: str) -> bool:
         listed = rule.get(field) or ()
         return "*" in listed or value in listed
 
-    if not has("verbs", what.verb):
+    if not includes("verbs", what.verb):
         return False
     if what.path:
         urls = rule.get("nonResourceURLs") or ()
-        return any(u == what.path or (u.endswith("*") and what.path.startswith(u[:-1])) for u in urls)
-    if not has("apiGroups", what.group):
+        return any(url == what.path or (url.endswith("*") and what.path.startswith(url[:-1])) for url in urls)
+    if not includes("apiGroups", what.group):
         return False
-    sub = what.resource.partition("/")[2]
-    if not has("resources", what.resource) and not (sub and f"*/{sub}" in (rule.get("resources") or ())):
+    subresource = what.resource.partition("/")[2]
+    if not includes("resources", what.resource) and not (
+        subresource and f"*/{subresource}" in (rule.get("resources") or ())
+    ):
         return False
     names = rule.get("resourceNames")
     return not names or what.name in names
 
 
 def refuse(user: User, what: Attributes) -> ApiError:
-    """The 403 of a request that RBAC does not allow."""
+    """Build the 403 error for a request that RBAC denies."""
     if what.path:
         return ApiError(
             403,
@@ -270,15 +267,15 @@ def refuse(user: User, what: Attributes) -> ApiError:
             f'forbidden: User "{user.name}" cannot {what.verb} path "{what.path}"',
             details={},
         )
-    where = f' in the namespace "{what.namespace}"' if what.namespace else " at the cluster scope"
-    why = (
-        f'User "{user.name}" cannot {what.verb} resource "{what.resource}" in API group "{what.group}"{where}'
+    scope = f' in the namespace "{what.namespace}"' if what.namespace else " at the cluster scope"
+    message = (
+        f'User "{user.name}" cannot {what.verb} resource "{what.resource}" in API group "{what.group}"{scope}'
     )
-    return status.forbidden(what.resource.partition("/")[0], what.group, what.name, why)
+    return status.forbidden(what.resource.partition("/")[0], what.group, what.name, message)
 
 
 _MADE = ("events", "pods", "nodes", "leases")
-"""Whose they may be is seen as they are admitted."""
+"""NodeRestriction admission decides which of these objects a particular node may create."""
 _OWN = {
     "nodes": ("get", "update", "patch"),
     "nodes/status": ("update", "patch"),
@@ -295,10 +292,11 @@ _OF_ITS_PODS = {
 
 
 async def _node_may(user: str, what: Attributes, registry: Registry) -> bool:
-    """Whether a kubelet, ``system:node:NAME``, may do something: with its own, and what its pods name.
+    """Authorize a kubelet (``system:node:NAME``) for its node's objects and those that its pods reference.
+
+    This is stricter than Kubernetes: it allows only the resources that the emulated kubelet uses.
 
     Source: kubernetes v1.36, ``plugin/pkg/auth/authorizer/node`` and ``plugin/pkg/admission/noderestriction``.
-    Stricter: of the kinds that they allow, only those are here that the stand-in's kubelet asks for.
     """
     node = user.removeprefix("system:node:")
     if what.resource == "leases" and what.namespace != "kube-node-lease":
@@ -321,9 +319,9 @@ async def _node_may(user: str, what: Attributes, registry: Registry) -> bool:
     if what.verb not in _OF_ITS_PODS.get(what.resource, ()):
         return False
     pods = (await registry.list(resource_named("pods"), what.namespace, lambda _: True))["items"]
-    if what.resource.startswith("pods"):  # of a pod that is gone, that is said
+    if what.resource.startswith("pods"):  # Allow a deleted pod, so that the kubelet gets a 404.
         return all(
-            one["spec"].get("nodeName") == node for one in pods if one["metadata"]["name"] == what.name
+            pod["spec"].get("nodeName") == node for pod in pods if pod["metadata"]["name"] == what.name
         )
-    its = (json.dumps(one["spec"]) for one in pods if one["spec"].get("nodeName") == node)
-    return any(json.dumps(what.name) in spec for spec in its)
+    pod_specs = (json.dumps(pod["spec"]) for pod in pods if pod["spec"].get("nodeName") == node)
+    return any(json.dumps(what.name) in spec for spec in pod_specs)

@@ -1,6 +1,6 @@
-"""The OpenAPI v2 document in protobuf, which kubectl asks for to check manifests of kind List.
+"""The protobuf encoding of the OpenAPI v2 document, which kubectl requests to validate manifests of kind List.
 
-Only what kubectl reads is written: the definitions with their types, properties and kinds.
+It contains only the parts that kubectl reads: the definitions with their types, properties and kinds.
 
 References
 ----------
@@ -21,12 +21,12 @@ _KINDS = "x-kubernetes-group-version-kind"
 
 
 def _varint(value: int) -> bytes:
-    found = bytearray()
+    encoded = bytearray()
     while value > 0x7F:
-        found.append(value & 0x7F | 0x80)
+        encoded.append(value & 0x7F | 0x80)
         value >>= 7
-    found.append(value)
-    return bytes(found)
+    encoded.append(value)
+    return bytes(encoded)
 
 
 def _bytes(number: int, data: bytes | str) -> bytes:
@@ -39,36 +39,38 @@ def _named(name: str, value: bytes) -> bytes:
 
 
 def _schema(schema: Object) -> bytes:
-    inner = schema.get("allOf")
-    reference = inner[0].get("$ref") if inner and len(inner) == 1 else schema.get("$ref")
+    all_of = schema.get("allOf")
+    reference = all_of[0].get("$ref") if all_of and len(all_of) == 1 else schema.get("$ref")
     if reference is not None:
         return _bytes(1, reference.replace("#/components/schemas/", "#/definitions/"))
     kind = schema.get("type")
     if "oneOf" in schema:
         kind = "string"
-    found = b""
+    encoded = b""
     if "format" in schema:
-        found += _bytes(2, schema["format"])
+        encoded += _bytes(2, schema["format"])
     for name in schema.get("required") or ():
-        found += _bytes(19, name)
+        encoded += _bytes(19, name)
     extra = schema.get("additionalProperties")
     if isinstance(extra, dict):
-        found += _bytes(21, _bytes(1, _schema(extra)))
+        encoded += _bytes(21, _bytes(1, _schema(extra)))
     if kind is not None:
-        found += _bytes(22, _bytes(1, kind))
+        encoded += _bytes(22, _bytes(1, kind))
     if "items" in schema:
-        found += _bytes(23, _bytes(1, _schema(schema["items"])))
+        encoded += _bytes(23, _bytes(1, _schema(schema["items"])))
     if "properties" in schema:
-        found += _bytes(25, b"".join(_named(n, _schema(s)) for n, s in sorted(schema["properties"].items())))
+        encoded += _bytes(
+            25, b"".join(_named(n, _schema(s)) for n, s in sorted(schema["properties"].items()))
+        )
     if _KINDS in schema:
         kinds: Any = json.dumps(schema[_KINDS])
-        found += _bytes(31, _bytes(1, _KINDS) + _bytes(2, _bytes(2, kinds)))
-    return found
+        encoded += _bytes(31, _bytes(1, _KINDS) + _bytes(2, _bytes(2, kinds)))
+    return encoded
 
 
 @cache
 def document() -> bytes:
-    """The encoded document of everything served."""
+    """Encode the definitions of all served resources."""
     definitions: Object = {}
     for path in schemas.group_versions():
         definitions |= schemas.members(path)

@@ -1,4 +1,4 @@
-"""Subresources that act: binding, eviction, scale."""
+"""The binding, eviction and scale subresources."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshlab.emulate.kubernetes.storage.registry import Registry, Writing, Writt
 
 
 async def bind(registry: Registry, namespace: str, name: str, body: Object, how: Writing) -> None:
-    """Assigns a pod to a node, once.
+    """Assign an unscheduled pod to a node.
 
     Raises
     ------
@@ -37,8 +37,8 @@ async def bind(registry: Registry, namespace: str, name: str, body: Object, how:
         return pod
 
     pods = resource_named("pods")
-    found = await registry._get(pods, namespace, name)
-    if found is None:
+    stored = await registry._get(pods, namespace, name)
+    if stored is None:
         raise status.not_found("pods", "", name)
     await write_raw(registry, pods, namespace, name, assign)
 
@@ -49,18 +49,18 @@ def _set_condition(pod: Object, condition: Object) -> None:
 
 
 async def write_raw(registry: Registry, resource: Resource, namespace: str, name: str, change: Any) -> Object:
-    """Changes a stored object past the field rules of ordinary updates (the server's own hand)."""
+    """Modify a stored object without validation or admission, retrying on conflict. For the server's internal use."""
     from meshlab.emulate.kubernetes.storage.store import KeyChanged
     from meshlab.emulate.kubernetes.storage.watchcache import decode, encode
 
     while True:
-        found = await registry._get(resource, namespace, name)
-        if found is None:
+        stored = await registry._get(resource, namespace, name)
+        if stored is None:
             raise status.not_found(resource.plural, resource.group, name)
-        item: Object = change(decode(found.value, found.revision))
+        item: Object = change(decode(stored.value, stored.revision))
         try:
             revision = await registry._stored(
-                registry.storage.update(found.key, encode(item), found.revision)
+                registry.storage.update(stored.key, encode(item), stored.revision)
             )
         except KeyChanged:
             continue
@@ -69,7 +69,7 @@ async def write_raw(registry: Registry, resource: Resource, namespace: str, name
 
 
 async def evict(registry: Registry, namespace: str, name: str, body: Object, how: Writing) -> None:
-    """Deletes a pod if its disruption budget allows it now.
+    """Delete a pod if its disruption budget allows it.
 
     Raises
     ------
@@ -79,12 +79,12 @@ async def evict(registry: Registry, namespace: str, name: str, body: Object, how
     options = dict(body.get("deleteOptions") or {})
     pods = resource_named("pods")
     pod = await registry.get(pods, namespace, name)
-    free = meta.is_finished(pod) or pod["metadata"].get("deletionTimestamp")
-    if not free and pod["status"].get("phase") != "Pending":
+    exempt = meta.is_finished(pod) or pod["metadata"].get("deletionTimestamp")
+    if not exempt and pod["status"].get("phase") != "Pending":
         budgets = await registry.list(
             resource_named("poddisruptionbudgets"),
             namespace,
-            lambda b: selectors.matches(b["spec"].get("selector"), selectors.labels_of(pod)),
+            lambda budget: selectors.matches(budget["spec"].get("selector"), selectors.labels_of(pod)),
         )
         if len(budgets["items"]) > 1:
             raise ApiError(
@@ -102,60 +102,58 @@ async def evict(registry: Registry, namespace: str, name: str, body: Object, how
 
 
 async def _spend(registry: Registry, namespace: str, pod: Object, budget_name: str, how: Writing) -> None:
-    def take(budget: Object) -> Object:
-        state = budget.setdefault("status", {})
+    def decrement(budget: Object) -> Object:
+        budget_status = budget.setdefault("status", {})
         message = "Cannot evict pod as it would violate the pod's disruption budget."
-        if state.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
+        if budget_status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
             cause = f"The disruption budget {budget_name} is still being processed by the server."
             raise status.too_many_requests(message, cause, 10)
-        healthy = state.get("currentHealthy", 0)
-        wanted = state.get("desiredHealthy", 0)
-        always = budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
-        if not meta.is_ready(pod) and (always or (wanted > 0 and healthy >= wanted)):
+        healthy = budget_status.get("currentHealthy", 0)
+        desired = budget_status.get("desiredHealthy", 0)
+        always_allow = budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
+        if not meta.is_ready(pod) and (always_allow or (desired > 0 and healthy >= desired)):
             return budget
-        if state.get("disruptionsAllowed", 0) <= 0:
-            cause = (
-                f"The disruption budget {budget_name} needs {wanted} healthy pods and has {healthy} currently"
-            )
+        if budget_status.get("disruptionsAllowed", 0) <= 0:
+            cause = f"The disruption budget {budget_name} needs {desired} healthy pods and has {healthy} currently"
             raise status.too_many_requests(message, cause)
         if not how.dry_run:
-            state["disruptionsAllowed"] -= 1
-            state.setdefault("disruptedPods", {})[meta.name_of(pod)] = meta.now()
+            budget_status["disruptionsAllowed"] -= 1
+            budget_status.setdefault("disruptedPods", {})[meta.name_of(pod)] = meta.now()
         return budget
 
-    await write_raw(registry, resource_named("poddisruptionbudgets"), namespace, budget_name, take)
+    await write_raw(registry, resource_named("poddisruptionbudgets"), namespace, budget_name, decrement)
 
 
 def scale_of(resource: Resource, item: Object) -> Object:
-    """The Scale object of a workload."""
+    """Build the Scale object of a workload."""
     selector = item["spec"].get("selector") or {}
     metadata = {
         k: item["metadata"][k]
         for k in ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
         if k in item["metadata"]
     }
-    text = ",".join(f"{k}={v}" for k, v in sorted((selector.get("matchLabels") or {}).items()))
+    selector_text = ",".join(f"{k}={v}" for k, v in sorted((selector.get("matchLabels") or {}).items()))
     return {
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
         "metadata": metadata,
         "spec": {"replicas": item["spec"].get("replicas", 1)},
-        "status": {"replicas": item.get("status", {}).get("replicas", 0), "selector": text},
+        "status": {"replicas": item.get("status", {}).get("replicas", 0), "selector": selector_text},
     }
 
 
 async def rescale(
     registry: Registry, resource: Resource, namespace: str, name: str, change: Any, how: Writing
 ) -> Written:
-    """Changes the number of replicas through the scale subresource."""
+    """Change the replica count through the scale subresource."""
 
-    def scaled(item: Object) -> Object:
-        wanted = change(scale_of(resource, item))
-        version = wanted.get("metadata", {}).get("resourceVersion")
+    def apply_scale(item: Object) -> Object:
+        scale = change(scale_of(resource, item))
+        version = scale.get("metadata", {}).get("resourceVersion")
         if version and version != item["metadata"]["resourceVersion"]:
             raise status.conflict(resource.plural, resource.group, name)
-        item["spec"]["replicas"] = int((wanted.get("spec") or {}).get("replicas", 0))
+        item["spec"]["replicas"] = int((scale.get("spec") or {}).get("replicas", 0))
         return item
 
-    written = await registry.update(resource, namespace, name, scaled, how)
-    return Written(scale_of(resource, written.item), False, written.warnings)
+    result = await registry.update(resource, namespace, name, apply_scale, how)
+    return Written(scale_of(resource, result.item), False, result.warnings)

@@ -1,4 +1,4 @@
-"""What a request asks for, read from its URL and method."""
+"""Parse a request's URL and method into a resource, object name and verb."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshlab.emulate.kubernetes.server.identity import Attributes
 
 @dataclass(frozen=True)
 class RequestInfo:
-    """One request on a resource: which kind, which object, which subresource, and the path behind it (proxy)."""
+    """The target of a resource request. ``tail`` is the path after the ``proxy`` subresource."""
 
     resource: Resource
     namespace: str
@@ -38,7 +38,7 @@ class RequestInfo:
 
     @property
     def attributes(self) -> Attributes:
-        """What RBAC is asked."""
+        """The attributes used to authorize this request."""
         plural = self.resource.plural + (f"/{self.subresource}" if self.subresource else "")
         return Attributes(self.verb, self.resource.group, plural, self.namespace, self.name)
 
@@ -50,7 +50,7 @@ def is_resource_path(path: str) -> bool:
 
 
 def parse(raw_path: str, method: str, query: Mapping[str, str]) -> RequestInfo:
-    """The request behind a URL.
+    """Parse the URL of a resource request.
 
     Raises
     ------

@@ -1,4 +1,4 @@
-"""The HTTP face of one API server: from a request to an answer."""
+"""The API server's HTTP handlers: authenticate, authorize, and dispatch each verb to the registry."""
 
 from __future__ import annotations
 
@@ -35,26 +35,26 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 _CONDITIONAL = ("leases", "poddisruptionbudgets")
-"""Kinds that are replaced only by who says which version was seen (``AllowUnconditionalUpdate`` is false)."""
+"""Resources whose updates must carry a resourceVersion (``AllowUnconditionalUpdate`` is false)."""
 _NO_VERSION = "Invalid value: 0: must be specified for an update"
 
 
 def is_users(request: web.Request) -> bool:
-    """Whether a request is meshlab's for its user, and not one of the cluster's own programs."""
+    """Return whether a request comes from meshlab's client rather than from a cluster component."""
     return request.headers.get("User-Agent", "").startswith("meshlab")
 
 
 class Rest:
-    """Serves every request of one API server.
+    """The request handler of one API server.
 
     Parameters
     ----------
     address
-        What ``/api`` names as the server's address.
+        The server address reported by ``/api``.
     bookmark_every_s
-        Seconds between two bookmarks of a watch.
-    weather
-        What becomes of a user's watches.
+        The interval between watch bookmarks.
+    fault_injector
+        Injects faults into the watches of meshlab's client.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class Rest:
         self.ready = False
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
-        """One request: authenticate, authorize, answer; every failure is a Status object."""
+        """Handle a request and convert API and storage errors to Status responses."""
         from aiohttp import web
 
         try:
@@ -102,13 +102,13 @@ class Rest:
             user = await self._tokens.user(header.removeprefix("Bearer ").strip(), self._registry)
         if user is None:
             return None
-        asked = request.headers
-        return acting_as(user, asked.get("Impersonate-User", ""), asked.getall("Impersonate-Group", []))
+        headers = request.headers
+        return acting_as(user, headers.get("Impersonate-User", ""), headers.getall("Impersonate-Group", []))
 
     async def _dispatch(self, request: web.Request) -> web.StreamResponse:
         path = request.path
         user = await self._user(request)
-        if user is None:  # not for its health either: Talos switches anonymous requests off
+        if user is None:  # Talos disables anonymous requests, even for health checks.
             raise status.unauthorized()
         probe = path.strip("/").split("/")[0]
         if probe in PROBES:
@@ -124,18 +124,20 @@ class Rest:
     async def _health(self, request: web.Request, name: str) -> web.Response:
         from aiohttp import web
 
-        etcd = await self._registry.storage.healthy()
-        checks = {"ping": True, "log": True, "etcd": etcd}
+        etcd_healthy = await self._registry.storage.healthy()
+        checks = {"ping": True, "log": True, "etcd": etcd_healthy}
         if name == "readyz":
-            checks |= {"etcd-readiness": etcd, "informer-sync": self.ready}
+            checks |= {"etcd-readiness": etcd_healthy, "informer-sync": self.ready}
         for excluded in request.query.getall("exclude", []):
             checks.pop(excluded, None)
-        good = all(checks.values())
-        lines = [f"[+]{c} ok" if ok else f"[-]{c} failed: reason withheld" for c, ok in checks.items()]
-        if good and "verbose" not in request.query:
+        healthy = all(checks.values())
+        lines = [
+            f"[+]{check} ok" if ok else f"[-]{check} failed: reason withheld" for check, ok in checks.items()
+        ]
+        if healthy and "verbose" not in request.query:
             return web.Response(text="ok")
-        text = "\n".join([*lines, f"{name} check {'passed' if good else 'failed'}"]) + "\n"
-        return web.Response(text=text, status=200 if good else 500)
+        text = "\n".join([*lines, f"{name} check {'passed' if healthy else 'failed'}"]) + "\n"
+        return web.Response(text=text, status=200 if healthy else 500)
 
     # --- resources ---------------------------------------------------------------------------------------------
 
@@ -183,10 +185,10 @@ class Rest:
 
     async def _body(self, request: web.Request) -> Any:
         raw = await request.read()
-        kind = request.content_type
+        content_type = request.content_type
         if raw.startswith(protobuf.MAGIC):
             return protobuf.decode(raw)
-        if "protobuf" in kind or "cbor" in kind:
+        if "protobuf" in content_type or "cbor" in content_type:
             raise ApiError(
                 415,
                 "UnsupportedMediaType",
@@ -198,7 +200,7 @@ class Rest:
         try:
             return json.loads(raw)
         except ValueError as error:
-            if "yaml" not in kind:
+            if "yaml" not in content_type:
                 raise status.bad_request(f"the object provided is not valid JSON: {error}") from None
         from ruamel.yaml import YAML
         from ruamel.yaml.error import YAMLError
@@ -213,12 +215,12 @@ class Rest:
         by_field = selectors.field_query(request.query.get("fieldSelector", ""), info.resource.plural)
         name = info.name
 
-        def keep(item: Object) -> bool:
+        def matches(item: Object) -> bool:
             if name and item["metadata"]["name"] != name:
                 return False
             return by_label(selectors.labels_of(item)) and by_field(item)
 
-        return keep
+        return matches
 
     async def _get(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         item = await self._registry.get(info.resource, info.namespace, info.name)
@@ -234,7 +236,7 @@ class Rest:
 
     async def _list(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         query = request.query
-        found = await self._registry.list(
+        listing = await self._registry.list(
             info.resource,
             info.namespace,
             self._keep(request, info),
@@ -244,15 +246,15 @@ class Rest:
         )
         include = wanted_table(request)
         if include is not None:
-            return answer(tables.table(info.resource, found["items"], found["metadata"], include))
+            return answer(tables.table(info.resource, listing["items"], listing["metadata"], include))
         if "as=PartialObjectMetadataList" in request.headers.get("Accept", ""):
-            items = [tables.partial(i) for i in found["items"]]
+            items = [tables.partial(i) for i in listing["items"]]
             kind = {"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1"}
-            return answer({**kind, "metadata": found["metadata"], "items": items})
-        found["items"] = [
-            {k: v for k, v in i.items() if k not in ("kind", "apiVersion")} for i in found["items"]
+            return answer({**kind, "metadata": listing["metadata"], "items": items})
+        listing["items"] = [
+            {k: v for k, v in i.items() if k not in ("kind", "apiVersion")} for i in listing["items"]
         ]
-        return answer(found)
+        return answer(listing)
 
     async def _watch(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         from aiohttp import web
@@ -292,15 +294,15 @@ class Rest:
 
     async def _create(self, request: web.Request, info: RequestInfo, user: User) -> web.StreamResponse:
         body = await self._body(request)
-        how = self._writing(request, info, user)
+        write_options = self._writing(request, info, user)
         await self._authorizer.insist_on_giving(user, info.attributes, body)
         if info.subresource == "binding":
-            await podcalls.bind(self._registry, info.namespace, info.name, body, how)
+            await podcalls.bind(self._registry, info.namespace, info.name, body, write_options)
             return answer(
                 {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}, 201
             )
         if info.subresource == "eviction":
-            await podcalls.evict(self._registry, info.namespace, info.name, body, how)
+            await podcalls.evict(self._registry, info.namespace, info.name, body, write_options)
             return answer(
                 {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}, 201
             )
@@ -314,25 +316,25 @@ class Rest:
             return answer(await self._reviews.answer(info.resource, info.namespace, body, user), 201)
         if info.resource.storage is not None:
             core = resource_named(info.resource.plural)
-            written = await self._registry.create(core, info.namespace, as_core_event(body), how)
-            return answer(as_new_event(written.item), 201, written.warnings)
-        written = await self._registry.create(info.resource, info.namespace, body, how)
-        return answer(written.item, 201, written.warnings)
+            result = await self._registry.create(core, info.namespace, as_core_event(body), write_options)
+            return answer(as_new_event(result.item), 201, result.warnings)
+        result = await self._registry.create(info.resource, info.namespace, body, write_options)
+        return answer(result.item, 201, result.warnings)
 
     async def _change(self, request: web.Request, info: RequestInfo, user: User) -> web.StreamResponse:
         body = await self._body(request)
-        how = self._writing(request, info, user)
+        write_options = self._writing(request, info, user)
         if not user.trusted and await self._makes(request, info):
             await self._authorizer.insist(user, replace(info.attributes, verb="create"))
         await self._authorizer.insist_on_giving(user, info.attributes, body)
         if info.method == "PUT":
-            written = await self._put(info, body, how)
+            result = await self._put(info, body, write_options)
         else:
-            written = await self._patch(request, info, body, how)
-        return answer(written.item, 201 if written.created else 200, written.warnings)
+            result = await self._patch(request, info, body, write_options)
+        return answer(result.item, 201 if result.created else 200, result.warnings)
 
     async def _makes(self, request: web.Request, info: RequestInfo) -> bool:
-        """Whether a server-side apply or a PUT is about an object that is not there."""
+        """Return whether a server-side apply or PUT targets an object that does not exist."""
         if info.method != "PUT" and request.content_type != "application/apply-patch+yaml":
             return False
         try:
@@ -352,14 +354,16 @@ class Rest:
             finalizers = (body.get("spec") or {}).get("finalizers") or []
             return await self._finalize(info, finalizers)
 
-        def replaced(live: Object) -> Object:
+        def replace_object(live: Object) -> Object:
             if resource.plural in _CONDITIONAL and not body.get("metadata", {}).get("resourceVersion"):
                 cause = ("metadata.resourceVersion", "FieldValueInvalid", _NO_VERSION)
                 raise status.invalid(resource.plural, resource.group, info.name, [cause])
             return body
 
         try:
-            return await registry.update(resource, info.namespace, info.name, replaced, how, retry=False)
+            return await registry.update(
+                resource, info.namespace, info.name, replace_object, how, retry=False
+            )
         except ApiError as error:
             if error.code == 404 and resource.plural in ("leases", "endpoints") and not info.subresource:
                 return await registry.create(resource, info.namespace, body, how)
@@ -387,23 +391,23 @@ class Rest:
 
     async def _patch(self, request: web.Request, info: RequestInfo, body: Any, how: Writing) -> Written:
         resource = info.resource
-        kind = request.content_type
+        content_type = request.content_type
         schema = schemas.kind_schema(resource.group, resource.version, resource.kind) or {}
-        if kind == "application/apply-patch+yaml":
+        if content_type == "application/apply-patch+yaml":
             if "fieldManager" not in request.query:
                 cause = ("fieldManager", "FieldValueRequired", "Required value: is required for apply patch")
                 raise status.invalid("PatchOptions", "meta.k8s.io", "", [cause])
-            applying = Writing(
+            apply_options = Writing(
                 how.manager, how.dry_run, how.validation, how.subresource, how.force, True, how.user
             )
-            return await self._registry.apply(resource, info.namespace, info.name, body, applying)
-        change: Callable[[Object], Object]
-        if kind == "application/json-patch+json":
-            change = lambda item: patches.json_patch(item, body)  # noqa: E731
-        elif kind == "application/merge-patch+json":
-            change = lambda item: patches.merge_patch(item, body)  # noqa: E731
-        elif kind == "application/strategic-merge-patch+json":
-            change = lambda item: patches.strategic_merge(item, body, schema)  # noqa: E731
+            return await self._registry.apply(resource, info.namespace, info.name, body, apply_options)
+        mutate: Callable[[Object], Object]
+        if content_type == "application/json-patch+json":
+            mutate = lambda item: patches.json_patch(item, body)  # noqa: E731
+        elif content_type == "application/merge-patch+json":
+            mutate = lambda item: patches.merge_patch(item, body)  # noqa: E731
+        elif content_type == "application/strategic-merge-patch+json":
+            mutate = lambda item: patches.strategic_merge(item, body, schema)  # noqa: E731
         else:
             raise ApiError(
                 415,
@@ -412,13 +416,13 @@ class Rest:
                 + ", ".join(discovery._PATCHES),
             )
         if info.subresource == "scale":
-            return await podcalls.rescale(self._registry, resource, info.namespace, info.name, change, how)
+            return await podcalls.rescale(self._registry, resource, info.namespace, info.name, mutate, how)
         if how.validation == "Strict" and isinstance(body, dict):
-            change = _strictly(change, resource.kind, schema)
-        return await self._registry.update(resource, info.namespace, info.name, change, how)
+            mutate = _strictly(mutate, resource.kind, schema)
+        return await self._registry.update(resource, info.namespace, info.name, mutate, how)
 
     async def _delete(self, request: web.Request, info: RequestInfo, user: User) -> web.StreamResponse:
-        how = self._writing(request, info, user)
+        write_options = self._writing(request, info, user)
         options = await self._body(request)
         query = request.query
         if "gracePeriodSeconds" in query:
@@ -428,23 +432,25 @@ class Rest:
         if "orphanDependents" in query:
             options["orphanDependents"] = query["orphanDependents"] == "true"
         if options.get("dryRun"):
-            how = Writing(how.manager, True, how.validation)
+            write_options = Writing(write_options.manager, True, write_options.validation)
         if not info.name:
-            found = await self._registry.list(info.resource, info.namespace, self._keep(request, info))
-            for item in found["items"]:
+            listing = await self._registry.list(info.resource, info.namespace, self._keep(request, info))
+            for item in listing["items"]:
                 metadata = item["metadata"]
                 try:
                     await self._registry.delete(
-                        info.resource, metadata.get("namespace", ""), metadata["name"], options, how
+                        info.resource, metadata.get("namespace", ""), metadata["name"], options, write_options
                     )
                 except ApiError as error:
                     if error.code != 404:
                         raise
-            return answer(found)
+            return answer(listing)
         if info.resource.kind == "Namespace" and (refusal := may_delete_namespace(info.name)):
             raise refusal
-        item, gone = await self._registry.delete(info.resource, info.namespace, info.name, options, how)
-        if not gone or info.resource.kind == "Pod":
+        item, removed = await self._registry.delete(
+            info.resource, info.namespace, info.name, options, write_options
+        )
+        if not removed or info.resource.kind == "Pod":
             return answer(item)
         details: Object = {"name": info.name, "kind": info.resource.plural, "uid": item["metadata"]["uid"]}
         if info.resource.group:
@@ -455,7 +461,7 @@ class Rest:
 
 
 def _strictly(change: Callable[[Object], Object], kind: str, schema: Object) -> Callable[[Object], Object]:
-    def checked(item: Object) -> Object:
+    def mutate_and_check(item: Object) -> Object:
         changed = change(item)
         unknown = schemas.unknown_fields(changed, schema)
         if unknown:
@@ -463,4 +469,4 @@ def _strictly(change: Callable[[Object], Object], kind: str, schema: Object) -> 
             raise status.bad_request(f"strict decoding error: {listed}")
         return changed
 
-    return checked
+    return mutate_and_check

@@ -1,4 +1,4 @@
-"""Reviews and tokens: who am I, may I, is this token good, give me one."""
+"""Authentication and authorization reviews, and TokenRequests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshlab.emulate.kubernetes.storage.registry import Registry
 
 
 class Reviews:
-    """Answers the review kinds, which are created and never stored."""
+    """The handler for review kinds, which are evaluated on creation and never stored."""
 
     def __init__(self, registry: Registry, authorizer: Authorizer, tokens: Tokens) -> None:
         self._registry = registry
@@ -21,79 +21,91 @@ class Reviews:
         self._tokens = tokens
 
     async def answer(self, resource: Resource, namespace: str, body: Object, user: User) -> Object:
-        """The review with its status filled in."""
+        """Return the review with its status filled in."""
         spec = body.get("spec") or {}
-        shown: Object = {
+        review: Object = {
             "kind": resource.kind,
             "apiVersion": resource.api_version,
             "metadata": {"creationTimestamp": None},
         }
         if resource.kind == "SelfSubjectReview":
-            return {**shown, "metadata": {"creationTimestamp": meta.now()}, "status": {"userInfo": user.info}}
+            return {
+                **review,
+                "metadata": {"creationTimestamp": meta.now()},
+                "status": {"userInfo": user.info},
+            }
         if resource.kind == "TokenReview":
-            found = await self._tokens.user(
+            token_user = await self._tokens.user(
                 spec.get("token", ""), self._registry, spec.get("audiences") or ()
             )
-            if found is None:
-                return {**shown, "spec": spec, "status": {"user": {}, "error": "[invalid bearer token]"}}
-            meant = self._tokens.audiences(spec["token"], spec.get("audiences") or ())
+            if token_user is None:
+                return {**review, "spec": spec, "status": {"user": {}, "error": "[invalid bearer token]"}}
+            audiences = self._tokens.audiences(spec["token"], spec.get("audiences") or ())
             return {
-                **shown,
+                **review,
                 "spec": spec,
-                "status": {"authenticated": True, "user": found.info, "audiences": meant},
+                "status": {"authenticated": True, "user": token_user.info, "audiences": audiences},
             }
         if resource.kind == "SelfSubjectRulesReview":
             rules = await self._authorizer.rules(user, spec.get("namespace", ""))
             if "system:masters" in user.groups:
                 rules = [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}]
-            kept = [
-                {k: r[k] for k in ("verbs", "apiGroups", "resources", "resourceNames") if k in r}
-                for r in rules
-                if "resources" in r
+            resource_rules = [
+                {
+                    key: rule[key]
+                    for key in ("verbs", "apiGroups", "resources", "resourceNames")
+                    if key in rule
+                }
+                for rule in rules
+                if "resources" in rule
             ]
             return {
-                **shown,
+                **review,
                 "spec": spec,
-                "status": {"resourceRules": kept, "nonResourceRules": [], "incomplete": False},
+                "status": {"resourceRules": resource_rules, "nonResourceRules": [], "incomplete": False},
             }
-        asked = user
+        subject = user
         if not resource.kind.startswith("Self"):
-            asked = User(spec.get("user", ""), tuple(spec.get("groups") or ()))
-        allowed = await self._authorizer.allowed(asked, _attributes(spec, namespace))
-        return {**shown, "spec": spec, "status": {"allowed": allowed}}
+            subject = User(spec.get("user", ""), tuple(spec.get("groups") or ()))
+        allowed = await self._authorizer.allowed(subject, _attributes(spec, namespace))
+        return {**review, "spec": spec, "status": {"allowed": allowed}}
 
     async def token(self, namespace: str, name: str, body: Object) -> Object:
-        """The answer to a TokenRequest for a service account."""
+        """Handle a TokenRequest for a service account."""
         account = await self._registry.get(resource_named("serviceaccounts"), namespace, name)
         spec = dict(body.get("spec") or {})
-        seconds = int(spec.get("expirationSeconds") or 3600)
-        if seconds < 600:
-            short = bad("spec.expirationSeconds", seconds, "may not specify a duration less than 10 minutes")
-            raise invalid("TokenRequest", "authentication.k8s.io", "", [short])
-        token, ends = self._tokens.issue(account, spec.get("audiences"), seconds, spec.get("boundObjectRef"))
-        stamp = datetime.datetime.fromtimestamp(ends, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-        spec["expirationSeconds"] = seconds
+        lifetime_s = int(spec.get("expirationSeconds") or 3600)
+        if lifetime_s < 600:
+            cause = bad(
+                "spec.expirationSeconds", lifetime_s, "may not specify a duration less than 10 minutes"
+            )
+            raise invalid("TokenRequest", "authentication.k8s.io", "", [cause])
+        token, expires_at = self._tokens.issue(
+            account, spec.get("audiences"), lifetime_s, spec.get("boundObjectRef")
+        )
+        expiry = datetime.datetime.fromtimestamp(expires_at, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+        spec["expirationSeconds"] = lifetime_s
         return {
             "kind": "TokenRequest",
             "apiVersion": "authentication.k8s.io/v1",
             "metadata": {"name": name, "namespace": namespace, "creationTimestamp": meta.now()},
             "spec": spec,
-            "status": {"token": token, "expirationTimestamp": stamp},
+            "status": {"token": token, "expirationTimestamp": expiry},
         }
 
 
 def _attributes(spec: Object, namespace: str) -> Attributes:
-    path = spec.get("nonResourceAttributes")
-    if path:
-        return Attributes(path.get("verb", ""), path=path.get("path", ""))
-    wanted = spec.get("resourceAttributes") or {}
-    resource = wanted.get("resource", "")
-    if wanted.get("subresource"):
-        resource += f"/{wanted['subresource']}"
+    non_resource = spec.get("nonResourceAttributes")
+    if non_resource:
+        return Attributes(non_resource.get("verb", ""), path=non_resource.get("path", ""))
+    attributes = spec.get("resourceAttributes") or {}
+    resource = attributes.get("resource", "")
+    if attributes.get("subresource"):
+        resource += f"/{attributes['subresource']}"
     return Attributes(
-        wanted.get("verb", ""),
-        wanted.get("group", ""),
+        attributes.get("verb", ""),
+        attributes.get("group", ""),
         resource,
-        wanted.get("namespace", namespace),
-        wanted.get("name", ""),
+        attributes.get("namespace", namespace),
+        attributes.get("name", ""),
     )

@@ -1,4 +1,4 @@
-"""Requests that the API server passes on: pod logs from the kubelet, and HTTP to pods and services."""
+"""Requests that the API server forwards: logs, exec and port-forward to kubelets, and the proxy subresource."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 Dial = Callable[[str, int], tuple[str, int]]
-"""Where a cluster address and port is served on this machine."""
+"""A function that maps a cluster address and port to the local host and port that serve it."""
 
 _HOP = {
     "connection",
@@ -37,14 +37,14 @@ _HOP = {
     "accept-encoding",
 }
 CONNECT_TIMEOUT_S = 30.0
-"""The real server's dial time-out towards kubelets, pods and services."""
+"""kube-apiserver's dial timeout for kubelets, pods and services."""
 _EXEC_QUERY = (("stdin", "input"), ("stdout", "output"), ("stderr", "error"), ("tty", "tty"))
-"""Options of an exec as the API server is told them, and as it tells the kubelet."""
+"""The names of the exec options, as (API parameter, kubelet parameter)."""
 _LOG_QUERY = ("follow", "previous", "sinceSeconds", "sinceTime", "timestamps", "tailLines", "limitBytes")
 
 
 def split_target(name: str) -> tuple[str, str, str]:
-    """(scheme, name, port) of a proxy target ``[scheme:]name[:port]``."""
+    """Split a proxy target ``[scheme:]name[:port]`` into (scheme, name, port)."""
     parts = name.split(":")
     if len(parts) == 3:
         return parts[0] or "http", parts[1], parts[2]
@@ -54,16 +54,16 @@ def split_target(name: str) -> tuple[str, str, str]:
 
 
 class Streams:
-    """The outgoing connections of one API server.
+    """The connections from one API server to kubelets, pods and services.
 
     Parameters
     ----------
     dial
-        Maps a cluster address and port to where it is served here.
+        Maps a cluster address and port to the host and port to connect to.
     local_addr
-        Source address of the connections: the loopback address of the server's machine.
+        The source address: the loopback address of the API server's machine.
     kubelet_context
-        TLS towards kubelets: trusts the cluster CA and holds the API server's kubelet client certificate.
+        The TLS context with the API server's kubelet client certificate.
     """
 
     def __init__(
@@ -91,12 +91,12 @@ class Streams:
         return self._session
 
     async def close(self) -> None:
-        """Closes all outgoing connections."""
+        """Close all outgoing connections."""
         if self._session is not None:
             await self._session.close()
 
     async def log(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
-        """Streams a container's log from the kubelet of its node."""
+        """Stream a container's log from the kubelet of its node."""
         import aiohttp
         from aiohttp import web
 
@@ -110,22 +110,28 @@ class Streams:
         url = f"https://{host}:{real_port}/containerLogs/{info.namespace}/{info.name}/{container}"
         query = {k: request.query[k] for k in _LOG_QUERY if k in request.query}
         try:
-            async with self._http().get(url, params=query, ssl=self._kubelet_context or False) as answer:
-                if answer.status != 200:
-                    text = await answer.text()
-                    raise ApiError(answer.status, "BadRequest" if answer.status == 400 else "NotFound", text)
+            async with self._http().get(
+                url, params=query, ssl=self._kubelet_context or False
+            ) as backend_response:
+                if backend_response.status != 200:
+                    text = await backend_response.text()
+                    raise ApiError(
+                        backend_response.status,
+                        "BadRequest" if backend_response.status == 400 else "NotFound",
+                        text,
+                    )
                 response = web.StreamResponse(headers={"Content-Type": "text/plain"})
                 await response.prepare(request)
-                async for chunk in answer.content.iter_any():
+                async for chunk in backend_response.content.iter_any():
                     await response.write(chunk)
                 await response.write_eof()
                 return response
         except (aiohttp.ClientError, TimeoutError) as error:
-            shown = f'Get "https://{address}:{port}/containerLogs/{info.namespace}/{info.name}/{container}": {error}'
-            raise ApiError(500, "InternalError", f"Internal error occurred: {shown}") from None
+            detail = f'Get "https://{address}:{port}/containerLogs/{info.namespace}/{info.name}/{container}": {error}'
+            raise ApiError(500, "InternalError", f"Internal error occurred: {detail}") from None
 
     async def _kubelet(self, node_name: str) -> tuple[str, int]:
-        """Cluster address and port of a node's kubelet."""
+        """Return the cluster address and port of a node's kubelet."""
         node = await self._registry.get(resource_named("nodes"), "", node_name)
         address = next(
             (a["address"] for a in node["status"].get("addresses") or () if a["type"] == "InternalIP"), ""
@@ -134,9 +140,9 @@ class Streams:
         return address, port
 
     async def upgraded(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
-        """Joins a caller's websocket with the pod's kubelet: a command in a container, or ports of the pod.
+        """Connect the client's WebSocket to the pod's kubelet for exec or port-forward.
 
-        After ``pkg/registry/core/pod`` of Kubernetes 1.36.
+        Modelled on ``pkg/registry/core/pod`` of Kubernetes 1.36.
         """
         import aiohttp
         from yarl import URL
@@ -151,8 +157,12 @@ class Streams:
         query = list[tuple[str, str]]()
         if info.subresource == "exec":
             path = f"/exec{path}/{_container(pod, request.query.get('container', ''))}"
-            query += [("command", word) for word in request.query.getall("command", [])]
-            query += [(goal, "1") for ours, goal in _EXEC_QUERY if request.query.get(ours) in ("true", "1")]
+            query += [("command", argument) for argument in request.query.getall("command", [])]
+            query += [
+                (kubelet_name, "1")
+                for api_name, kubelet_name in _EXEC_QUERY
+                if request.query.get(api_name) in ("true", "1")
+            ]
         else:
             path = f"/portForward{path}"
             query = [("port", ",".join(request.query.getall("ports", [])))]
@@ -162,25 +172,25 @@ class Streams:
         try:
             return await passed_on(request, self._http(), url, self._kubelet_context or False, {})
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            why = _dial_error(error, address, port)
-            raise ApiError(500, "InternalError", f"error dialing backend: {why}") from None
+            reason = _dial_error(error, address, port)
+            raise ApiError(500, "InternalError", f"error dialing backend: {reason}") from None
 
     async def _target(self, info: RequestInfo) -> tuple[str, str, int]:
-        scheme, name, wanted = split_target(info.name)
+        scheme, name, requested_port = split_target(info.name)
         if info.resource.plural == "services":
-            return scheme, *await self._service_target(info.namespace, name, wanted)
+            return scheme, *await self._service_target(info.namespace, name, requested_port)
         if info.resource.plural == "nodes":
             node = await self._registry.get(resource_named("nodes"), "", name)
             address = next(a["address"] for a in node["status"]["addresses"] if a["type"] == "InternalIP")
-            return "https", address, int(wanted or 10250)
+            return "https", address, int(requested_port or 10250)
         pod = await self._registry.get(resource_named("pods"), info.namespace, name)
         address = pod["status"].get("podIP")
         if not address:
             raise status.bad_request("address not allowed")
-        if not wanted:
+        if not requested_port:
             ports = [p["containerPort"] for c in pod["spec"]["containers"] for p in c.get("ports") or ()]
-            wanted = str(ports[0] if ports else 80)
-        return scheme, address, int(wanted)
+            requested_port = str(ports[0] if ports else 80)
+        return scheme, address, int(requested_port)
 
     async def _service_target(self, namespace: str, name: str, wanted: str) -> tuple[str, int]:
         service = await self._registry.get(resource_named("services"), namespace, name)
@@ -190,17 +200,17 @@ class Streams:
         if port is None:
             raise unavailable
         try:
-            found = await self._registry.get(resource_named("endpoints"), namespace, name)
+            endpoints = await self._registry.get(resource_named("endpoints"), namespace, name)
         except ApiError:
             raise unavailable from None
-        for subset in found.get("subsets") or ():
+        for subset in endpoints.get("subsets") or ():
             for entry in subset.get("ports") or ():
                 if entry.get("name", "") == port.get("name", "") and subset.get("addresses"):
                     return subset["addresses"][0]["ip"], entry["port"]
         raise unavailable
 
     async def proxy(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
-        """Passes an HTTP request on to a pod, service or node and streams the answer back."""
+        """Forward an HTTP request to a pod, service or node and stream the response back."""
         import aiohttp
         from aiohttp import web
         from yarl import URL
@@ -223,17 +233,19 @@ class Streams:
                 data=body or None,
                 ssl=tls or False,
                 allow_redirects=False,
-            ) as answer:
-                kept = {k: v for k, v in answer.headers.items() if k.lower() not in _HOP}
-                response = web.StreamResponse(status=answer.status, headers=kept)
+            ) as backend_response:
+                response_headers = {
+                    k: v for k, v in backend_response.headers.items() if k.lower() not in _HOP
+                }
+                response = web.StreamResponse(status=backend_response.status, headers=response_headers)
                 await response.prepare(request)
-                async for chunk in answer.content.iter_any():
+                async for chunk in backend_response.content.iter_any():
                     await response.write(chunk)
                 await response.write_eof()
                 return response
         except (aiohttp.ClientError, TimeoutError, asyncio.IncompleteReadError, OSError) as error:
-            why = _dial_error(error, address, port)
-            raise ApiError(503, "ServiceUnavailable", f"error trying to reach service: {why}") from None
+            reason = _dial_error(error, address, port)
+            raise ApiError(503, "ServiceUnavailable", f"error trying to reach service: {reason}") from None
 
 
 def _dial_error(error: BaseException, address: str, port: int) -> str:
@@ -246,11 +258,11 @@ def _dial_error(error: BaseException, address: str, port: int) -> str:
 
 
 def _container(pod: Object, wanted: str) -> str:
-    names = [c["name"] for c in pod["spec"]["containers"]]
-    inits = [c["name"] for c in pod["spec"].get("initContainers") or ()]
+    names = [container["name"] for container in pod["spec"]["containers"]]
+    init_names = [container["name"] for container in pod["spec"].get("initContainers") or ()]
     name = meta.name_of(pod)
     if wanted:
-        if wanted not in names + inits:
+        if wanted not in names + init_names:
             raise status.bad_request(f"container {wanted} is not valid for pod {name}")
         return wanted
     if len(names) > 1:

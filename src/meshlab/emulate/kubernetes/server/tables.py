@@ -1,4 +1,4 @@
-"""Tables: what ``kubectl get`` prints, computed by the server with the real one's columns."""
+"""Server-side tables for ``kubectl get``, with the same columns as kube-apiserver."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ Column = tuple[str, str, int]
 
 
 def age(stamp: str | None) -> str:
-    """How long ago, as kubectl words it (``5d3h``)."""
+    """Format the time since a timestamp like kubectl, for example ``5d3h``."""
     if not stamp:
         return "<unknown>"
     return duration(time.time() - meta.parse_time(stamp))
 
 
 def duration(seconds: float) -> str:
-    """A duration in kubectl's short words."""
+    """Format a duration in kubectl's short form."""
     total = int(max(0.0, seconds))
     minutes = total // 60
     hours = total // 3600
@@ -56,8 +56,8 @@ def pod_reason(pod: Object) -> str:
         if (state.get("waiting") or {}).get("reason"):
             reason = state["waiting"]["reason"]
         elif "terminated" in state:
-            ended = state["terminated"]
-            reason = ended.get("reason") or f"ExitCode:{ended.get('exitCode', 0)}"
+            terminated = state["terminated"]
+            reason = terminated.get("reason") or f"ExitCode:{terminated.get('exitCode', 0)}"
     if pod["metadata"].get("deletionTimestamp"):
         return "Unknown" if status.get("reason") == "NodeLost" else "Terminating"
     return str(reason)
@@ -65,13 +65,13 @@ def pod_reason(pod: Object) -> str:
 
 def _restarts(pod: Object) -> str:
     statuses = pod.get("status", {}).get("containerStatuses") or []
-    count = sum(s.get("restartCount", 0) for s in statuses)
-    ended = [
-        s["lastState"]["terminated"]["finishedAt"]
-        for s in statuses
-        if (s.get("lastState") or {}).get("terminated", {}).get("finishedAt")
+    count = sum(status.get("restartCount", 0) for status in statuses)
+    finish_times = [
+        status["lastState"]["terminated"]["finishedAt"]
+        for status in statuses
+        if (status.get("lastState") or {}).get("terminated", {}).get("finishedAt")
     ]
-    return f"{count} ({age(max(ended))} ago)" if count and ended else str(count)
+    return f"{count} ({age(max(finish_times))} ago)" if count and finish_times else str(count)
 
 
 def _pod(pod: Object) -> list[Cell]:
@@ -100,18 +100,17 @@ def node_roles(node: Object) -> str:
 
 def _node(node: Object) -> list[Cell]:
     ready = meta.condition(node, "Ready")
-    words = [
-        "Unknown"
-        if ready is None
-        else {"True": "Ready", "False": "NotReady"}.get(ready["status"], "NotReady")
-    ]
+    if ready is None:
+        states = ["Unknown"]
+    else:
+        states = [{"True": "Ready", "False": "NotReady"}.get(ready["status"], "NotReady")]
     if node.get("spec", {}).get("unschedulable"):
-        words.append("SchedulingDisabled")
+        states.append("SchedulingDisabled")
     status = node.get("status", {})
     info = status.get("nodeInfo") or {}
     addresses = {a["type"]: a["address"] for a in status.get("addresses") or ()}
     return [
-        ",".join(words),
+        ",".join(states),
         node_roles(node),
         age(node["metadata"].get("creationTimestamp")),
         info.get("kubeletVersion", ""),
@@ -208,7 +207,7 @@ _MODES = {
 
 
 def _modes(found: list[str] | None) -> str:
-    return ",".join(_MODES.get(m, m) for m in found or ())
+    return ",".join(_MODES.get(mode, mode) for mode in found or ())
 
 
 def _claim(item: Object) -> list[Cell]:
@@ -263,23 +262,23 @@ def _secret(item: Object) -> list[Cell]:
 def _event(item: Object) -> list[Cell]:
     if "regarding" in item:
         item = as_core_event(item)
-    about = item.get("involvedObject") or {}
+    involved = item.get("involvedObject") or {}
     source = item.get("source") or {}
     series = item.get("series") or {}
-    last = series.get("lastObservedTime") or item.get("lastTimestamp") or item.get("eventTime")
-    first = item.get("firstTimestamp") or item.get("eventTime")
-    shown = source.get("component") or item.get("reportingComponent", "")
+    last_seen = series.get("lastObservedTime") or item.get("lastTimestamp") or item.get("eventTime")
+    first_seen = item.get("firstTimestamp") or item.get("eventTime")
+    source_text = source.get("component") or item.get("reportingComponent", "")
     if source.get("host"):
-        shown = f"{shown}, {source['host']}"
+        source_text = f"{source_text}, {source['host']}"
     return [
-        age(last),
+        age(last_seen),
         item.get("type", ""),
         item.get("reason", ""),
-        f"{about.get('kind', '').lower()}/{about.get('name', '')}",
-        about.get("fieldPath", ""),
-        shown,
+        f"{involved.get('kind', '').lower()}/{involved.get('name', '')}",
+        involved.get("fieldPath", ""),
+        source_text,
         (item.get("message") or "").strip(),
-        age(first),
+        age(first_seen),
         series.get("count") or item.get("count") or 1,
         item["metadata"]["name"],
     ]
@@ -294,9 +293,12 @@ def _lease(item: Object) -> list[Cell]:
 
 def _budget(item: Object) -> list[Cell]:
     spec = item.get("spec", {})
-    shown = [spec.get(f) if spec.get(f) is not None else "N/A" for f in ("minAvailable", "maxUnavailable")]
+    limits = [
+        spec.get(field) if spec.get(field) is not None else "N/A"
+        for field in ("minAvailable", "maxUnavailable")
+    ]
     return [
-        *map(str, shown),
+        *map(str, limits),
         item.get("status", {}).get("disruptionsAllowed", 0),
         age(item["metadata"].get("creationTimestamp")),
     ]
@@ -313,18 +315,18 @@ def _storage_class(item: Object) -> list[Cell]:
 
 
 def _endpoints(item: Object) -> list[Cell]:
-    shown = []
+    addresses = []
     for subset in item.get("subsets") or ():
         for port in subset.get("ports") or ():
-            shown += [f"{a['ip']}:{port['port']}" for a in subset.get("addresses") or ()]
-    text = ",".join(shown[:3]) + (f" + {len(shown) - 3} more..." if len(shown) > 3 else "")
+            addresses += [f"{a['ip']}:{port['port']}" for a in subset.get("addresses") or ()]
+    text = ",".join(addresses[:3]) + (f" + {len(addresses) - 3} more..." if len(addresses) > 3 else "")
     return [text or "<none>", age(item["metadata"].get("creationTimestamp"))]
 
 
 def _slice(item: Object) -> list[Cell]:
     ports = ",".join(str(p.get("port", "*")) for p in item.get("ports") or ()) or "<unset>"
-    found = [a for e in item.get("endpoints") or () for a in e["addresses"]]
-    text = ",".join(found[:3]) + (f" + {len(found) - 3} more..." if len(found) > 3 else "")
+    addresses = [address for endpoint in item.get("endpoints") or () for address in endpoint["addresses"]]
+    text = ",".join(addresses[:3]) + (f" + {len(addresses) - 3} more..." if len(addresses) > 3 else "")
     return [
         item.get("addressType", ""),
         ports,
@@ -341,16 +343,18 @@ def _role_binding(item: Object) -> list[Cell]:
     reference = item.get("roleRef", {})
     subjects = item.get("subjects") or ()
 
-    def of(kind: str) -> str:
-        found = [s for s in subjects if s.get("kind") == kind]
-        return ", ".join(f"{s['namespace']}/{s['name']}" if s.get("namespace") else s["name"] for s in found)
+    def format_subjects(kind: str) -> str:
+        matching = [s for s in subjects if s.get("kind") == kind]
+        return ", ".join(
+            f"{s['namespace']}/{s['name']}" if s.get("namespace") else s["name"] for s in matching
+        )
 
     return [
         f"{reference.get('kind', '')}/{reference.get('name', '')}",
         age(item["metadata"].get("creationTimestamp")),
-        of("User"),
-        of("Group"),
-        of("ServiceAccount"),
+        format_subjects("User"),
+        format_subjects("Group"),
+        format_subjects("ServiceAccount"),
     ]
 
 
@@ -375,13 +379,14 @@ def _priority(item: Object) -> list[Cell]:
 
 
 def _columns(text: str) -> list[Column]:
-    found = []
+    """Parse column names separated by ``|``. The prefix ``+`` marks a wide column, and ``#`` an integer column."""
+    columns = []
     for name in text.split("|"):
         wide = name.startswith("+")
         name = name.lstrip("+")
         kind = "integer" if name.startswith("#") else "string"
-        found.append((name.lstrip("#"), kind, 1 if wide else 0))
-    return found
+        columns.append((name.lstrip("#"), kind, 1 if wide else 0))
+    return columns
 
 
 _TABLES: dict[str, tuple[str, Callable[[Object], list[Cell]]]] = {
@@ -429,7 +434,6 @@ _TABLES: dict[str, tuple[str, Callable[[Object], list[Cell]]]] = {
 
 
 def definitions(resource: Resource) -> list[Object]:
-    """The column definitions of a kind's table."""
     text = _TABLES[resource.kind][0] if resource.kind in _TABLES else "Created At"
     columns: list[Column] = [*_columns(text)]
     if resource.kind != "Event":
@@ -447,27 +451,28 @@ def definitions(resource: Resource) -> list[Object]:
 
 
 def row(resource: Resource, item: Object, include: str) -> Object:
-    """One table row; ``include`` is Metadata, Object or None as the client asked."""
-    cells = _TABLES.get(resource.kind, ("", _created))[1](item)
+    """Build a table row. ``include`` is the client's ``includeObject`` policy: Metadata, Object or None."""
+    _, build_cells = _TABLES.get(resource.kind, ("", _created))
+    cells = build_cells(item)
     if resource.kind != "Event":
         cells = [item["metadata"]["name"], *cells]
-    shown: Object = {"cells": cells}
+    table_row: Object = {"cells": cells}
     if include == "Object":
-        shown["object"] = item
+        table_row["object"] = item
     elif include != "None":
-        shown["object"] = partial(item)
-    return shown
+        table_row["object"] = partial(item)
+    return table_row
 
 
 def partial(item: Object) -> Object:
-    """An object with nothing but its metadata."""
+    """Reduce an object to its PartialObjectMetadata."""
     return {"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": item["metadata"]}
 
 
 def table(
     resource: Resource, items: list[Object], metadata: Object, include: str, *, columns: bool = True
 ) -> Object:
-    """A Table of items."""
+    """Build a Table with one row per item."""
     return {
         "kind": "Table",
         "apiVersion": "meta.k8s.io/v1",

@@ -1,4 +1,4 @@
-"""Watches: a stream of events as lines of JSON, with initial events, bookmarks and an honest end."""
+"""Serve a watch as newline-delimited JSON events, with initial events, bookmarks and timeouts."""
 
 from __future__ import annotations
 
@@ -51,9 +51,9 @@ class WatchStream:
 
     def _line(self, kind: str, item: Object) -> bytes:
         resource = self._info.resource
-        if kind != "ERROR":
-            item = self._registry.shown(resource, item) if kind != "BOOKMARK" else item
-        if self._table is not None and kind not in ("ERROR",):
+        if kind not in ("ERROR", "BOOKMARK"):
+            item = self._registry.shown(resource, item)
+        if self._table is not None and kind != "ERROR":
             rows = [] if kind == "BOOKMARK" else [item]
             metadata = {"resourceVersion": item["metadata"]["resourceVersion"]}
             if kind == "BOOKMARK":
@@ -71,27 +71,28 @@ class WatchStream:
         return self._line("BOOKMARK", item)
 
     def _event(self, event: Event) -> bytes | None:
+        """Encode an event relative to the selector: an object that starts or stops matching is ADDED or DELETED."""
         if not self._inside(event.item):
             return None
-        now = event.type != "DELETED" and self._keep(event.item)
-        before = event.previous is not None and self._keep(event.previous)
-        if now:
-            return self._line("MODIFIED" if before else "ADDED", event.item)
-        if before:
-            gone = event.item
+        matches_now = event.type != "DELETED" and self._keep(event.item)
+        matched_before = event.previous is not None and self._keep(event.previous)
+        if matches_now:
+            return self._line("MODIFIED" if matched_before else "ADDED", event.item)
+        if matched_before:
+            last_state = event.item
             if event.type != "DELETED" and event.previous is not None:
                 metadata = {**event.previous["metadata"], "resourceVersion": str(event.revision)}
-                gone = {**event.previous, "metadata": metadata}
-            return self._line("DELETED", gone)
+                last_state = {**event.previous, "metadata": metadata}
+            return self._line("DELETED", last_state)
         return None
 
     async def serve(self, response: web.StreamResponse, query: Object) -> None:
-        """Writes the stream until its time is over, the client leaves or the cache starts over.
+        """Write events until the watch times out, the client disconnects or the cache is reset.
 
         Raises
         ------
         ConnectionError
-            The connection is gone, or is to go: bad weather breaks it off.
+            The client disconnected, or an injected fault requires dropping the connection.
         """
         cache = self._registry.cache(self._info.resource)
         await cache.ready(7.0)
@@ -99,42 +100,42 @@ class WatchStream:
         send_initial = query.get("sendInitialEvents", "").lower() in ("1", "true")
         since = None if version in ("", "0") or send_initial else int(version)
         bookmarks = query.get("allowWatchBookmarks", "").lower() in ("1", "true")
-        timeout = float(query.get("timeoutSeconds") or 0) or _MIN_TIMEOUT_S * (1 + random.random())
+        timeout_s = float(query.get("timeoutSeconds") or 0) or _MIN_TIMEOUT_S * (1 + random.random())
         loop = asyncio.get_running_loop()
-        end = loop.time() + timeout
+        deadline = loop.time() + timeout_s
         try:
             async with cache.subscribe(since) as (initial, subscription):
-                seen = since or cache.revision
+                last_revision = since or cache.revision
                 for item in sorted(initial, key=lambda i: int(i["metadata"]["resourceVersion"])):
                     if self._inside(item) and self._keep(item):
                         await response.write(self._line("ADDED", item))
                 if send_initial and bookmarks:
-                    await response.write(self._bookmark(seen, initial_end=True))
-                next_mark = loop.time() + self._bookmark_every_s
-                while (now := loop.time()) < end:
+                    await response.write(self._bookmark(last_revision, initial_end=True))
+                next_bookmark_at = loop.time() + self._bookmark_every_s
+                while (now := loop.time()) < deadline:
                     try:
-                        until = min(end, next_mark) - now
-                        async with asyncio.timeout(max(0.0, until)):
+                        wait_s = min(deadline, next_bookmark_at) - now
+                        async with asyncio.timeout(max(0.0, wait_s)):
                             event = await subscription.queue.get()
                     except TimeoutError:
-                        if bookmarks and loop.time() >= next_mark and subscription.queue.empty():
-                            await response.write(self._bookmark(max(seen, cache.revision)))
-                            next_mark = loop.time() + self._bookmark_every_s
+                        if bookmarks and loop.time() >= next_bookmark_at and subscription.queue.empty():
+                            await response.write(self._bookmark(max(last_revision, cache.revision)))
+                            next_bookmark_at = loop.time() + self._bookmark_every_s
                         continue
                     if event is None:
                         return
                     line = self._event(event)
                     if line is not None:
-                        self._suffer(seen, event.revision)
+                        self._suffer(last_revision, event.revision)
                         await response.write(line)
-                    seen = max(seen, event.revision)
+                    last_revision = max(last_revision, event.revision)
                 if bookmarks and subscription.queue.empty():
-                    await response.write(self._bookmark(max(seen, cache.revision)))
+                    await response.write(self._bookmark(max(last_revision, cache.revision)))
         except ApiError as error:
             await response.write(self._line("ERROR", error.status))
 
     def _suffer(self, seen: int, revision: int) -> None:
-        """Ends a watch before an event as real servers do: by the connection, or because the event is compacted."""
+        """Fail the watch before an event with a simulated compaction or dropped connection, if a fault is drawn."""
         if self._weather.befalls("kubernetes", Trouble.FORGOTTEN):
             raise expired(f"too old resource version: {seen} ({revision})")
         if self._weather.befalls("kubernetes", Trouble.CUT):

@@ -1,1 +1,1 @@
-"""Where objects are kept: etcd, the cache of watches, the registry that admits and writes them."""
+"""Object storage: admission, field ownership, the etcd backend and watch caches. Start with ``registry``."""

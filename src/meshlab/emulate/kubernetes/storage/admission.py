@@ -1,4 +1,4 @@
-"""Admission: namespaces must exist and live, pods must fit Pod Security, services get an address, claims a class."""
+"""Admission: namespace lifecycle, service accounts, priority, Pod Security, cluster IPs and default StorageClass."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshlab.emulate.kubernetes.storage.store import KeyChanged, KeyExists, Stor
 _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 _TEMPLATED = {"StatefulSet", "Deployment", "ReplicaSet", "DaemonSet", "Job"}
 _LOOKED_UP_LIVE_S = 30.0
-"""A namespace deleted here is read from storage for so long, whatever the cache still says (the real server's rule)."""
+"""For this long after deleting a namespace, the server bypasses the cache to read it, like kube-apiserver."""
 _SYSTEM_NAMESPACES = {"default", "kube-system", "kube-public", "kube-node-lease"}
 
 
@@ -27,9 +27,9 @@ class Admission:
     Parameters
     ----------
     service_network
-        Where cluster IPs of services come from.
+        The CIDR from which cluster IPs are allocated.
     pod_security
-        Level enforced in namespaces without a label of their own, outside ``kube-system``.
+        The Pod Security level for namespaces that do not set one, except ``kube-system``.
     """
 
     def __init__(self, service_network: str = "10.96.0.0/12", pod_security: str = "baseline") -> None:
@@ -39,22 +39,22 @@ class Admission:
         self._deleted: dict[str, float] = {}
 
     def bind(self, stored: Reading) -> None:
-        """Gives the chain what it reads from."""
+        """Set the reader used to look up existing objects."""
         self._stored = stored
 
     @property
     def stored(self) -> Reading:
-        """The objects of the server that this chain belongs to."""
+        """The reader set by :meth:`bind`."""
         assert self._stored is not None
         return self._stored
 
     async def create(self, resource: Resource, item: Object, *, dry_run: bool) -> list[str]:
-        """Completes and checks an object about to be created; gives warnings for the client.
+        """Mutate and validate a new object, and return warnings for the client.
 
         Raises
         ------
         ApiError
-            403 or 404, when it may not be created.
+            The object is rejected (403) or its namespace does not exist (404).
         """
         namespace = None
         if resource.namespaced:
@@ -69,68 +69,62 @@ class Admission:
             await self._default_class(item)
         if resource.kind in _TEMPLATED and namespace is not None:
             level = podsecurity.level_of(namespace, item["metadata"]["namespace"], self._pod_security)
-            found = podsecurity.violations(item["spec"]["template"].get("spec") or {}, level)
-            if found:
-                return [f'would violate PodSecurity "{level}:latest": {", ".join(found)}']
+            violations = podsecurity.violations(item["spec"]["template"].get("spec") or {}, level)
+            if violations:
+                return [f'would violate PodSecurity "{level}:latest": {", ".join(violations)}']
         return []
 
     def update(self, resource: Resource, new: Object, old: Object) -> None:
-        """Checks a change.
-
-        Raises
-        ------
-        ApiError
-            403, when it is not allowed.
-        """
+        """Keep a namespace that is being deleted in the Terminating phase."""
         if resource.kind == "Namespace" and old["metadata"].get("deletionTimestamp"):
             new.setdefault("status", {})["phase"] = "Terminating"
 
     def deleting(self, resource: Resource, name: str) -> None:
-        """Notes that an object is being deleted here."""
+        """Record when this server started deleting a namespace. Ignore other kinds."""
         if resource.kind == "Namespace":
             self._deleted[name] = time.monotonic()
 
     async def undo(self, resource: Resource, item: Object) -> None:
-        """Gives back what a deleted object held (a service's cluster IP)."""
+        """Release the cluster IP of a Service. Ignore other kinds."""
         address = item.get("spec", {}).get("clusterIP") if resource.kind == "Service" else None
         if not address or address == "None":
             return
         key = self._address_key(address)
         try:
-            found = await self.stored.storage.get(key)
-            if found is not None and json.loads(found.value) == meta.key_of(item):
-                await self.stored.storage.delete(key, found.revision)
+            allocation = await self.stored.storage.get(key)
+            if allocation is not None and json.loads(allocation.value) == meta.key_of(item):
+                await self.stored.storage.delete(key, allocation.revision)
         except (KeyChanged, StorageUnavailable):
             return
 
     async def _namespace(self, resource: Resource, item: Object) -> Object:
         name = item["metadata"]["namespace"]
         namespaces = BY_PATH[("", "v1", "namespaces")]
-        recent = time.monotonic() - self._deleted.get(name, float("-inf")) < _LOOKED_UP_LIVE_S
+        recently_deleted = time.monotonic() - self._deleted.get(name, float("-inf")) < _LOOKED_UP_LIVE_S
         try:
-            # from memory, as the real server does: a write must not wait for a read of its namespace
-            known = None if recent else self.stored.cached(namespaces, "", name)
-            namespace = known if known is not None else await self.stored.get(namespaces, "", name)
+            # Prefer the cache, like kube-apiserver, so that a write does not wait for a namespace read.
+            cached = None if recently_deleted else self.stored.cached(namespaces, "", name)
+            namespace = cached if cached is not None else await self.stored.get(namespaces, "", name)
         except ApiError as error:
             if error.code == 404:
                 raise status.not_found("namespaces", "", name) from None
             raise
         if namespace["metadata"].get("deletionTimestamp"):
-            refusal = status.forbidden(
+            rejection = status.forbidden(
                 resource.plural,
                 resource.group,
                 item["metadata"].get("name", ""),
                 f"unable to create new content in namespace {name} because it is being terminated",
             )
-            assert refusal.details is not None
-            refusal.details["causes"] = [
+            assert rejection.details is not None
+            rejection.details["causes"] = [
                 {
                     "reason": "NamespaceTerminating",
                     "message": f"namespace {name} is being terminated",
                     "field": "metadata.namespace",
                 }
             ]
-            raise refusal
+            raise rejection
         return namespace
 
     async def _service_account(self, resource: Resource, pod: Object) -> None:
@@ -144,8 +138,10 @@ class Admission:
         except ApiError as error:
             if error.code != 404:
                 raise
-            why = f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
-            raise status.forbidden(resource.plural, "", pod["metadata"]["name"], why) from None
+            message = (
+                f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
+            )
+            raise status.forbidden(resource.plural, "", pod["metadata"]["name"], message) from None
 
     async def _priority(self, pod: Object) -> None:
         name = pod["spec"].get("priorityClassName")
@@ -153,20 +149,20 @@ class Admission:
             return
         classes = BY_PATH[("scheduling.k8s.io", "v1", "priorityclasses")]
         try:
-            found = await self.stored.get(classes, "", name)
+            priority_class = await self.stored.get(classes, "", name)
         except ApiError as error:
             if error.code != 404:
                 raise
-            why = f"no PriorityClass with name {name} was found"
-            raise status.forbidden("pods", "", pod["metadata"]["name"], why) from None
-        pod["spec"]["priority"] = found["value"]
+            message = f"no PriorityClass with name {name} was found"
+            raise status.forbidden("pods", "", pod["metadata"]["name"], message) from None
+        pod["spec"]["priority"] = priority_class["value"]
 
     def _pod_security_check(self, resource: Resource, pod: Object, namespace: Object | None) -> None:
         level = podsecurity.level_of(namespace, pod["metadata"]["namespace"], self._pod_security)
-        found = podsecurity.violations(pod["spec"], level)
-        if found:
-            why = f'violates PodSecurity "{level}:latest": {", ".join(found)}'
-            raise status.forbidden(resource.plural, "", pod["metadata"]["name"], why)
+        violations = podsecurity.violations(pod["spec"], level)
+        if violations:
+            message = f'violates PodSecurity "{level}:latest": {", ".join(violations)}'
+            raise status.forbidden(resource.plural, "", pod["metadata"]["name"], message)
 
     async def _allocate(self, service: Object, dry_run: bool) -> None:
         spec = service["spec"]
@@ -174,20 +170,20 @@ class Admission:
             if spec.get("clusterIP") == "None":
                 spec["clusterIPs"] = ["None"]
             return
-        wanted = spec.get("clusterIP")
+        requested = spec.get("clusterIP")
         owner = json.dumps(meta.key_of(service)).encode()
-        chooser = random.Random()
+        rng = random.Random()
         while True:
-            address = wanted or str(self._network[chooser.randrange(256, self._network.num_addresses - 1)])
+            address = requested or str(self._network[rng.randrange(256, self._network.num_addresses - 1)])
             if not dry_run:
                 try:
                     await self.stored.storage.create(self._address_key(address), owner)
                 except KeyExists:
-                    if wanted:
+                    if requested:
                         cause = (
                             "spec.clusterIPs",
                             "FieldValueInvalid",
-                            f'Invalid value: ["{wanted}"]: failed to allocate IP {wanted}: '
+                            f'Invalid value: ["{requested}"]: failed to allocate IP {requested}: '
                             "provided IP is already allocated",
                         )
                         raise status.invalid("Service", "", meta.name_of(service), [cause]) from None
@@ -206,9 +202,9 @@ class Admission:
         if claim["spec"].get("storageClassName") is not None:
             return
         classes = BY_PATH[("storage.k8s.io", "v1", "storageclasses")]
-        found = await self.stored.list(classes, "", lambda item: _is_default(item))
-        if found["items"]:
-            newest = max(found["items"], key=lambda i: i["metadata"]["creationTimestamp"])
+        listing = await self.stored.list(classes, "", lambda item: _is_default(item))
+        if listing["items"]:
+            newest = max(listing["items"], key=lambda i: i["metadata"]["creationTimestamp"])
             claim["spec"]["storageClassName"] = newest["metadata"]["name"]
 
 
@@ -217,7 +213,7 @@ def _is_default(item: Object) -> bool:
 
 
 def may_delete_namespace(name: str) -> ApiError | None:
-    """The refusal to delete a namespace that the cluster cannot do without."""
+    """Return a 403 error if the namespace is a system namespace, otherwise None."""
     if name in _SYSTEM_NAMESPACES:
         return status.forbidden("namespaces", "", name, "this namespace may not be deleted")
     return None

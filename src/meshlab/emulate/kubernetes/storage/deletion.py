@@ -1,4 +1,4 @@
-"""The rules of deletion: what may be deleted, what is only marked because something still holds it."""
+"""Deletion rules: preconditions, grace periods and finalizers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from meshlab.emulate.kubernetes.objects.status import Object
 
 
 def is_over(item: Object) -> bool:
-    """Whether a marked object has nothing left that holds it."""
+    """Return whether a terminating object has no finalizers and no grace period left."""
     metadata = item["metadata"]
     if not metadata.get("deletionTimestamp") or metadata.get("finalizers"):
         return False
@@ -18,29 +18,32 @@ def is_over(item: Object) -> bool:
 
 
 def check_preconditions(resource: Resource, item: Object, preconditions: Object) -> None:
-    """Refuses a deletion that was meant for another object of that name, or for another version of it."""
+    """Raise a conflict if the object's UID or resourceVersion differs from the preconditions."""
     metadata = item["metadata"]
     for field, label in (("uid", "UID"), ("resourceVersion", "ResourceVersion")):
-        wanted = preconditions.get(field)
-        if wanted and wanted != metadata[field]:
-            why = f"Precondition failed: {label} in precondition: {wanted}, {label} in object meta: {metadata[field]}"
-            raise status.conflict(resource.plural, resource.group, metadata["name"], why)
+        expected = preconditions.get(field)
+        if expected and expected != metadata[field]:
+            message = (
+                f"Precondition failed: {label} in precondition: {expected}, "
+                f"{label} in object meta: {metadata[field]}"
+            )
+            raise status.conflict(resource.plural, resource.group, metadata["name"], message)
 
 
 def grace_s(resource: Resource, item: Object, options: Object) -> int:
-    """Gives the seconds that a pod has to end by itself; none for everything else."""
+    """Return the deletion grace period. Only scheduled, unfinished pods have one."""
     if resource.kind != "Pod":
         return 0
-    wanted = options.get("gracePeriodSeconds")
-    if wanted is None:
-        wanted = item["spec"].get("terminationGracePeriodSeconds", 30)
+    requested_s = options.get("gracePeriodSeconds")
+    if requested_s is None:
+        requested_s = item["spec"].get("terminationGracePeriodSeconds", 30)
     if not item["spec"].get("nodeName") or meta.is_finished(item):
         return 0
-    return max(0, int(wanted))
+    return max(0, int(requested_s))
 
 
 def marked(resource: Resource, item: Object, options: Object, grace: int) -> Object | None:
-    """The object to keep, marked for deletion; None when it can go at once."""
+    """Return a copy marked for deletion, or None if the object can be removed immediately."""
     metadata = dict(item["metadata"])
     finalizers = [f for f in metadata.get("finalizers") or () if f not in ("orphan", "foregroundDeletion")]
     policy = options.get("propagationPolicy")
@@ -52,20 +55,22 @@ def marked(resource: Resource, item: Object, options: Object, grace: int) -> Obj
         finalizers.append("foregroundDeletion")
     elif policy is None:
         finalizers = list(metadata.get("finalizers") or ())
-    held = bool(finalizers) or (resource.kind == "Namespace" and item.get("spec", {}).get("finalizers"))
-    if not held and not grace:
+    has_finalizers = bool(finalizers) or (
+        resource.kind == "Namespace" and item.get("spec", {}).get("finalizers")
+    )
+    if not has_finalizers and not grace:
         return None
     if finalizers:
         metadata["finalizers"] = finalizers
     else:
         metadata.pop("finalizers", None)
-    earlier = metadata.get("deletionGracePeriodSeconds")
-    if not metadata.get("deletionTimestamp") or (earlier is not None and grace < earlier):
+    previous_grace_s = metadata.get("deletionGracePeriodSeconds")
+    if not metadata.get("deletionTimestamp") or (previous_grace_s is not None and grace < previous_grace_s):
         metadata["deletionTimestamp"] = meta.after(grace)
         metadata["deletionGracePeriodSeconds"] = grace
         if "generation" in metadata:
             metadata["generation"] += 1
-    kept = {**item, "metadata": metadata}
+    terminating = {**item, "metadata": metadata}
     if resource.kind == "Namespace":
-        kept["status"] = {**item.get("status", {}), "phase": "Terminating"}
-    return kept
+        terminating["status"] = {**item.get("status", {}), "phase": "Terminating"}
+    return terminating

@@ -1,4 +1,4 @@
-"""Objects kept in a real etcd, reached through one member's client URL."""
+"""The etcd storage backend, which connects to a single member."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from meshlab.emulate.kubernetes.storage.store import (
 )
 
 REQUEST_TIMEOUT_S = 7.0
-"""etcd gives up on a request after 5 s + 2 election time-outs of 1 s; nothing here waits longer."""
+"""etcd's request timeout: 5 s plus two election timeouts of 1 s."""
 
 _LEASE_SHARE_S = 60.0
-"""Objects with a time to live that are made within a minute share an etcd lease, as in the real server."""
+"""Objects with a TTL that are written within this period share an etcd lease, as in kube-apiserver."""
 
 
 def _stored(kv: KeyValue) -> Stored:
@@ -31,14 +31,14 @@ def _stored(kv: KeyValue) -> Stored:
 
 
 class EtcdStorage:
-    """:class:`~.storage.Storage` on one etcd member; several of them on one cluster agree.
+    """A :class:`~.store.KeyValueStorage` on one etcd member. Instances on the same cluster are consistent.
 
     Parameters
     ----------
     client
-        A client of the local member; :meth:`close` closes it.
+        A client of the local member. :meth:`close` closes it.
     timeout_s
-        Longest wait for one answer, in seconds.
+        The timeout of each request.
     """
 
     def __init__(self, client: EtcdClient, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
@@ -48,6 +48,7 @@ class EtcdStorage:
 
     @contextlib.asynccontextmanager
     async def _limited(self) -> AsyncIterator[None]:
+        """Apply the request timeout and convert etcd errors to storage errors."""
         try:
             async with asyncio.timeout(self._timeout_s + 0.5):
                 yield
@@ -60,23 +61,23 @@ class EtcdStorage:
 
     async def get(self, key: str) -> Stored | None:
         async with self._limited():
-            found = await self._client.range(key.encode())
-        return _stored(found.kvs[0]) if found.kvs else None
+            response = await self._client.range(key.encode())
+        return _stored(response.kvs[0]) if response.kvs else None
 
     async def page(self, prefix: str, *, limit: int = 0, revision: int = 0, start: str = "") -> Page:
         async with self._limited():
             first = max(prefix, start).encode()
-            found = await self._client.range(
+            response = await self._client.range(
                 first, prefix_end(prefix.encode()), limit=limit, revision=revision
             )
-        remaining = max(0, found.count - len(found.kvs)) if found.more else 0
-        return Page([_stored(kv) for kv in found.kvs], revision or found.revision, remaining)
+        remaining = max(0, response.count - len(response.kvs)) if response.more else 0
+        return Page([_stored(kv) for kv in response.kvs], revision or response.revision, remaining)
 
     async def _lease(self, ttl_s: int) -> int:
         if not ttl_s:
             return 0
-        lease, made = self._leases.get(ttl_s, (0, 0.0))
-        if not lease or time.monotonic() - made > _LEASE_SHARE_S:
+        lease, granted_at = self._leases.get(ttl_s, (0, 0.0))
+        if not lease or time.monotonic() - granted_at > _LEASE_SHARE_S:
             lease = await self._client.lease_grant(ttl_s + int(_LEASE_SHARE_S))
             self._leases[ttl_s] = (lease, time.monotonic())
         return lease
@@ -85,31 +86,31 @@ class EtcdStorage:
         name = key.encode()
         async with self._limited():
             lease = await self._lease(ttl_s)
-            done = await self._client.txn(
+            response = await self._client.txn(
                 [Compare(name, "MOD", "EQUAL", 0)], [Op.put(name, value, lease=lease)]
             )
-        if not done.succeeded:
+        if not response.succeeded:
             raise KeyExists(key)
-        return done.revision
+        return response.revision
 
     async def update(self, key: str, value: bytes, expected: int, *, ttl_s: int = 0) -> int:
         name = key.encode()
         async with self._limited():
             lease = await self._lease(ttl_s)
-            done = await self._client.txn(
+            response = await self._client.txn(
                 [Compare(name, "MOD", "EQUAL", expected)], [Op.put(name, value, lease=lease)]
             )
-        if not done.succeeded:
+        if not response.succeeded:
             raise KeyChanged(key)
-        return done.revision
+        return response.revision
 
     async def delete(self, key: str, expected: int) -> int:
         name = key.encode()
         async with self._limited():
-            done = await self._client.txn([Compare(name, "MOD", "EQUAL", expected)], [Op.delete(name)])
-        if not done.succeeded:
+            response = await self._client.txn([Compare(name, "MOD", "EQUAL", expected)], [Op.delete(name)])
+        if not response.succeeded:
             raise KeyChanged(key)
-        return done.revision
+        return response.revision
 
     async def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[Change]]:
         key = prefix.encode()
@@ -121,12 +122,12 @@ class EtcdStorage:
                 async for batch in stream:
                     yield [
                         Change(
-                            e.kv.key.decode(),
-                            e.kv.value if e.type == "PUT" else None,
-                            e.prev_kv.value if e.prev_kv is not None else None,
-                            e.kv.mod_revision,
+                            event.kv.key.decode(),
+                            event.kv.value if event.type == "PUT" else None,
+                            event.prev_kv.value if event.prev_kv is not None else None,
+                            event.kv.mod_revision,
                         )
-                        for e in batch.events
+                        for event in batch.events
                     ]
         except Compacted as error:
             raise RevisionCompacted(error.message) from None
@@ -141,5 +142,5 @@ class EtcdStorage:
             return False
 
     async def close(self) -> None:
-        """Closes the client."""
+        """Close the etcd client."""
         await self._client.close()

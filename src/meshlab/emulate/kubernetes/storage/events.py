@@ -1,4 +1,4 @@
-"""Events in their two forms: core/v1 as stored, events.k8s.io/v1 as the newer group shows them."""
+"""Convert events between core/v1, the stored form, and events.k8s.io/v1."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from meshlab.emulate.kubernetes.objects.status import Object
 
 
 def as_new_event(event: Object) -> Object:
-    """An event of core/v1 as events.k8s.io/v1."""
-    shown: Object = {
+    """Convert a core/v1 event to events.k8s.io/v1."""
+    converted: Object = {
         "apiVersion": "events.k8s.io/v1",
         "kind": "Event",
         "metadata": event["metadata"],
@@ -19,20 +19,20 @@ def as_new_event(event: Object) -> Object:
     }
     for field in ("reason", "type", "action", "related", "series"):
         if field in event:
-            shown[field] = event[field]
-    for old, new in (
+            converted[field] = event[field]
+    for core_field, events_field in (
         ("source", "deprecatedSource"),
         ("firstTimestamp", "deprecatedFirstTimestamp"),
         ("lastTimestamp", "deprecatedLastTimestamp"),
         ("count", "deprecatedCount"),
     ):
-        if event.get(old) is not None:
-            shown[new] = event[old]
-    return shown
+        if event.get(core_field) is not None:
+            converted[events_field] = event[core_field]
+    return converted
 
 
 def as_core_event(event: Object) -> Object:
-    """An event of events.k8s.io/v1 as core/v1."""
+    """Convert an events.k8s.io/v1 event to core/v1."""
     stored: Object = {
         "apiVersion": "v1",
         "kind": "Event",
@@ -46,12 +46,12 @@ def as_core_event(event: Object) -> Object:
     for field in ("reason", "type", "action", "related", "series"):
         if field in event:
             stored[field] = event[field]
-    for new, old in (
+    for events_field, core_field in (
         ("deprecatedSource", "source"),
         ("deprecatedFirstTimestamp", "firstTimestamp"),
         ("deprecatedLastTimestamp", "lastTimestamp"),
         ("deprecatedCount", "count"),
     ):
-        if event.get(new) is not None:
-            stored[old] = event[new]
+        if event.get(events_field) is not None:
+            stored[core_field] = event[events_field]
     return stored

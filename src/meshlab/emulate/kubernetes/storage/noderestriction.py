@@ -1,6 +1,9 @@
-"""What a kubelet may not write: what is another node's, taints after registration, labels that steer others' pods.
+"""The NodeRestriction admission plugin, which Talos enables.
 
-Talos switches this admission plugin on. Source: kubernetes, ``plugin/pkg/admission/noderestriction/admission.go``.
+A kubelet may not create objects for another node, change its taints after registration, or set reserved labels
+that influence scheduling.
+
+Source: kubernetes, ``plugin/pkg/admission/noderestriction/admission.go``.
 """
 
 from __future__ import annotations
@@ -28,13 +31,7 @@ _ALLOWED = frozenset(
 
 
 def check(user: str, new: Object, old: Object | None = None) -> None:
-    """Refuses what a node may not write; others may write anything.
-
-    Raises
-    ------
-    ApiError
-        403, in the real server's words.
-    """
+    """Raise a 403 ``ApiError`` if a kubelet changes taints or restricted labels. Other users are not checked."""
     if not user.startswith(_NODE):
         return
     node = user.removeprefix(_NODE)
@@ -43,23 +40,17 @@ def check(user: str, new: Object, old: Object | None = None) -> None:
             "nodes", "", meta.name_of(new), f'node "{node}" is not allowed to modify taints'
         )
     labels = _labels(new)
-    before = _labels(old) if old is not None else {}
-    changed = (label for label in labels | before if labels.get(label) != before.get(label))
-    if refused := sorted(label for label in changed if _is_others(label)):
-        what = "is not allowed to modify labels"
+    old_labels = _labels(old) if old is not None else {}
+    changed = (label for label in labels | old_labels if labels.get(label) != old_labels.get(label))
+    if restricted := sorted(label for label in changed if _is_others(label)):
+        message = "is not allowed to modify labels"
         if old is None:
-            what = f'node "{node}" is not allowed to set the following labels'
-        raise status.forbidden("nodes", "", meta.name_of(new), f"{what}: {', '.join(refused)}")
+            message = f'node "{node}" is not allowed to set the following labels'
+        raise status.forbidden("nodes", "", meta.name_of(new), f"{message}: {', '.join(restricted)}")
 
 
 def check_made(user: str, plural: str, new: Object) -> None:
-    """Refuses what a node makes for another one, and a pod of its making that is no mirror of a static one.
-
-    Raises
-    ------
-    ApiError
-        403.
-    """
+    """Raise a 403 ``ApiError`` if a kubelet creates an object for another node, or a pod that is not a mirror pod."""
     if not user.startswith(_NODE) or plural not in ("nodes", "leases", "pods"):
         return
     node = user.removeprefix(_NODE)
@@ -81,9 +72,13 @@ def _labels(node: Object) -> dict[str, str]:
 
 
 def _is_others(label: str) -> bool:
-    """Whether a label is one that only an administrator may set."""
+    """Return whether only an administrator may set this label."""
     domain = "." + label.rpartition("/")[0]
     if domain.endswith("." + _RESTRICTED):
         return True
-    kubernetes = any(domain.endswith("." + own) for own in _KUBERNETES)
-    return kubernetes and label not in _ALLOWED and not any(domain.endswith("." + own) for own in _KUBELETS)
+    is_reserved = any(domain.endswith("." + suffix) for suffix in _KUBERNETES)
+    return (
+        is_reserved
+        and label not in _ALLOWED
+        and not any(domain.endswith("." + suffix) for suffix in _KUBELETS)
+    )

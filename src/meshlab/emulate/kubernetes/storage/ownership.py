@@ -1,4 +1,4 @@
-"""Updates and applies as changes of field ownership (``managedFields``)."""
+"""Maintain field ownership (``managedFields``) during updates and server-side apply."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 def _last_applied(applied: Object) -> str:
-    """What kubectl's client-side apply would have noted; the server keeps it right for who goes back to that."""
+    """Build the last-applied annotation. The server keeps it current so that users can return to client-side apply."""
     return json.dumps(applied, sort_keys=True, separators=(",", ":")) + "\n"
 
 
@@ -27,35 +27,38 @@ def after_update(
     subresource: str,
     now: str,
 ) -> list[Object]:
-    """The ``managedFields`` after a create, update or plain patch by a manager.
+    """Return the ``managedFields`` after a create, update or non-apply patch.
 
-    What the manager changed becomes its own; what it changed or removed is taken from all others. Entries that
-    ``new`` brings
-    are taken as they are (kubectl migrates its client-side entries so); a single empty entry forgets all of them.
+    The manager takes ownership of the fields it changed. Other managers lose all changed and removed fields.
+
+    Entries submitted in ``new`` replace the stored ones, which is how kubectl migrates from client-side apply.
+    A single empty entry clears them all.
     """
-    before = fields.entries(old) if old is not None else []
-    given = new.get("metadata", {}).get("managedFields")
-    if given:
-        before = [] if given == [{}] else fields.entries(new)
-    area = fields.owned(new, schema, subresource)
+    old_entries = fields.entries(old) if old is not None else []
+    submitted = new.get("metadata", {}).get("managedFields")
+    if submitted:
+        old_entries = [] if submitted == [{}] else fields.entries(new)
+    new_paths = fields.owned(new, schema, subresource)
     if old is None:
-        changed = area
-        gone: FieldSet = frozenset()
+        changed = new_paths
+        removed: FieldSet = frozenset()
     else:
-        was = fields.owned(old, schema, subresource)
-        changed = frozenset(p for p in area if fields.lookup(old, schema, p) != fields.lookup(new, schema, p))
-        gone = was - area
-    if not changed and not gone:
-        return fields.to_managed_fields(before)
+        old_paths = fields.owned(old, schema, subresource)
+        changed = frozenset(
+            path for path in new_paths if fields.lookup(old, schema, path) != fields.lookup(new, schema, path)
+        )
+        removed = old_paths - new_paths
+    if not changed and not removed:
+        return fields.to_managed_fields(old_entries)
     result: list[Entry] = []
-    mine: Entry | None = None
-    for entry in before:
+    manager_entry: Entry | None = None
+    for entry in old_entries:
         if (entry.manager, entry.operation, entry.subresource) == (manager, "Update", subresource):
-            mine = entry
+            manager_entry = entry
         else:
-            result.append(replace(entry, fields=entry.fields - changed - gone))
-    kept = (mine.fields if mine else frozenset()) - gone
-    result.append(Entry(manager, "Update", subresource, api_version, now, kept | changed))
+            result.append(replace(entry, fields=entry.fields - changed - removed))
+    retained = (manager_entry.fields if manager_entry else frozenset()) - removed
+    result.append(Entry(manager, "Update", subresource, api_version, now, retained | changed))
     return fields.to_managed_fields(result)
 
 
@@ -70,39 +73,41 @@ def apply(
     subresource: str,
     now: str,
 ) -> Object:
-    """The object after a server-side apply, with its new ``managedFields``.
+    """Return the object after a server-side apply, with updated ``managedFields``.
 
     Raises
     ------
     ApiError
-        409, when another manager owns a field that the applied object sets to another value and ``force`` is off.
+        409 if the apply changes a field that another manager owns and ``force`` is false.
     """
-    before = fields.entries(live) if live is not None else []
-    wanted = fields.owned(applied, schema, subresource)
-    mine = [e for e in before if _is_mine(e, manager, subresource)]
-    others = [e for e in before if not _is_mine(e, manager, subresource)]
+    old_entries = fields.entries(live) if live is not None else []
+    applied_paths = fields.owned(applied, schema, subresource)
+    manager_entries = [entry for entry in old_entries if _is_mine(entry, manager, subresource)]
+    others = [entry for entry in old_entries if not _is_mine(entry, manager, subresource)]
     changed = frozenset(
-        p for p in wanted if fields.lookup(live or {}, schema, p) != fields.lookup(applied, schema, p)
+        p for p in applied_paths if fields.lookup(live or {}, schema, p) != fields.lookup(applied, schema, p)
     )
-    clashes = [(e, sorted(e.fields & changed, key=repr)) for e in others if e.fields & changed]
-    if clashes and not force:
-        raise _conflict(clashes)
+    conflicts = [
+        (entry, sorted(entry.fields & changed, key=repr)) for entry in others if entry.fields & changed
+    ]
+    if conflicts and not force:
+        raise _conflict(conflicts)
     merged: Object = fields.merge(live or {}, applied, schema)
-    dropped = frozenset().union(*(e.fields for e in mine)) - wanted
-    still_owned = frozenset().union(*(e.fields for e in others))
+    dropped = frozenset().union(*(entry.fields for entry in manager_entries)) - applied_paths
+    still_owned = frozenset().union(*(entry.fields for entry in others))
     for path in sorted(dropped - still_owned, key=lambda p: (-len(p), repr(p))):
-        if path[-1][0] == "k" and any(p[: len(path)] == path for p in wanted | still_owned):
+        if path[-1][0] == "k" and any(p[: len(path)] == path for p in applied_paths | still_owned):
             continue
         merged = fields.remove(merged, schema, path)
-    left = [replace(e, fields=e.fields - changed) for e in others]
-    unchanged = mine and mine[0].fields == wanted
-    time = mine[0].time if unchanged and not changed else now
-    left.append(Entry(manager, "Apply", subresource, api_version, time, wanted))
+    new_entries = [replace(entry, fields=entry.fields - changed) for entry in others]
+    unchanged = manager_entries and manager_entries[0].fields == applied_paths
+    time = manager_entries[0].time if unchanged and not changed else now
+    new_entries.append(Entry(manager, "Apply", subresource, api_version, time, applied_paths))
     metadata = dict(merged.get("metadata", {}))
     annotations = metadata.get("annotations") or {}
     if manager == "kubectl" and _LAST_APPLIED in annotations and not subresource:
         metadata["annotations"] = {**annotations, _LAST_APPLIED: _last_applied(applied)}
-    metadata["managedFields"] = fields.to_managed_fields(left)
+    metadata["managedFields"] = fields.to_managed_fields(new_entries)
     return {**merged, "metadata": metadata}
 
 
@@ -113,19 +118,21 @@ def _is_mine(entry: Entry, manager: str, subresource: str) -> bool:
 def _conflict(clashes: list[tuple[Entry, list[Path]]]) -> ApiError:
     causes = []
     lines = []
-    for entry, clashing in clashes:
-        who = f'"{entry.manager}"'
+    for entry, paths in clashes:
+        owner = f'"{entry.manager}"'
         if entry.subresource:
-            who += f' with subresource "{entry.subresource}"'
+            owner += f' with subresource "{entry.subresource}"'
         if entry.operation == "Update":
-            who += f" using {entry.api_version}"
-        shown = [fields.shown(p) for p in clashing]
-        lines.append(
-            f"conflict{'s' if len(shown) > 1 else ''} with {who}:"
-            + (f" {shown[0]}" if len(shown) == 1 else "".join(f"\n- {s}" for s in shown))
+            owner += f" using {entry.api_version}"
+        field_names = [fields.shown(path) for path in paths]
+        plural = "s" if len(field_names) > 1 else ""
+        listing = (
+            f" {field_names[0]}" if len(field_names) == 1 else "".join(f"\n- {name}" for name in field_names)
         )
+        lines.append(f"conflict{plural} with {owner}:{listing}")
         causes += [
-            {"reason": "FieldManagerConflict", "message": f"conflict with {who}", "field": s} for s in shown
+            {"reason": "FieldManagerConflict", "message": f"conflict with {owner}", "field": name}
+            for name in field_names
         ]
     count = len(causes)
     message = f"Apply failed with {count} conflict{'s' if count > 1 else ''}: " + "\n".join(lines)

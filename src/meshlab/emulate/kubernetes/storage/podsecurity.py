@@ -1,8 +1,9 @@
-"""Pod Security admission at the levels baseline and restricted, with the real server's wording.
+"""Pod Security admission for the baseline and restricted levels, with kube-apiserver's messages.
 
 References
 ----------
-Kubernetes documentation, "Pod Security Standards"; Talos enforces ``baseline`` in every namespace but ``kube-system``.
+Kubernetes documentation, "Pod Security Standards"; Talos enforces ``baseline`` in every namespace but
+``kube-system``.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ _RESTRICTED_VOLUMES = {
 
 
 def level_of(namespace: Object | None, name: str, default: str = "baseline") -> str:
-    """The level enforced in a namespace: its label, else the cluster's default (none in kube-system)."""
+    """Return the level in the namespace's label, or else the default. kube-system defaults to ``privileged``."""
     labels = (namespace or {}).get("metadata", {}).get("labels") or {}
     return str(labels.get(ENFORCE, "privileged" if name == "kube-system" else default))
 
@@ -55,35 +56,37 @@ def _containers_text(names: list[str]) -> str:
 
 
 def violations(spec: Object, level: str) -> list[str]:
-    """Why a pod spec is not allowed at a level; empty when it is."""
+    """Return a message for each rule of the level that the pod spec violates."""
     if level == "privileged":
         return []
-    found = _baseline(spec)
-    return found + _restricted(spec) if level == "restricted" else found
+    messages = _baseline(spec)
+    return messages + _restricted(spec) if level == "restricted" else messages
 
 
 def _baseline(spec: Object) -> list[str]:
-    found = []
+    messages = []
     namespaces = [f"{f}=true" for f in ("hostNetwork", "hostPID", "hostIPC") if spec.get(f)]
     if namespaces:
-        found.append(f"host namespaces ({', '.join(namespaces)})")
+        messages.append(f"host namespaces ({', '.join(namespaces)})")
     host_paths = [v["name"] for v in spec.get("volumes") or () if "hostPath" in v]
     if host_paths:
-        found.append(f"hostPath volumes (volume{'s' if len(host_paths) > 1 else ''} {_quoted(host_paths)})")
+        messages.append(
+            f"hostPath volumes (volume{'s' if len(host_paths) > 1 else ''} {_quoted(host_paths)})"
+        )
     ports: list[str] = []
     users = []
     for container in containers(spec):
-        own = [str(p["hostPort"]) for p in container.get("ports") or () if p.get("hostPort")]
-        if own:
+        host_ports = [str(p["hostPort"]) for p in container.get("ports") or () if p.get("hostPort")]
+        if host_ports:
             users.append(container["name"])
-            ports += own
+            ports += host_ports
     if ports:
-        found.append(
+        messages.append(
             f"hostPort ({_containers_text(users)} use{'s' if len(users) == 1 else ''} hostPort {', '.join(ports)})"
         )
     privileged = [c["name"] for c in containers(spec) if (c.get("securityContext") or {}).get("privileged")]
     if privileged:
-        found.append(
+        messages.append(
             f"privileged ({_containers_text(privileged)} must not set securityContext.privileged=true)"
         )
     added: dict[str, list[str]] = {}
@@ -94,50 +97,52 @@ def _baseline(spec: Object) -> list[str]:
             added[container["name"]] = extra
     if added:
         listed = _quoted(sorted({c for extra in added.values() for c in extra}))
-        found.append(
+        messages.append(
             f"non-default capabilities ({_containers_text(list(added))} must not include {listed} in "
             "securityContext.capabilities.add)"
         )
-    return found
+    return messages
 
 
 def _restricted(spec: Object) -> list[str]:
-    found = []
+    messages = []
     pod_context = spec.get("securityContext") or {}
 
-    def offenders(bad: object) -> list[str]:
+    def find_offenders(bad: object) -> list[str]:
         assert callable(bad)
         return [c["name"] for c in containers(spec) if bad(c.get("securityContext") or {})]
 
-    escalating = offenders(lambda c: c.get("allowPrivilegeEscalation") is not False)
+    escalating = find_offenders(lambda c: c.get("allowPrivilegeEscalation") is not False)
     if escalating:
-        found.append(
+        messages.append(
             f"allowPrivilegeEscalation != false ({_containers_text(escalating)} must set "
             "securityContext.allowPrivilegeEscalation=false)"
         )
-    keeping = offenders(lambda c: "ALL" not in ((c.get("capabilities") or {}).get("drop") or ()))
-    if keeping:
-        found.append(
-            f"unrestricted capabilities ({_containers_text(keeping)} must set "
+    with_capabilities = find_offenders(
+        lambda c: "ALL" not in ((c.get("capabilities") or {}).get("drop") or ())
+    )
+    if with_capabilities:
+        messages.append(
+            f"unrestricted capabilities ({_containers_text(with_capabilities)} must set "
             'securityContext.capabilities.drop=["ALL"])'
         )
     volumes = [v["name"] for v in spec.get("volumes") or () if not (set(v) - {"name"}) <= _RESTRICTED_VOLUMES]
     if volumes:
-        found.append(f"restricted volume types (volumes {_quoted(volumes)} use restricted volume types)")
-    as_root = offenders(lambda c: not c.get("runAsNonRoot", pod_context.get("runAsNonRoot")))
+        messages.append(f"restricted volume types (volumes {_quoted(volumes)} use restricted volume types)")
+    as_root = find_offenders(lambda c: not c.get("runAsNonRoot", pod_context.get("runAsNonRoot")))
     if as_root:
-        found.append(
+        messages.append(
             f"runAsNonRoot != true (pod or {_containers_text(as_root)} must set securityContext.runAsNonRoot=true)"
         )
-    unconfined = offenders(
+    unconfined = find_offenders(
         lambda c: (
             (c.get("seccompProfile") or pod_context.get("seccompProfile") or {}).get("type")
             not in ("RuntimeDefault", "Localhost")
         )
     )
     if unconfined:
-        found.append(
+        messages.append(
             f"seccompProfile (pod or {_containers_text(unconfined)} must set securityContext.seccompProfile.type to "
             '"RuntimeDefault" or "Localhost")'
         )
-    return found
+    return messages

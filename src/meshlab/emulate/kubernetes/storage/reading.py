@@ -1,4 +1,4 @@
-"""Reading what is stored: one object, lists page by page, and the watch caches that answer from memory."""
+"""Read objects and paginated lists from storage or from the watch caches."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Objects = list[Object]
 
 
 class Reading:
-    """All objects of one API server, to be read."""
+    """Read access to the objects of one API server."""
 
     def __init__(self, storage: Storage) -> None:
         self.storage = storage
@@ -28,41 +28,42 @@ class Reading:
         self._feeding: asyncio.Task[None] | None = None
 
     def cache(self, resource: Resource) -> WatchCache:
-        """The watch cache of a kind."""
+        """Return the watch cache of a resource."""
         return self._caches[resource.prefix]
 
     def start(self) -> None:
-        """Starts all watch caches, so that a watch begun at another server can go on here."""
+        """Start all watch caches, so that clients can resume watches that they began on another server."""
         if self._feeding is None:
             self._feeding = asyncio.create_task(feed(self.storage, self._caches), name="watch caches")
 
     async def close(self) -> None:
-        """Stops all watch caches."""
-        feeding, self._feeding = self._feeding, None
-        await end(feeding)
+        """Stop all watch caches."""
+        cache_task, self._feeding = self._feeding, None
+        await end(cache_task)
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Object:
-        """One object as it is now.
+        """Read an object from storage.
 
         Raises
         ------
         ApiError
-            404 when it does not exist, 500 when storage does not answer.
+            404 if it does not exist, 500 if storage is unavailable.
         """
-        found = await self._get(resource, namespace, name)
-        if found is None:
+        entry = await self._get(resource, namespace, name)
+        if entry is None:
             raise status.not_found(resource.plural, resource.group, name)
-        return self.shown(resource, decode(found.value, found.revision))
+        return self.shown(resource, decode(entry.value, entry.revision))
 
     def cached(self, resource: Resource, namespace: str, name: str) -> Object | None:
-        """One object as the watch cache has it; None when it does not know it."""
+        """Return an object from the watch cache, or None."""
         return self.cache(resource).state.get(resource.key(namespace, name))
 
     async def _get(self, resource: Resource, namespace: str, name: str) -> Stored | None:
-        found: Stored | None = await self._stored(self.storage.get(resource.key(namespace, name)))
-        return found
+        entry: Stored | None = await self._stored(self.storage.get(resource.key(namespace, name)))
+        return entry
 
     async def _stored(self, call: Awaitable[Any]) -> Any:
+        """Await a storage call and convert its errors to API errors."""
         try:
             return await call
         except StorageUnavailable:
@@ -83,12 +84,12 @@ class Reading:
         token: str = "",
         cached: bool = False,
     ) -> Object:
-        """A list object; ``cached`` serves it from memory without asking storage (resourceVersion=0).
+        """Return a list object. With ``cached`` (resourceVersion=0) and no limit, serve it from the watch cache.
 
         Raises
         ------
         ApiError
-            400 for a bad continue token, 410 for one that is too old, 500 when storage does not answer.
+            400 for an invalid continue token, 410 for an expired one, 500 if storage is unavailable.
         """
         metadata: Object = {}
         if cached and not limit:
@@ -97,7 +98,7 @@ class Reading:
             prefix = resource.key(namespace, "") if namespace else resource.prefix
             items = [v for k, v in sorted(cache.state.items()) if k.startswith(prefix)]
             metadata["resourceVersion"] = str(cache.revision)
-            items = [self.shown(resource, i) for i in items if keep(i)]
+            items = [self.shown(resource, item) for item in items if keep(item)]
         else:
             items, metadata = await self._page(resource, namespace, keep, limit, token)
         return {
@@ -116,11 +117,8 @@ class Reading:
         while True:
             page = await self._stored(self.storage.page(prefix, limit=limit, revision=revision, start=start))
             revision = page.revision
-            items += [
-                self.shown(resource, i)
-                for i in (decode(e.value, e.revision) for e in page.entries)
-                if keep(i)
-            ]
+            decoded = (decode(entry.value, entry.revision) for entry in page.entries)
+            items += [self.shown(resource, item) for item in decoded if keep(item)]
             metadata: Object = {"resourceVersion": str(revision)}
             if not page.remaining:
                 return items, metadata
@@ -131,7 +129,7 @@ class Reading:
                 return items, metadata
 
     def shown(self, resource: Resource, item: Object) -> Object:
-        """A stored object as a kind shows it (events have two groups)."""
+        """Convert a stored object to the resource's API group. Only events.k8s.io needs a conversion."""
         if resource.storage is None:
             return item
         return as_new_event(item)
@@ -144,7 +142,7 @@ def _encode_token(revision: int, start: str) -> str:
 
 def _decode_token(token: str) -> tuple[int, str]:
     try:
-        found = json.loads(base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)))
-        return int(found["rv"]), str(found["start"])
+        payload = json.loads(base64.urlsafe_b64decode(token + "=" * (-len(token) % 4)))
+        return int(payload["rv"]), str(payload["start"])
     except (ValueError, KeyError, TypeError) as error:
         raise status.bad_request(f"continue key is not valid: {error}") from None

@@ -1,4 +1,4 @@
-"""Create, update, apply and delete with all rules of the real server that do not depend on HTTP."""
+"""Create, update, apply and delete objects with kube-apiserver's semantics, independently of HTTP."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from meshlab.emulate.kubernetes.storage.store import (
 from meshlab.emulate.kubernetes.storage.watchcache import decode, encode
 
 EVENT_TTL_S = 3600
-"""Events are kept an hour (kube-apiserver --event-ttl)."""
+"""The default of kube-apiserver's ``--event-ttl``."""
 
 Objects = list[Object]
 Texts = list[str]
@@ -30,7 +30,7 @@ _STATUS_KEPT = {"Event", "Endpoints", "Lease"}
 
 @dataclass(frozen=True)
 class Writing:
-    """How a write is done: who manages the fields, whether it is only tried, what is checked, through which door."""
+    """The options of a write request. ``manager`` is the field manager and ``validation`` the fieldValidation mode."""
 
     manager: str
     dry_run: bool = False
@@ -51,7 +51,7 @@ class Written:
 
 
 class Registry(Reading):
-    """All objects of one API server, to be read and written."""
+    """Read and write access to the objects of one API server."""
 
     def __init__(self, storage: Storage, admission: Admission) -> None:
         super().__init__(storage)
@@ -59,7 +59,7 @@ class Registry(Reading):
         admission.bind(self)
 
     async def create(self, resource: Resource, namespace: str, body: Object, how: Writing) -> Written:
-        """Stores a new object.
+        """Default, admit, validate and store a new object.
 
         Raises
         ------
@@ -70,9 +70,9 @@ class Registry(Reading):
         metadata = item["metadata"]
         if metadata.get("resourceVersion"):
             raise status.bad_request("resourceVersion should not be set on objects to be created")
-        generate = metadata.get("generateName")
-        if not metadata.get("name") and generate:
-            metadata["name"] = generate + meta.suffix()
+        name_prefix = metadata.get("generateName")
+        if not metadata.get("name") and name_prefix:
+            metadata["name"] = name_prefix + meta.suffix()
         for field in ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"):
             metadata.pop(field, None)
         if resource.has("status") and resource.kind not in _STATUS_KEPT:
@@ -122,11 +122,12 @@ class Registry(Reading):
         if not isinstance(body, dict):
             raise status.bad_request("the request body is not an object")
         if (body.get("apiVersion"), body.get("kind")) != (resource.api_version, resource.kind):
-            found = f"{body.get('apiVersion', '')}, Kind={body.get('kind', '')}"
-            wanted = f"{resource.api_version}, Kind={resource.kind}"
+            actual = f"{body.get('apiVersion', '')}, Kind={body.get('kind', '')}"
+            wanted_type = f"{resource.api_version}, Kind={resource.kind}"
             if body.get("kind") or body.get("apiVersion"):
                 raise status.bad_request(
-                    f"the object provided is unrecognized (must be of type {resource.kind}): {found} is not {wanted}"
+                    f"the object provided is unrecognized (must be of type {resource.kind}): "
+                    f"{actual} is not {wanted_type}"
                 )
         body = {"apiVersion": resource.api_version, "kind": resource.kind, **body}
         schema = self._schema(resource)
@@ -139,8 +140,8 @@ class Registry(Reading):
         item = copy.deepcopy(schemas.drop_unknown(body, schema))
         metadata = item.setdefault("metadata", {})
         if resource.namespaced:
-            given = metadata.setdefault("namespace", namespace)
-            if given != namespace:
+            body_namespace = metadata.setdefault("namespace", namespace)
+            if body_namespace != namespace:
                 raise status.bad_request(
                     "the namespace of the provided object does not match the namespace sent on the request"
                 )
@@ -167,14 +168,14 @@ class Registry(Reading):
         expected: str = "",
         retry: bool = True,
     ) -> Written:
-        """Changes an object: read, change, write if nobody else wrote meanwhile, again if somebody did.
+        """Read, modify and write an object, retrying after a concurrent write.
 
         Parameters
         ----------
-        change
-            Gives the new object from the live one (which it may alter).
+        mutate
+            Returns the new object, given a copy of the live one that it may modify.
         expected
-            Resource version the caller saw; another one is a conflict.
+            The resourceVersion that the object must have. A mismatch is a conflict.
 
         Raises
         ------
@@ -182,26 +183,26 @@ class Registry(Reading):
             400, 403, 404, 409, 422 or 500, as the real server does.
         """
         while True:
-            found = await self._get(resource, namespace, name)
-            if found is None:
+            entry = await self._get(resource, namespace, name)
+            if entry is None:
                 raise status.not_found(resource.plural, resource.group, name)
-            old = decode(found.value, found.revision)
+            old = decode(entry.value, entry.revision)
             body = change(copy.deepcopy(old))
-            wanted = expected or body.get("metadata", {}).get("resourceVersion", "")
-            if wanted and wanted != str(found.revision) and not how.apply:
+            expected_version = expected or body.get("metadata", {}).get("resourceVersion", "")
+            if expected_version and expected_version != str(entry.revision) and not how.apply:
                 raise status.conflict(resource.plural, resource.group, name)
             new, warnings = await self._prepared(resource, namespace, old, body, how)
             if how.dry_run:
                 return Written(self.shown(resource, new), False, warnings)
             try:
                 if deletion.is_over(new):
-                    revision = await self._stored(self.storage.delete(found.key, found.revision))
+                    revision = await self._stored(self.storage.delete(entry.key, entry.revision))
                     await self._admission.undo(resource, new)
                 elif encode(new) == encode(old):
-                    revision = found.revision
+                    revision = entry.revision
                 else:
                     revision = await self._stored(
-                        self.storage.update(found.key, encode(new), found.revision, ttl_s=_ttl(resource))
+                        self.storage.update(entry.key, encode(new), entry.revision, ttl_s=_ttl(resource))
                     )
             except KeyChanged:
                 if expected or not retry:
@@ -216,19 +217,20 @@ class Registry(Reading):
         name = meta.name_of(old)
         new, warnings = self._decoded(resource, namespace, body, how)
         metadata = new["metadata"]
-        was = old["metadata"]
+        old_metadata = old["metadata"]
         if metadata.get("name", name) != name:
             raise status.bad_request(
                 f"the name of the object ({metadata['name']}) does not match the name on the URL ({name})"
             )
-        if metadata.get("uid") and metadata["uid"] != was["uid"]:
+        if metadata.get("uid") and metadata["uid"] != old_metadata["uid"]:
             raise status.conflict(
                 resource.plural,
                 resource.group,
                 name,
-                f"Precondition failed: UID in precondition: {metadata['uid']}, UID in object meta: {was['uid']}",
+                f"Precondition failed: UID in precondition: {metadata['uid']}, "
+                f"UID in object meta: {old_metadata['uid']}",
             )
-        given_fields = metadata.get("managedFields")
+        submitted_fields = metadata.get("managedFields")
         for field in (
             "name",
             "namespace",
@@ -240,19 +242,22 @@ class Registry(Reading):
             "resourceVersion",
             "generateName",
         ):
-            if field in was:
-                metadata[field] = was[field]
+            if field in old_metadata:
+                metadata[field] = old_metadata[field]
             else:
                 metadata.pop(field, None)
         if how.subresource == "status":
-            kept = {k: v for k, v in old.items() if k != "status"}
-            metadata = {**was, "managedFields": given_fields or was.get("managedFields", [])}
-            new = {**kept, "metadata": metadata, "status": new.get("status", {})}
+            without_status = {k: v for k, v in old.items() if k != "status"}
+            metadata = {
+                **old_metadata,
+                "managedFields": submitted_fields or old_metadata.get("managedFields", []),
+            }
+            new = {**without_status, "metadata": metadata, "status": new.get("status", {})}
             if resource.kind == "Node":
                 new["metadata"] = metadata = {
                     **metadata,
-                    "labels": body["metadata"].get("labels") or was.get("labels", {}),
-                    "annotations": body["metadata"].get("annotations") or was.get("annotations", {}),
+                    "labels": body["metadata"].get("labels") or old_metadata.get("labels", {}),
+                    "annotations": body["metadata"].get("annotations") or old_metadata.get("annotations", {}),
                 }
         elif resource.has("status") and resource.kind not in _STATUS_KEPT:
             if "status" in old:
@@ -267,12 +272,12 @@ class Registry(Reading):
             _carry_over(resource, old, new)
             self._admission.update(resource, new, old)
             if _has_generation(new) and _spec(new) != _spec(old):
-                metadata["generation"] = was.get("generation", 0) + 1
+                metadata["generation"] = old_metadata.get("generation", 0) + 1
             self._validate(resource, new, old)
         if not how.apply:
             metadata["managedFields"] = ownership.after_update(
                 old,
-                {**new, "metadata": {**metadata, "managedFields": given_fields}},
+                {**new, "metadata": {**metadata, "managedFields": submitted_fields}},
                 schema,
                 manager=how.manager,
                 api_version=resource.api_version,
@@ -284,12 +289,12 @@ class Registry(Reading):
     async def apply(
         self, resource: Resource, namespace: str, name: str, body: Object, how: Writing
     ) -> Written:
-        """Server-side apply: merges what a manager declares, with ownership and conflicts.
+        """Create or update an object by server-side apply.
 
         Raises
         ------
         ApiError
-            409 with the conflicting fields, when another manager owns what is set differently.
+            409, listing the fields, if the apply changes fields that another manager owns.
         """
         schema = self._schema(resource)
         declared, warnings = self._decoded(resource, namespace, body, how)
@@ -300,7 +305,7 @@ class Registry(Reading):
                 f"the name of the object ({declared['metadata']['name']}) does not match the name on the URL ({name})"
             )
 
-        def merged(live: Object | None) -> Object:
+        def merge_into(live: Object | None) -> Object:
             return ownership.apply(
                 live,
                 declared,
@@ -314,40 +319,38 @@ class Registry(Reading):
 
         while True:
             try:
-                found = await self._get(resource, namespace, name)
-                if found is None:
+                entry = await self._get(resource, namespace, name)
+                if entry is None:
                     if how.subresource:
                         raise status.not_found(resource.plural, resource.group, name)
                     if declared["metadata"].get("uid"):
                         raise status.conflict(resource.plural, resource.group, name)
-                    written = await self.create(resource, namespace, merged(None), how)
+                    result = await self.create(resource, namespace, merge_into(None), how)
                 else:
-                    wanted = declared["metadata"].get("resourceVersion")
-                    if wanted and wanted != str(found.revision):
+                    expected_version = declared["metadata"].get("resourceVersion")
+                    if expected_version and expected_version != str(entry.revision):
                         raise status.conflict(resource.plural, resource.group, name)
-                    written = await self.update(resource, namespace, name, merged, how)
+                    result = await self.update(resource, namespace, name, merge_into, how)
             except ApiError as error:
-                if error.reason in ("AlreadyExists",) or (error.reason == "NotFound" and found is not None):
+                if error.reason in ("AlreadyExists",) or (error.reason == "NotFound" and entry is not None):
                     continue
                 raise
-            written.warnings += warnings
-            return written
+            result.warnings += warnings
+            return result
 
     async def delete(
         self, resource: Resource, namespace: str, name: str, options: Object, how: Writing
     ) -> tuple[Object, bool]:
-        """Deletes an object, or marks it when it has finalizers or a grace period.
+        """Delete an object, or mark it for deletion if it has finalizers or a grace period.
 
-        Returns
-        -------
-        The object as it was or now is, and whether it is gone.
+        Return the object's latest state and whether it was removed.
         """
         self._admission.deleting(resource, name)
         while True:
-            found = await self._get(resource, namespace, name)
-            if found is None:
+            entry = await self._get(resource, namespace, name)
+            if entry is None:
                 raise status.not_found(resource.plural, resource.group, name)
-            item = decode(found.value, found.revision)
+            item = decode(entry.value, entry.revision)
             deletion.check_preconditions(resource, item, options.get("preconditions") or {})
             grace = deletion.grace_s(resource, item, options)
             marked = deletion.marked(resource, item, options, grace)
@@ -355,12 +358,12 @@ class Registry(Reading):
                 return item, marked is None
             try:
                 if marked is None:
-                    await self._stored(self.storage.delete(found.key, found.revision))
+                    await self._stored(self.storage.delete(entry.key, entry.revision))
                     await self._admission.undo(resource, item)
                     return item, True
                 if encode(marked) != encode(item):
                     revision = await self._stored(
-                        self.storage.update(found.key, encode(marked), found.revision)
+                        self.storage.update(entry.key, encode(marked), entry.revision)
                     )
                     marked["metadata"]["resourceVersion"] = str(revision)
                 return marked, False
@@ -388,10 +391,10 @@ def _ttl(resource: Resource) -> int:
 
 
 def _carry_over(resource: Resource, old: Object, new: Object) -> None:
-    """Fields that the server set and a full replacement may leave out."""
-    was = old.get("spec")
+    """Copy server-assigned spec fields that a full replacement omitted."""
+    old_spec = old.get("spec")
     spec = new.get("spec")
-    if not isinstance(was, dict) or not isinstance(spec, dict):
+    if not isinstance(old_spec, dict) or not isinstance(spec, dict):
         return
     fields = {
         "Service": ("clusterIP", "clusterIPs"),
@@ -401,5 +404,5 @@ def _carry_over(resource: Resource, old: Object, new: Object) -> None:
         "Namespace": ("finalizers",),
     }.get(resource.kind, ())
     for field in fields:
-        if field in was and not spec.get(field):
-            spec[field] = was[field]
+        if field in old_spec and not spec.get(field):
+            spec[field] = old_spec[field]

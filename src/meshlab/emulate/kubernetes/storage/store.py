@@ -1,4 +1,4 @@
-"""Where objects are kept: the protocol the API server needs, and one that keeps them in memory for tests."""
+"""The API server's storage interface, and an in-memory implementation for tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Protocol
 
 
 class StorageUnavailable(Exception):
-    """Storage did not answer in time (no quorum, no member, time-out)."""
+    """Storage has no quorum, is unreachable or timed out."""
 
 
 class KeyExists(Exception):
@@ -17,11 +17,11 @@ class KeyExists(Exception):
 
 
 class KeyChanged(Exception):
-    """The key is gone or has another revision than expected."""
+    """The key was deleted or does not have the expected revision."""
 
 
 class RevisionCompacted(Exception):
-    """The revision asked for is no longer kept."""
+    """The requested revision has been compacted."""
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class Stored:
 
 @dataclass(frozen=True)
 class Change:
-    """One change: ``value`` is None for a deletion; ``previous`` is what was there before."""
+    """A change to a key. ``value`` is None for a deletion, and ``previous`` is None for a creation."""
 
     key: str
     value: bytes | None
@@ -53,7 +53,7 @@ class Page:
 
 
 class Storage(Protocol):
-    """A revisioned key-value store with compare-and-swap and watches: what etcd is to Kubernetes."""
+    """A revisioned key-value store with compare-and-swap and watches, like etcd."""
 
     async def get(self, key: str) -> Stored | None: ...
 
@@ -73,7 +73,7 @@ class Storage(Protocol):
 
 
 class MemoryStorage:
-    """Storage within one process, for tests of the API without etcd; ``available`` switches it off and on."""
+    """In-memory storage for testing the API without etcd. Clear ``available`` to simulate an outage."""
 
     def __init__(self) -> None:
         self.available = True
@@ -97,8 +97,8 @@ class MemoryStorage:
             raise RevisionCompacted(str(revision))
         entries = dict(self._entries) if not revision or revision >= self.revision else self._at(revision)
         keys = sorted(k for k in entries if k.startswith(prefix) and k >= start)
-        shown = keys[:limit] if limit else keys
-        return Page([entries[k] for k in shown], revision or self.revision, len(keys) - len(shown))
+        page_keys = keys[:limit] if limit else keys
+        return Page([entries[k] for k in page_keys], revision or self.revision, len(keys) - len(page_keys))
 
     def _at(self, revision: int) -> dict[str, Stored]:
         entries: dict[str, Stored] = {}
@@ -143,14 +143,15 @@ class MemoryStorage:
             raise KeyChanged(key)
 
     def compact(self, revision: int) -> None:
-        """Forgets what happened up to a revision, as etcd's compaction does."""
+        """Make all revisions up to this one unreadable, like etcd compaction."""
         self.compacted = revision
 
     async def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[Change]]:
         if start_revision <= self.compacted:
             raise RevisionCompacted(str(start_revision))
         position = next(
-            (i for i, c in enumerate(self._history) if c.revision >= start_revision), len(self._history)
+            (i for i, change in enumerate(self._history) if change.revision >= start_revision),
+            len(self._history),
         )
         while True:
             async with self._changed:
@@ -158,7 +159,11 @@ class MemoryStorage:
                     await self._changed.wait()
                 fresh = self._history[position:]
                 position = len(self._history)
-            batch = [c for c in fresh if c.key.startswith(prefix) and c.revision >= start_revision]
+            batch = [
+                change
+                for change in fresh
+                if change.key.startswith(prefix) and change.revision >= start_revision
+            ]
             if batch:
                 yield batch
 
@@ -166,4 +171,4 @@ class MemoryStorage:
         return self.available
 
     async def close(self) -> None:
-        """Keeps everything: the next server on it finds what this one left."""
+        """Do nothing, so that the next server can reuse the data."""

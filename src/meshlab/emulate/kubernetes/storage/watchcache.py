@@ -1,4 +1,4 @@
-"""What an API server remembers of each resource kind: its state and recent changes, all fed by one storage watch."""
+"""Per-resource caches of current objects and recent changes, all updated by one storage watch."""
 
 from __future__ import annotations
 
@@ -20,21 +20,21 @@ from meshlab.emulate.kubernetes.storage.store import (
 )
 
 HISTORY = 1000
-"""Changes kept per kind; a watch from before them is told that its resource version is too old."""
+"""The number of changes retained per resource. A watch from an older revision fails with 410."""
 
 _ALL = "/registry/"
 _RETRY_S = 1.0
 
 
 def decode(value: bytes, revision: int) -> Object:
-    """An object from storage with its resource version filled in."""
+    """Decode a stored object and set its resourceVersion."""
     item: Object = json.loads(value)
     item["metadata"]["resourceVersion"] = str(revision)
     return item
 
 
 def encode(item: Object) -> bytes:
-    """An object as storage keeps it, without its resource version."""
+    """Encode an object for storage, without its resourceVersion."""
     metadata = {k: v for k, v in item["metadata"].items() if k != "resourceVersion"}
     return json.dumps({**item, "metadata": metadata}, separators=(",", ":")).encode()
 
@@ -50,7 +50,7 @@ class Event:
 
 
 class Subscription:
-    """One watcher's queue of events; None in the queue says that the cache had to start over."""
+    """One watcher's event queue. A None entry means that the cache was reset."""
 
     def __init__(self) -> None:
         self.queue: asyncio.Queue[Event | None] = asyncio.Queue()
@@ -68,21 +68,21 @@ class WatchCache:
         self.revision = 0
 
     def load(self, entries: Iterable[Stored], revision: int) -> None:
-        """Begins with all that is stored at a revision."""
-        self.state = {e.key: decode(e.value, e.revision) for e in entries}
+        """Replace the cache contents with the entries at a revision."""
+        self.state = {entry.key: decode(entry.value, entry.revision) for entry in entries}
         self.revision = self._oldest = revision
         self._history.clear()
         self._ready.set()
 
     def start_over(self) -> None:
-        """Tells its watchers that changes were missed; it is not ready until it is loaded again."""
+        """Close all subscriptions after missed changes. The cache is not ready until the next :meth:`load`."""
         self._ready.clear()
         for subscription in self._subscriptions:
             subscription.queue.put_nowait(None)
         self._subscriptions.clear()
 
     def take(self, change: Change) -> None:
-        """Enters the next change, and hands it to its watchers."""
+        """Update the cache and notify its subscribers."""
         previous = self.state.get(change.key)
         if change.value is not None:
             item = decode(change.value, change.revision)
@@ -92,8 +92,11 @@ class WatchCache:
             return
         else:
             del self.state[change.key]
-            gone = {**previous, "metadata": {**previous["metadata"], "resourceVersion": str(change.revision)}}
-            event = Event("DELETED", gone, previous, change.revision)
+            last_state = {
+                **previous,
+                "metadata": {**previous["metadata"], "resourceVersion": str(change.revision)},
+            }
+            event = Event("DELETED", last_state, previous, change.revision)
         self.revision = change.revision
         if len(self._history) == self._history.maxlen:
             self._oldest = self._history[0].revision
@@ -102,12 +105,12 @@ class WatchCache:
             subscription.queue.put_nowait(event)
 
     async def ready(self, timeout_s: float) -> None:
-        """Waits until the first list is in.
+        """Wait until the cache is loaded.
 
         Raises
         ------
         StorageUnavailable
-            It is not within ``timeout_s`` seconds.
+            It was not loaded within ``timeout_s`` seconds.
         """
         try:
             async with asyncio.timeout(timeout_s):
@@ -117,14 +120,15 @@ class WatchCache:
 
     @contextlib.asynccontextmanager
     async def subscribe(self, since: int | None) -> AsyncIterator[tuple[list[Object], Subscription]]:
-        """The objects to begin with (when ``since`` is None) and the subscription to what follows.
+        """Yield the initial objects and a subscription to later changes.
 
-        With ``since`` the changes after that revision come first through the subscription.
+        If ``since`` is set, there are no initial objects and the subscription replays the changes after that
+        revision.
 
         Raises
         ------
         ApiError
-            410, when changes after ``since`` are no longer all remembered.
+            410 if ``since`` is older than the retained history.
         """
         subscription = Subscription()
         initial: list[Object] = []
@@ -144,10 +148,11 @@ class WatchCache:
 
 
 async def feed(storage: Storage, caches: Mapping[str, WatchCache]) -> None:
-    """Keeps caches, by their prefixes, up with storage until cancelled.
+    """Keep the caches, keyed by prefix, in sync with storage until cancelled.
 
-    All share one watch, as those of a real server share a connection. With one each, every election of etcd cost a TLS
-    handshake for each kind and server; on a busy host that delayed etcd's heartbeats until the next election.
+    They share one watch, just as kube-apiserver's caches share a connection. Separate watches would cost a TLS
+    handshake per resource and server after each etcd election. On a busy host, that delays etcd's heartbeats
+    enough to cause another election.
     """
     revision: int | None = None
     while True:
@@ -155,12 +160,14 @@ async def feed(storage: Storage, caches: Mapping[str, WatchCache]) -> None:
             if revision is None:
                 page = await storage.page(_ALL)
                 for prefix, cache in caches.items():
-                    cache.load((e for e in page.entries if e.key.startswith(prefix)), page.revision)
+                    cache.load(
+                        (entry for entry in page.entries if entry.key.startswith(prefix)), page.revision
+                    )
                 revision = page.revision
             async for changes in storage.watch(_ALL, revision + 1):
                 for change in changes:
-                    if (own := caches.get(_prefix_of(change.key))) is not None:
-                        own.take(change)
+                    if (resource_cache := caches.get(_prefix_of(change.key))) is not None:
+                        resource_cache.take(change)
                     revision = change.revision
         except RevisionCompacted:
             revision = None
@@ -171,5 +178,5 @@ async def feed(storage: Storage, caches: Mapping[str, WatchCache]) -> None:
 
 
 def _prefix_of(key: str) -> str:
-    """Gives ``/registry/GROUP/PLURAL/``."""
+    """Return the ``/registry/GROUP/PLURAL/`` part of a key."""
     return "/".join(key.split("/", 4)[:4]) + "/"

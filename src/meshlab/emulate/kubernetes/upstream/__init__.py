@@ -1,1 +1,1 @@
-"""A real kube-apiserver in place of the stand-in, and its way to nodes and pods."""
+"""Run the real Kubernetes control-plane binaries instead of the emulators. Start with ``server``."""

@@ -1,9 +1,9 @@
-"""The way out of a real kube-apiserver: an HTTP CONNECT proxy that knows where cluster addresses are served.
+"""An HTTP CONNECT proxy that lets a real kube-apiserver reach emulated cluster addresses.
 
-A real kube-apiserver dials kubelets, pods and services at the addresses they publish (10.x), which exist nowhere on
-this machine. Its egress selector sends those connections here instead (``--egress-selector-config-file``, as
-konnectivity uses it); they leave from the loopback address of the server's machine, so that the fabric's cuts and
-delays apply to them.
+kube-apiserver dials kubelets, pods and services at their published addresses (10.x), which do not exist on the
+host. Its egress selector (``--egress-selector-config-file``, also used by Konnectivity) sends those connections
+here. The proxy connects from the loopback address of the server's machine, so emulated partitions and latency
+apply.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ _CHUNK = 65536
 
 
 class EgressProxy:
-    """The proxy of one API server: it listens on a free port of 127.0.0.1 (see :attr:`port`).
+    """The egress proxy of one API server. It listens on a free port of 127.0.0.1 (see :attr:`port`).
 
     Parameters
     ----------
     tls
-        Of the API server: the proxy shows its serving certificate, and takes only clients that show one of its
-        ``client_ca``.
+        The API server's credentials. The proxy presents its serving certificate and requires client
+        certificates signed by its ``client_ca``.
     local_addr
-        Source address of the connections: the loopback address of the server's machine.
+        The source address: the loopback address of the API server's machine.
     dial
-        Where a cluster address is served.
+        Maps a cluster address and port to the host and port to connect to.
     """
 
     def __init__(self, tls: ServingTls, local_addr: str, *, dial: Dial = dial_loopback) -> None:
@@ -52,7 +52,7 @@ class EgressProxy:
         return context
 
     async def start(self) -> None:
-        """Listens."""
+        """Start listening."""
         self._server = await asyncio.start_server(
             self._accept,
             sock=listening("127.0.0.1", self.port),
@@ -62,7 +62,7 @@ class EgressProxy:
         self.port = self._server.sockets[0].getsockname()[1]
 
     async def stop(self) -> None:
-        """Closes every tunnel and stops listening."""
+        """Close every tunnel and stop listening."""
         if self._server is not None:
             self._server.close()
             self._server = None
@@ -78,10 +78,10 @@ class EgressProxy:
     async def _tunnel(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             head = await reader.readuntil(b"\r\n\r\n")
-            code, text, far = await self._connected(head.split(b"\r\n", 1)[0].decode("latin-1"))
+            code, text, backend = await self._connected(head.split(b"\r\n", 1)[0].decode("latin-1"))
             writer.write(_answer(code, text))
-            if far is not None:
-                await _join((reader, writer), far)
+            if backend is not None:
+                await _join((reader, writer), backend)
             else:
                 await writer.drain()
                 writer.close()
@@ -94,7 +94,7 @@ class EgressProxy:
     async def _connected(
         self, request: str
     ) -> tuple[int, str, tuple[asyncio.StreamReader, asyncio.StreamWriter] | None]:
-        """The status to answer, its text, and the connection if there is one."""
+        """Dial the target of a CONNECT request line. Return (HTTP status, message, connection or None)."""
         method, _, rest = request.partition(" ")
         address, _, port = rest.partition(" ")[0].rpartition(":")
         if method != "CONNECT" or not port.isdecimal():
@@ -105,12 +105,12 @@ class EgressProxy:
             return 502, f"dial tcp {address}:{port}: {error}", None
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                far = await asyncio.open_connection(sock=await dialled(host, real_port, self._local_addr))
+                backend = await asyncio.open_connection(sock=await dialled(host, real_port, self._local_addr))
         except TimeoutError:
             return 504, f"dial tcp {address}:{port}: i/o timeout", None
         except OSError as error:
             return 502, f"dial tcp {address}:{port}: connect: {error.strerror or error}", None
-        return 200, "Connection established", far
+        return 200, "Connection established", backend
 
 
 def _answer(code: int, text: str) -> bytes:
@@ -128,18 +128,21 @@ async def _join(
     near: tuple[asyncio.StreamReader, asyncio.StreamWriter],
     far: tuple[asyncio.StreamReader, asyncio.StreamWriter],
 ) -> None:
-    """Carries bytes both ways until one end closes; then what is on its way is delivered and both are closed."""
-    ways = [asyncio.ensure_future(_carry(near[0], far[1])), asyncio.ensure_future(_carry(far[0], near[1]))]
+    """Relay bytes in both directions until one side closes, then flush and close both."""
+    copy_tasks = [
+        asyncio.ensure_future(_carry(near[0], far[1])),
+        asyncio.ensure_future(_carry(far[0], near[1])),
+    ]
     try:
-        done, _ = await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
-        broken = any(way.exception() is not None for way in done)
+        done, _ = await asyncio.wait(copy_tasks, return_when=asyncio.FIRST_COMPLETED)
+        broken = any(task.exception() is not None for task in done)
     except asyncio.CancelledError:
         broken = True
         raise
     finally:
-        for way in ways:
-            way.cancel()
-        await asyncio.gather(*ways, return_exceptions=True)
+        for task in copy_tasks:
+            task.cancel()
+        await asyncio.gather(*copy_tasks, return_exceptions=True)
         for writer in (near[1], far[1]):
             if broken:
                 abort(writer.transport)

@@ -1,6 +1,6 @@
-"""A real ``kube-controller-manager`` and ``kube-scheduler`` instead of the emulated ones, beside a real API server.
+"""Run a real ``kube-controller-manager`` and ``kube-scheduler`` alongside a real API server.
 
-Their flags, users and files are those of Talos v1.13.9 (``controllers/k8s/control_plane_static_pod.go``,
+Flags, users and files follow Talos v1.13.9 (``controllers/k8s/control_plane_static_pod.go``,
 ``render_secrets_static_pod.go``, ``controllers/secrets/kubernetes.go``).
 """
 
@@ -23,33 +23,33 @@ SCHEDULER = "kube-scheduler"
 
 
 def beside(api_server: Path | None) -> dict[str, Path]:
-    """Both programs by name, where both are there and of the real API server's minor release; else none."""
+    """Return both binaries by name, or an empty dict unless both exist and match the API server's minor version."""
     if api_server is None:
         return {}
     try:
         programs = {name: find(name) for name in (MANAGER, SCHEDULER)}
     except MissingBinary:
         return {}
-    alike = all(version(program)[:2] == version(api_server)[:2] for program in programs.values())
-    return programs if alike else {}
+    same_minor_version = all(version(program)[:2] == version(api_server)[:2] for program in programs.values())
+    return programs if same_minor_version else {}
 
 
 class ManagerProcesses:
-    """The real controller manager and scheduler of one machine: candidates for their leases, like those of the others.
+    """The real controller manager and scheduler of one machine.
 
-    They ask the API server of their own machine and no other, so they are cut off when its etcd is. One that loses its
-    lease ends, and is started again.
+    They connect only to the local API server, so they lose access when its etcd member is isolated. A process
+    that loses its leader lease exits and is restarted.
 
     Parameters
     ----------
     programs
-        As :func:`beside` gives them.
-    pod_of
-        Gives the static pod for the name of a program.
+        The result of :func:`find_manager_binaries`.
+    create_pod
+        Returns the static pod for a program name.
     signer
-        The cluster's authority with its key: the controller manager signs certificates with it.
+        The cluster CA and its key, with which the controller manager signs certificates.
     pod_network, service_network
-        Of the cluster (CIDR); each node is given a part of the first.
+        The cluster's CIDRs. Each node is allocated a subnet of the pod network.
     """
 
     def __init__(
@@ -74,14 +74,15 @@ class ManagerProcesses:
         self._starting: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Starts both as soon as their API server is ready.
+        """Start both processes once the API server is ready.
 
-        Talos starts them at once, and they end until it is. On a busy machine their back-off would grow to minutes.
+        Talos starts them immediately and lets them crash until then. On a busy host, the restart backoff would
+        grow to minutes.
         """
         self._starting = asyncio.create_task(self._start_when_served(), name=f"start of {self._manager.name}")
 
     async def _start_when_served(self) -> None:
-        while not await self._server.ready():  # noqa: ASYNC110 - another process, which tells nobody
+        while not await self._server.ready():  # noqa: ASYNC110 - polls another process
             await asyncio.sleep(0.5)
         await self._manager.start(self._manager_argv())
         await self._scheduler.start(self._scheduler_argv())
@@ -89,8 +90,8 @@ class ManagerProcesses:
     def _manager_argv(self) -> list[str]:
         pod = self._manager
         kubeconfig = self._kubeconfig(pod, self._tls.manager)
-        authority = pod.file("ca.crt", self._signer.certificate)
-        accounts = pod.file("service-account.key", self._tls.serving.service_account_key)
+        ca_file = pod.file("ca.crt", self._signer.certificate)
+        service_account_key_file = pod.file("service-account.key", self._tls.serving.service_account_key)
         return [
             str(self._programs[MANAGER]),
             *_of_both(kubeconfig),
@@ -99,13 +100,13 @@ class ManagerProcesses:
             "--allocate-node-cidrs=true",
             f"--cluster-cidr={self._pod_network}",
             f"--service-cluster-ip-range={self._service_network}",
-            f"--cluster-signing-cert-file={authority}",
+            f"--cluster-signing-cert-file={ca_file}",
             f"--cluster-signing-key-file={pod.file('ca.key', self._signer.key)}",
             "--controllers=*,tokencleaner",
             "--configure-cloud-routes=false",
-            f"--root-ca-file={authority}",
-            f"--service-account-private-key-file={accounts}",
-            # Not of Talos: the program makes this folder, by default below /usr/libexec of whoever runs it.
+            f"--root-ca-file={ca_file}",
+            f"--service-account-private-key-file={service_account_key_file}",
+            # Talos does not set this. Without it, the program creates a directory under the host's /usr/libexec.
             f"--flex-volume-plugin-dir={pod.folder / 'volume-plugins'}",
         ]
 
@@ -144,12 +145,12 @@ class ManagerProcesses:
         return pod.file("kubeconfig", json.dumps(document).encode())
 
     async def stop(self) -> None:
-        """Ends both in order and removes their keys."""
+        """Stop both processes gracefully and remove their keys."""
         await end(self._starting)
         await asyncio.gather(self._manager.stop(), self._scheduler.stop())
 
     async def kill(self) -> None:
-        """Ends both at once, as a loss of power does, and removes their keys."""
+        """Kill both processes to simulate a power loss, and remove their keys."""
         await end(self._starting)
         await asyncio.gather(self._manager.kill(), self._scheduler.kill())
 

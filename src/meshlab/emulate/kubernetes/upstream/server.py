@@ -1,4 +1,4 @@
-"""A real ``kube-apiserver`` instead of the emulated one, where there is one on PATH or in ``KUBEBUILDER_ASSETS``."""
+"""Run a real ``kube-apiserver``, found on PATH or in ``KUBEBUILDER_ASSETS``, instead of the emulator."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshlab.emulate.processes.binaries import MissingBinary, find, version
 
 @dataclass(frozen=True)
 class EtcdAccess:
-    """Client URL of the local etcd member, and the files of its CA and a client pair (None over plain HTTP)."""
+    """The local etcd member's client URL, CA file, and client certificate and key files (None for plain HTTP)."""
 
     url: str
     authority: Path | None = None
@@ -26,7 +26,7 @@ class EtcdAccess:
 
 
 def available() -> Path | None:
-    """The real server's program, if there is one."""
+    """Return the path of kube-apiserver, or None if it is not installed."""
     try:
         return find("kube-apiserver")
     except MissingBinary:
@@ -34,26 +34,27 @@ def available() -> Path | None:
 
 
 def described(program: Path | None) -> str:
-    """Which program runs, in words: the real one with its version, or the stand-in."""
+    """Return a binary's name and version. Without a binary, return the emulator's label."""
     if program is None:
         return "stand-in"
     return f"{program.stem} v" + ".".join(map(str, version(program)))
 
 
 class ApiServerProcess:
-    """A real kube-apiserver as a child process, with the same life as :class:`~.apiserver.ApiServer`.
+    """A real kube-apiserver in a child process, with the same lifecycle as :class:`~.apiserver.ApiServer`.
 
-    Who may do what is decided by the flags of Talos v1.13.9 (``controllers/k8s/control_plane_static_pod.go``).
+    The authentication and authorization flags follow Talos v1.13.9
+    (``controllers/k8s/control_plane_static_pod.go``).
 
     Parameters
     ----------
     port
-        Port on 127.0.0.1 to listen on; 0 takes a free one (see :attr:`port`).
+        The port on 127.0.0.1. 0 selects a free port (see :attr:`port`).
     advertise
-        Cluster address of the machine it runs on; it then reaches kubelets, pods and services through an
+        The machine's cluster address. If set, the server reaches kubelets, pods and services through an
         :class:`~.egress.EgressProxy`, from the machine's loopback address.
     front_proxy_ca
-        The authority of proxies that say in headers who asks, PEM. Controller manager and scheduler read it from here.
+        The PEM CA for request-header authentication. The controller manager and scheduler read it from this server.
     """
 
     def __init__(
@@ -90,7 +91,7 @@ class ApiServerProcess:
 
     def _argv(self, program: Path) -> list[str]:
         tls = self._tls
-        file = self._pod.file
+        write_file = self._pod.file
         argv = [
             str(program),
             f"--etcd-servers={self._etcd.url}",
@@ -98,11 +99,11 @@ class ApiServerProcess:
             f"--secure-port={self.port}",
             f"--advertise-address={self._advertise or '127.0.0.1'}",
             "--endpoint-reconciler-type=none",
-            f"--tls-cert-file={file('serving.crt', tls.certificate)}",
-            f"--tls-private-key-file={file('serving.key', tls.key)}",
-            f"--client-ca-file={file('clients.crt', tls.client_ca)}",
-            f"--service-account-key-file={file('accounts.pub', self._public_key())}",
-            f"--service-account-signing-key-file={file('accounts.key', tls.service_account_key)}",
+            f"--tls-cert-file={write_file('serving.crt', tls.certificate)}",
+            f"--tls-private-key-file={write_file('serving.key', tls.key)}",
+            f"--client-ca-file={write_file('clients.crt', tls.client_ca)}",
+            f"--service-account-key-file={write_file('accounts.pub', self._public_key())}",
+            f"--service-account-signing-key-file={write_file('accounts.key', tls.service_account_key)}",
             f"--service-account-issuer={self._issuer}",
             f"--service-cluster-ip-range={self._service_network}",
             "--anonymous-auth=false",
@@ -110,24 +111,24 @@ class ApiServerProcess:
             "--enable-admission-plugins=NodeRestriction",
             "--allow-privileged=true",
             "--profiling=false",
-            f"--admission-control-config-file={file('admission.yaml', _POD_SECURITY)}",
+            f"--admission-control-config-file={write_file('admission.yaml', _POD_SECURITY)}",
         ]
         if tls.kubelet_certificate:
             argv += [
-                f"--kubelet-client-certificate={file('kubelet.crt', tls.kubelet_certificate)}",
-                f"--kubelet-client-key={file('kubelet.key', tls.kubelet_key)}",
+                f"--kubelet-client-certificate={write_file('kubelet.crt', tls.kubelet_certificate)}",
+                f"--kubelet-client-key={write_file('kubelet.key', tls.kubelet_key)}",
                 "--kubelet-preferred-address-types=InternalIP,ExternalIP,Hostname",
             ]
         if self._front_proxy_ca:
             argv += [
-                f"--requestheader-client-ca-file={file('aggregator-ca.crt', self._front_proxy_ca)}",
+                f"--requestheader-client-ca-file={write_file('aggregator-ca.crt', self._front_proxy_ca)}",
                 "--requestheader-allowed-names=front-proxy-client",
                 "--requestheader-extra-headers-prefix=X-Remote-Extra-",
                 "--requestheader-group-headers=X-Remote-Group",
                 "--requestheader-username-headers=X-Remote-User",
             ]
         if self._egress is not None:
-            argv.append(f"--egress-selector-config-file={file('egress.yaml', self._egress_config())}")
+            argv.append(f"--egress-selector-config-file={write_file('egress.yaml', self._egress_config())}")
         if self._etcd.authority and self._etcd.certificate and self._etcd.key:
             argv += [
                 f"--etcd-cafile={self._etcd.authority}",
@@ -141,7 +142,7 @@ class ApiServerProcess:
         return _EGRESS.format(port=self._egress.port, folder=self._pod.folder).encode()
 
     async def start(self) -> None:
-        """Starts the process; :meth:`wait_ready` says when it serves.
+        """Start the process. Call :meth:`wait_ready` to wait until it serves requests.
 
         Raises
         ------
@@ -155,7 +156,7 @@ class ApiServerProcess:
         await self._pod.start(self._argv(program))
 
     async def ready(self) -> bool:
-        """Whether ``/readyz`` says ok; it is asked with the certificate that the server shows to kubelets."""
+        """Return whether ``/readyz`` succeeds. The request authenticates with the kubelet client certificate."""
         import aiohttp
 
         tls = self._tls
@@ -163,21 +164,21 @@ class ApiServerProcess:
         try:
             async with (
                 aiohttp.ClientSession(trust_env=False) as session,
-                session.get(f"https://127.0.0.1:{self.port}/readyz", ssl=context) as answer,
+                session.get(f"https://127.0.0.1:{self.port}/readyz", ssl=context) as response,
             ):
-                return answer.status == 200
+                return response.status == 200
         except (aiohttp.ClientError, TimeoutError):
             return False
 
     async def wait_ready(self, deadline_s: float = 60.0) -> None:
-        """Waits until it is :meth:`ready`.
+        """Wait until the server is ready.
 
         Raises
         ------
         TimeoutError
-            It is not within ``deadline_s`` seconds.
+            It was not ready within ``deadline_s`` seconds.
         RuntimeError
-            The process ended.
+            The process exited.
         """
         async with asyncio.timeout(deadline_s):
             while not await self.ready():
@@ -186,12 +187,12 @@ class ApiServerProcess:
                 await asyncio.sleep(0.2)
 
     async def stop(self) -> None:
-        """Ends the process in order and removes its keys."""
+        """Stop the process gracefully and remove its keys."""
         await self._pod.stop()
         await self._close_egress()
 
     async def kill(self) -> None:
-        """Ends it at once, as a loss of power does, and removes its keys."""
+        """Kill the process to simulate a power loss, and remove its keys."""
         await self._pod.kill()
         await self._close_egress()
 
@@ -211,7 +212,7 @@ plugins:
     defaults: {enforce: baseline, enforce-version: latest}
     exemptions: {namespaces: [kube-system]}
 """
-"""As Talos configures it."""
+"""The Pod Security configuration of Talos."""
 
 _EGRESS = """\
 apiVersion: apiserver.k8s.io/v1beta1

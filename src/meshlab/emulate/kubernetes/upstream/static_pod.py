@@ -1,4 +1,4 @@
-"""A real program of the control plane, run as the kubelet runs a static pod: with files of its own, and for ever."""
+"""Supervise a real control-plane binary like a static pod, with private files and automatic restarts."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ from meshlab.emulate.processes.tasks import end
 
 
 class StaticPod:
-    """One child process that is started again whenever it ends, and the keys that it reads.
+    """A child process that is restarted whenever it exits, and its credential files.
 
     Parameters
     ----------
     name
-        Of the process in the table.
+        Its name in the process table.
     folder
-        Where its certificates and keys are written, readable by this user only; it goes when the pod does.
+        A private directory for its certificates and keys. It is removed when the pod stops.
     machine, hostname
-        The machine that it runs on, and what that calls itself: leases are held under this name.
+        The machine it runs on, and the hostname it sees. The hostname identifies it as a lease holder.
     log
-        File for its output; by default beside ``folder``.
+        The output file. The default is next to ``folder``.
     """
 
     def __init__(
@@ -48,12 +48,12 @@ class StaticPod:
 
     @property
     def running(self) -> bool:
-        """Whether its process runs just now."""
+        """Whether the process is currently running."""
         child = self._processes.get(self.name)
         return child is not None and child.running
 
     def file(self, name: str, content: bytes) -> str:
-        """Writes one of its files, and gives the path."""
+        """Write a private file to the pod's directory and return its path."""
         self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         path = self.folder / name
         path.touch(mode=0o600)
@@ -61,7 +61,7 @@ class StaticPod:
         return str(path)
 
     async def start(self, argv: Sequence[str]) -> None:
-        """Starts the process, and keeps it running from now on."""
+        """Start the process and keep it running."""
         child = await self._spawn(argv)
         self._keeper = asyncio.create_task(self._keep_running(argv, child), name=f"restarts of {self.name}")
 
@@ -76,26 +76,26 @@ class StaticPod:
         )
 
     async def _keep_running(self, argv: Sequence[str], child: Child) -> None:
-        """Starts it again whenever it ends: at once the first time, then with the kubelet's back-off."""
+        """Restart the process whenever it exits: immediately the first time, then with the kubelet's backoff."""
         backoff = Backoff()
         wait_s = 0.0
         while True:
-            began = time.monotonic()
+            started_at = time.monotonic()
             await child.wait()
-            if time.monotonic() - began > backoff.reset_s:
+            if time.monotonic() - started_at > backoff.reset_s:
                 wait_s = 0.0
             await asyncio.sleep(wait_s)
             wait_s = min(max(2 * wait_s, backoff.initial_s), backoff.limit_s)
             child = await self._spawn(argv)
 
     async def stop(self) -> None:
-        """Ends the process in order and removes its keys."""
+        """Stop the process gracefully and remove its keys."""
         await end(self._keeper)
         await self._processes.terminate(self.name, grace_s=5.0)
         shutil.rmtree(self.folder, ignore_errors=True)
 
     async def kill(self) -> None:
-        """Ends it at once, as a loss of power does, and removes its keys."""
+        """Kill the process to simulate a power loss, and remove its keys."""
         await end(self._keeper)
         await self._processes.kill(self.name)
         shutil.rmtree(self.folder, ignore_errors=True)
