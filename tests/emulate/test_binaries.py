@@ -1,4 +1,4 @@
-"""Which program is run: what is on PATH, what was built, what a wheel ships - and why this etcd and no other."""
+"""Selection of binaries from PATH, the build cache and wheels, and the etcd source build."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def _program(path: Path, text: bytes = b"\x7fELF not really") -> Path:
 
 
 def _etcd(folder: Path, version: str) -> Path:
-    """A program that, to the fixture below, says it is this etcd."""
+    """Write a fake etcd whose version the `fake_bin_root` fixture reads from its contents."""
     return _program(folder / "etcd", version.encode())
 
 
@@ -32,11 +32,11 @@ def outside_conda(monkeypatch, tmp_path):
 
 @pytest.fixture
 def sayings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
-    """Programs whose version is what is written in their file; a cache with nothing built in it."""
+    """A directory for fake binaries whose contents are their version, with an empty build cache."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     real = binaries.version
 
-    def said(path: Path) -> tuple[int, int, int]:
+    def read_version(path: Path) -> tuple[int, int, int]:
         text = path.read_bytes()[:40]
         if text.startswith(b"\x7fELF"):
             return real(path)
@@ -45,7 +45,7 @@ def sayings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
         major, minor, patch = text.decode().split(".")
         return int(major), int(minor), int(patch)
 
-    monkeypatch.setattr(binaries, "version", said)
+    monkeypatch.setattr(binaries, "version", read_version)
     yield tmp_path
 
 
@@ -54,7 +54,7 @@ def _path(monkeypatch: pytest.MonkeyPatch, *programs: Path) -> None:
 
 
 def test_the_newest_sound_etcd_on_path_is_run(sayings: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Not the first one: Debian's 3.4.23 comes first on many machines."""
+    """Debian's 3.4.23 often comes first on PATH and must not win."""
     debian, older, newest = (
         _etcd(sayings / name, version) for name, version in (("a", "3.4.23"), ("b", "3.5.3"), ("c", "3.6.16"))
     )
@@ -75,7 +75,7 @@ def test_an_etcd_before_3_5_3_on_path_is_passed_over(
     chosen = binaries.etcd()
     assert (chosen.path, chosen.version) == (built, (3, 6, 16))
     assert "built from source" in chosen.why
-    assert version == "no version" or f"{version} at" in chosen.why  # said, not silent
+    assert version == "no version" or f"{version} at" in chosen.why  # The skip is reported.
 
 
 def test_a_sound_etcd_on_path_comes_before_the_built_one(
@@ -113,7 +113,7 @@ def test_building_without_go_says_how_to_get_it(sayings: Path, monkeypatch: pyte
 def test_go_is_asked_for_the_pinned_module_and_nothing_else(
     sayings: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The build itself takes minutes and the network; here a stand-in for Go notes what it is asked for."""
+    """A real build needs minutes and network access, so a fake Go records its arguments."""
     go = sayings / "bin" / "go"
     _program(
         go,
@@ -124,11 +124,11 @@ def test_go_is_asked_for_the_pinned_module_and_nothing_else(
     monkeypatch.setenv("PATH", f"{go.parent}:/usr/bin:/bin")
     built = etcd_build.build()
     assert built == etcd_build.place() and binaries.etcd().path == built
-    where, flags, workspace, words = (go.parent / "asked").read_text().strip().split("|")
-    assert Path(where) == etcd_build.MODULE and (flags, workspace) == ("", "off")
-    assert "-mod=readonly" in words and words.endswith(etcd_build.PACKAGE)
+    cwd, flags, workspace, arguments = (go.parent / "asked").read_text().strip().split("|")
+    assert Path(cwd) == etcd_build.MODULE and (flags, workspace) == ("", "off")
+    assert "-mod=readonly" in arguments and arguments.endswith(etcd_build.PACKAGE)
     (go.parent / "asked").unlink()
-    assert etcd_build.build() == built and not (go.parent / "asked").exists()  # once
+    assert etcd_build.build() == built and not (go.parent / "asked").exists()  # Not rebuilt.
 
 
 def test_a_build_that_fails_says_what_go_said_and_leaves_nothing(
@@ -142,12 +142,14 @@ def test_a_build_that_fails_says_what_go_said_and_leaves_nothing(
 
 
 def test_every_module_that_goes_into_etcd_has_its_digest() -> None:
-    """go.sum holds what Go's checksum database said when the version was chosen."""
-    wanted = re.findall(r"^\s*(\S+) (v\S+)", (etcd_build.MODULE / "go.mod").read_text(), re.M)
-    known = {tuple(line.split()[:2]) for line in (etcd_build.MODULE / "go.sum").read_text().splitlines()}
-    assert len(wanted) > 50
-    assert {(module, f"{version}/go.mod") for module, version in wanted} <= known
-    assert (etcd_build.PACKAGE, f"v{etcd_build.version()}") in known
+    """go.sum records the values from Go's checksum database when the version was pinned."""
+    required = re.findall(r"^\s*(\S+) (v\S+)", (etcd_build.MODULE / "go.mod").read_text(), re.M)
+    checksummed = {
+        tuple(line.split()[:2]) for line in (etcd_build.MODULE / "go.sum").read_text().splitlines()
+    }
+    assert len(required) > 50
+    assert {(module, f"{version}/go.mod") for module, version in required} <= checksummed
+    assert (etcd_build.PACKAGE, f"v{etcd_build.version()}") in checksummed
     assert tuple(map(int, etcd_build.version().split("."))) >= binaries.SOUND_ETCD
 
 
@@ -172,9 +174,9 @@ def test_a_pod_runs_the_server_of_its_image_where_that_is_here(
     assert binaries.vault_for(openbao=False) == "bao"
     _program(tmp_path / "vault")
     assert (binaries.vault_for(openbao=False), binaries.vault_for(openbao=True)) == ("vault", "bao")
-    named = _program(tmp_path / "elsewhere" / "vault-2.0")
-    monkeypatch.setenv("MESHLAB_VAULT", str(named))
-    assert binaries.find("vault") == named
+    override = _program(tmp_path / "elsewhere" / "vault-2.0")
+    monkeypatch.setenv("MESHLAB_VAULT", str(override))
+    assert binaries.find("vault") == override
 
 
 def test_etcd_says_its_version() -> None:

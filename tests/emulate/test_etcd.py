@@ -1,4 +1,4 @@
-"""Real etcd processes behind the fabric."""
+"""The etcd client and member, tested with real etcd processes on the emulated network."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ T = TypeVar("T")
 
 
 class Cluster:
-    """Members of an etcd cluster on machines m1, m2, m3, and a client of each that dials from its machine."""
+    """etcd members on machines m1, m2 and m3, each with a client that connects from the same machine."""
 
     def __init__(self, directory: Path, stack: AsyncExitStack) -> None:
-        authority = Authority(directory)
+        ca = Authority(directory)
         self.fabric = Fabric(MACHINES)
         self.processes = ProcessTable(directory / "state", self.fabric)
         self.members: dict[str, EtcdMember] = {}
@@ -49,7 +49,7 @@ class Cluster:
         self._clients: dict[str, EtcdClient] = {}
         self._stack = stack
         for name, address in MACHINES.items():
-            tls = self.tls[name] = authority.issue(name, [address, address.replace("10.", "127.", 1)])
+            tls = self.tls[name] = ca.issue(name, [address, address.replace("10.", "127.", 1)])
             self.members[name] = EtcdMember(
                 name,
                 address,
@@ -73,19 +73,19 @@ class Cluster:
         return self._clients[name]
 
     async def leader(self, *names: str) -> str:
-        """The machine that all of ``names`` hold for the leader, once they agree on one of themselves."""
+        """Wait until the named members agree on a leader among themselves, and return its name."""
         ids: dict[int, str] = {}
         while True:
-            said = set()
+            leader_ids = set()
             for name in names:
                 try:
                     status = await (await self.client(name)).status()
                 except EtcdUnavailable:
-                    said.add(0)
+                    leader_ids.add(0)
                     continue
                 ids[status.member_id] = name
-                said.add(status.leader)
-            if len(said) == 1 and (leader := said.pop()) in ids:
+                leader_ids.add(status.leader)
+            if len(leader_ids) == 1 and (leader := leader_ids.pop()) in ids:
                 return ids[leader]
             await asyncio.sleep(0.02)
 
@@ -93,26 +93,26 @@ class Cluster:
 @asynccontextmanager
 async def cluster(directory: Path) -> AsyncIterator[Cluster]:
     async with AsyncExitStack() as stack:
-        it = Cluster(directory, stack)
+        lab = Cluster(directory, stack)
         try:
-            yield it
+            yield lab
         finally:
             await stack.aclose()
-            await it.processes.close(grace_s=0)
-            await it.fabric.close()
+            await lab.processes.close(grace_s=0)
+            await lab.fabric.close()
     assert leftovers(directory / "state") == []
 
 
 def run(directory: Path, scenario: Callable[[Cluster], Awaitable[None]]) -> None:
     async def main() -> None:
-        async with cluster(directory) as it, asyncio.timeout(PATIENCE_S):
-            await scenario(it)
+        async with cluster(directory) as lab, asyncio.timeout(PATIENCE_S):
+            await scenario(lab)
 
     asyncio.run(main())
 
 
 async def answered(ask: Callable[[], Awaitable[T]]) -> T:
-    """The first answer of a member that may still be finding its leader."""
+    """Retry a request while the member may still be waiting for a leader."""
     while True:
         try:
             return await ask()
@@ -121,13 +121,13 @@ async def answered(ask: Callable[[], Awaitable[T]]) -> T:
 
 
 async def quickest_put_s(client: EtcdClient, below_s: float) -> float:
-    """The least of as many writes as it takes for one to be below a time: what the links cost, not the machine."""
-    took = [below_s]
-    while took[-1] >= below_s:
-        began = time.perf_counter()
+    """Write until a put takes less than `below_s` and return its duration. This filters out host load."""
+    durations_s = [below_s]
+    while durations_s[-1] >= below_s:
+        start = time.perf_counter()
         await answered(lambda: client.put(b"/latency", b"x"))
-        took.append(time.perf_counter() - began)
-    return min(took)
+        durations_s.append(time.perf_counter() - start)
+    return min(durations_s)
 
 
 def test_one_member_serves_the_calls_an_api_server_needs(tmp_path: Path) -> None:
@@ -143,8 +143,8 @@ def test_one_member_serves_the_calls_an_api_server_needs(tmp_path: Path) -> None
         assert [(kv.key, kv.value) for kv in both.kvs] == [(b"/pods/a", b"\x00\xff"), (b"/pods/b", b"2")]
         first = await etcd.range(b"/pods/", prefix_end(b"/pods/"), limit=1)
         assert (len(first.kvs), first.more, first.count) == (1, True, 2)
-        counted = await etcd.range(b"/pods/", prefix_end(b"/pods/"), count_only=True)
-        assert (counted.kvs, counted.count) == ([], 2)
+        count_result = await etcd.range(b"/pods/", prefix_end(b"/pods/"), count_only=True)
+        assert (count_result.kvs, count_result.count) == ([], 2)
         keys = await etcd.range(b"/pods/a", keys_only=True)
         assert [(kv.key, kv.value, kv.mod_revision) for kv in keys.kvs] == [(b"/pods/a", b"", created)]
 
@@ -157,8 +157,8 @@ def test_one_member_serves_the_calls_an_api_server_needs(tmp_path: Path) -> None
         assert late.responses[0].kvs[0].value == b"new"
         absent = Compare(b"/pods/c", "CREATE", "EQUAL", 0)
         assert (await etcd.txn([absent], [Op.put(b"/pods/c", b"")])).succeeded
-        as_was = await etcd.range(b"/pods/a", revision=created)
-        assert as_was.kvs[0].value == b"\x00\xff"
+        historical = await etcd.range(b"/pods/a", revision=created)
+        assert historical.kvs[0].value == b"\x00\xff"
 
         assert (await etcd.delete(b"/pods/", prefix_end(b"/pods/")))[0] == 3
         lease = await etcd.lease_grant(60)
@@ -197,21 +197,21 @@ def test_a_watch_from_a_revision_sees_every_change_after_it_and_progress(tmp_pat
         it.members["m1"].progress = "200ms"
         await it.start("m1")
         etcd = await it.client("m1")
-        at = await etcd.put(b"/a/1", b"one")
+        revision = await etcd.put(b"/a/1", b"one")
         await etcd.put(b"/b/1", b"elsewhere")
         await etcd.put(b"/a/1", b"two")
         await etcd.delete(b"/a/1")
-        seen: list[WatchBatch] = []
-        async for batch in etcd.watch(b"/a/", prefix_end(b"/a/"), start_revision=at + 1, progress=True):
-            seen.append(batch)
+        batches: list[WatchBatch] = []
+        async for batch in etcd.watch(b"/a/", prefix_end(b"/a/"), start_revision=revision + 1, progress=True):
+            batches.append(batch)
             if not batch.events:
                 break
-        events = [event for batch in seen for event in batch.events]
+        events = [event for batch in batches for event in batch.events]
         assert [(e.type, e.kv.value, e.prev_kv.value if e.prev_kv else None) for e in events] == [
             ("PUT", b"two", b"one"),
             ("DELETE", b"", b"two"),
         ]
-        assert seen[-1].revision >= events[-1].kv.mod_revision
+        assert batches[-1].revision >= events[-1].kv.mod_revision
 
     run(tmp_path, scenario)
 
@@ -229,16 +229,16 @@ def test_a_learner_joins_and_is_promoted_to_a_voter(tmp_path: Path) -> None:
             try:
                 await etcd.member_promote(added.id)
                 break
-            except (EtcdError, EtcdUnavailable):  # not yet in step with the leader
+            except (EtcdError, EtcdUnavailable):  # The learner has not caught up yet.
                 await asyncio.sleep(0.05)
-        while True:  # a member tells its name through raft, which may be after its promotion
+        while True:  # The name is published through Raft, possibly after the promotion.
             (listed,) = (m for m in await answered(etcd.member_list) if m.id == added.id)
             if listed.name:
                 break
             await asyncio.sleep(0.05)
         assert (listed.name, listed.is_learner) == ("m2", False)
         while await it.leader("m1", "m2") != "m2":
-            # raft gives a transfer up that takes longer than an election timeout, as on a busy machine
+            # Raft aborts a transfer that exceeds the election timeout, which can happen on a busy host.
             with suppress(EtcdError, EtcdUnavailable):
                 await etcd.move_leader(added.id)
         m1_id = (await etcd.status()).member_id
@@ -246,8 +246,8 @@ def test_a_learner_joins_and_is_promoted_to_a_voter(tmp_path: Path) -> None:
             try:
                 await (await it.client("m2")).member_remove(m1_id)
                 break
-            except EtcdUnavailable as refused:  # until the two have been connected for 5 s
-                assert "unhealthy cluster" in str(refused)
+            except EtcdUnavailable as error:  # until the two have been connected for 5 s
+                assert "unhealthy cluster" in str(error)
                 await asyncio.sleep(0.1)
         assert [m.name for m in await (await it.client("m2")).member_list()] == ["m2"]
 
@@ -259,10 +259,10 @@ def test_a_member_shows_its_metrics_at_its_address_and_is_well_without(tmp_path:
         await it.start("m1")
         member = it.members["m1"]
 
-        async with aiohttp.ClientSession(f"http://{member.host}:{METRICS_PORT}") as keeping_its_connection:
+        async with aiohttp.ClientSession(f"http://{member.host}:{METRICS_PORT}") as session:
 
             async def metrics() -> str:
-                return await (await keeping_its_connection.get("/metrics")).text()
+                return await (await session.get("/metrics")).text()
 
             await metrics()
             await member.offer_metrics(False)
@@ -321,14 +321,14 @@ def test_after_a_leaders_power_loss_the_other_two_elect_a_new_one_in_a_later_ter
 
 
 def test_one_direction_of_the_leaders_links_cut_costs_it_its_leadership(tmp_path: Path) -> None:
-    """Check-quorum: a leader that hears no quorum for an election time-out steps down."""
+    """With CheckQuorum, a leader steps down after an election timeout without responses from a quorum."""
 
     async def scenario(it: Cluster) -> None:
         await it.start("m1", "m2", "m3")
         leader = await it.leader("m1", "m2", "m3")
         others = [name for name in it.members if name != leader]
         for other in others:
-            it.fabric.set_link(other, leader, CUT)  # it can speak, but hears nothing
+            it.fabric.set_link(other, leader, CUT)  # The leader can send, but not receive.
         assert await it.leader(*others) in others
         other = await it.client(others[0])
         await answered(lambda: other.put(b"/without", b"x"))
@@ -356,7 +356,7 @@ def test_two_members_lost_of_three_stop_writes_but_not_stale_reads(tmp_path: Pat
 
 
 def test_delay_between_machines_shows_in_the_commit_latency(tmp_path: Path) -> None:
-    """A commit costs a round trip to the nearest follower beside the writes to disk (etcd's performance guide)."""
+    """A commit takes a round trip to the nearest follower plus disk writes (etcd's performance guide)."""
 
     async def scenario(it: Cluster) -> None:
         await it.start("m1", "m2", "m3")
@@ -378,10 +378,10 @@ def test_a_client_over_a_cut_meets_its_own_timeout(tmp_path: Path) -> None:
         it.fabric.set_link("m2", "m1", CUT)
         tls = it.tls["m2"].client_context()
         async with EtcdClient(member.client_url, tls, it.members["m2"].host, timeout_s=0.5) as client:
-            began = time.monotonic()
+            start = time.monotonic()
             with pytest.raises(EtcdUnavailable):
                 await client.put(b"/a", b"x")
-            assert time.monotonic() - began > 0.4
+            assert time.monotonic() - start > 0.4
 
     run(tmp_path, scenario)
 

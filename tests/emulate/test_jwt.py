@@ -25,11 +25,11 @@ def encoded(value):
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
 def test_only_an_unchanged_token_of_the_same_key_is_accepted(algorithm):
-    ours = signer(algorithm)
+    issuer = signer(algorithm)
     claims = {"sub": "ops", "exp": 1}
-    token = ours.token(claims)
+    token = issuer.token(claims)
     header, payload, signature = token.split(".")
-    assert ours.claims(token) == claims
+    assert issuer.claims(token) == claims
     assert json.loads(base64.urlsafe_b64decode(header + "==")) == {
         "alg": algorithm,
         "typ": "JWT",
@@ -44,4 +44,4 @@ def test_only_an_unchanged_token_of_the_same_key_is_accepted(algorithm):
     invalid = ["", "..", "a.b.c", "é.\udc80.é", token[:-4], f"{token}.x", f"{header}.{payload}."]
     invalid += [signer(algorithm).token(claims), f"{header}.{encoded({'sub': 'other'})}.{signature}"]
     invalid += [f"{encoded(other)}.{payload}.{end}" for other in headers for end in (signature, "")]
-    assert [text for text in invalid if ours.claims(text) != {}] == []
+    assert [text for text in invalid if issuer.claims(text) != {}] == []

@@ -25,7 +25,7 @@ def bundle() -> SecretsBundle:
 
 
 def test_addresses_match_the_vector_of_talos() -> None:
-    # facts: talos-omni-kubespan §3.1
+    # The expected values match Talos' unit test data.
     prefix = ula_prefix("8XuV9TZHW08DOk3bVxQjH9ih_TBKjnh-j44tsCLSBzo=")
     assert str(prefix) == "fd7f:175a:b97c:5602::/64"
     assert str(node_address(prefix, "2e:1a:b6:53:81:69")) == "fd7f:175a:b97c:5602:2c1a:b6ff:fe53:8169"
@@ -41,7 +41,8 @@ def test_the_key_survives_a_reboot_and_the_address_follows_the_card(tmp_path: Pa
     assert first.public_key == again.public_key and first.address != again.address
 
 
-# E: seconds since the endpoint changed, H: since the handshake (None: never); facts §3.4
+# (seconds since endpoint change, seconds since handshake or None, expected state). Source: Talos,
+# adapters/kubespan/peer_status.go.
 STATES = [
     (10, None, "unknown"),
     (10, 5, "up"),
@@ -75,12 +76,12 @@ def test_a_peer_without_any_endpoint_yet_is_unknown_not_down() -> None:
 def test_endpoints_are_tried_in_turn_and_a_roaming_peer_is_left_alone() -> None:
     peer = with_endpoint(Peer(), "a", 0.0)
     assert next_endpoint(Peer(), ["a", "b"]) == "a"
-    assert next_endpoint(peer, ["a", "b"]) is None  # unknown: it still has time
+    assert next_endpoint(peer, ["a", "b"]) is None  # The endpoint has not timed out yet.
     down = replace(peer, state="down")
     assert next_endpoint(down, ["a", "b"]) == "b"
     assert next_endpoint(replace(down, last_used_endpoint="b"), ["a", "b"]) == "a"
     assert next_endpoint(replace(down, last_used_endpoint="gone"), ["a", "b"]) == "a"
-    assert next_endpoint(down, ["a"]) is None  # the only one, and in use
+    assert next_endpoint(down, ["a"]) is None  # The only endpoint is already in use.
     assert next_endpoint(replace(peer, state="up", endpoint="roamed"), ["a", "b"]) is None
 
 
@@ -93,7 +94,7 @@ def peer_states(site: Cluster, name: str) -> dict[str, str]:
 
 
 async def mesh(site: Cluster) -> None:
-    """Two masters in a cloud with public addresses, one worker behind a data centre's firewall."""
+    """Start two cloud control-plane nodes with public addresses and a worker behind a data centre firewall."""
     for number in (1, 2):
         name = f"master-{number}"
         await site.machine(
@@ -118,7 +119,7 @@ def all_up(site: Cluster) -> bool:
 def test_three_machines_mesh_across_sites_and_serve_it_as_resources(
     tmp_path: Path, bundle: SecretsBundle
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 31) as site:
             await mesh(site)
             await until(lambda: all_up(site), "every peer is up")
@@ -133,7 +134,7 @@ def test_three_machines_mesh_across_sites_and_serve_it_as_resources(
             used = {
                 spec.label: spec.endpoint for spec in worker.store.specs(types.KUBESPAN_PEER_STATUS).values()
             }
-            # a master's private address, first in the list, leads nowhere from outside: the public one came second
+            # The private endpoint is tried first but is unreachable from another site, so the public one is used.
             assert used["master-1"].ip == bytes([203, 0, 113, 1])
             members = await call(client.list, "members")
             assert [member.id for member in members] == ["master-1", "master-2", "worker-1"]
@@ -141,31 +142,30 @@ def test_three_machines_mesh_across_sites_and_serve_it_as_resources(
             identity = await call(client.get, "KubeSpanIdentities", "local")
             assert identity.data["subnet"] == str(ula_prefix(bundle.cluster_id))
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_an_established_peer_goes_down_only_after_its_time_and_comes_back(
     tmp_path: Path, bundle: SecretsBundle
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 32) as site:
             await mesh(site)
             await until(lambda: all_up(site), "every peer is up")
             loop = asyncio.get_running_loop()
             site.cuts |= {("master-1", "worker-1")}  # one direction is enough
-            mesh_of = site.site.machines["worker-1"].mesh
-            assert mesh_of is not None
-            (last,) = [
-                mesh_of.peers[key].handshake_at
-                for key, spec in site.site.machines["worker-1"]
-                .store.specs(types.KUBESPAN_PEER_STATUS)
-                .items()
+            mesh_node = site.site.machines["worker-1"].mesh
+            assert mesh_node is not None
+            statuses = site.site.machines["worker-1"].store.specs(types.KUBESPAN_PEER_STATUS)
+            (last_handshake,) = [
+                mesh_node.peers[key].handshake_at
+                for key, spec in statuses.items()
                 if spec.label == "master-1"
             ]
-            assert last is not None
-            # with a second endpoint to try, "down" is left at once for "unknown" with that one
+            assert last_handshake is not None
+            # Rotating to the second endpoint immediately turns "down" into "unknown".
             await until(lambda: peer_states(site, "worker-1")["master-1"] != "up", "the peer is not up")
-            assert loop.time() - last >= QUICK.kubespan.peer_down_s
+            assert loop.time() - last_handshake >= QUICK.kubespan.peer_down_s
             await until(
                 lambda: (
                     peer_states(site, "worker-1")["master-1"] != "up"
@@ -176,13 +176,13 @@ def test_an_established_peer_goes_down_only_after_its_time_and_comes_back(
             site.cuts.clear()
             await until(lambda: all_up(site), "every peer is up again")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_without_discovery_tunnels_stay_but_a_rebooted_machine_is_alone(
     tmp_path: Path, bundle: SecretsBundle
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 33) as site:
             await mesh(site)
             await until(lambda: all_up(site), "every peer is up")
@@ -196,11 +196,11 @@ def test_without_discovery_tunnels_stay_but_a_rebooted_machine_is_alone(
             site.site.discovery.start()
             await until(lambda: all_up(site), "every peer is up again")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_watch_sees_a_peer_appear(tmp_path: Path, bundle: SecretsBundle) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 34) as site:
             await site.control_planes(1)
             master = site.site.machines["master-1"]
@@ -216,4 +216,4 @@ def test_a_watch_sees_a_peer_appear(tmp_path: Path, bundle: SecretsBundle) -> No
             assert (created.kind, created.resource.spec.label) == ("created", "worker-1")
             changes.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())

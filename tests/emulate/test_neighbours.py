@@ -1,4 +1,4 @@
-"""Another user of the same machine gets nothing from the embedded world: tried as one, at every kind of door."""
+"""Other users of the host cannot access the emulator's ports, sockets or credentials."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_the_user_of_a_connection_is_told() -> None:
 
 
 def test_an_end_that_was_closed_belongs_to_nobody_and_not_to_root() -> None:
-    """The kernel calls the owner of an orphaned socket user 0: who closes at once must not pass for root."""
+    """The kernel reports UID 0 for an orphaned socket. A client that closes early must not count as root."""
     server, client, accepted = pair()
     with server, accepted:
         name = client.getsockname()
@@ -73,35 +73,35 @@ def test_an_end_that_was_closed_belongs_to_nobody_and_not_to_root() -> None:
 def test_the_kernels_answer_and_its_table_say_the_same() -> None:
     server, client, accepted = pair()
     with server, client, accepted:
-        ends: tuple[Any, Any] = client.getsockname(), server.getsockname()
-        assert sources._asked(*ends) == sources._listed(*ends)
+        addresses: tuple[Any, Any] = client.getsockname(), server.getsockname()
+        assert sources._asked(*addresses) == sources._listed(*addresses)
 
 
 def test_a_caller_that_cannot_be_looked_up_is_refused_where_users_are_told(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def broken(*ends: Any) -> Any:
+    def fail_lookup(*ends: Any) -> Any:
         raise OSError("no answer from the kernel")
 
     assert users_are_told()
     server, client, accepted = pair()
     with server, client, accepted:
-        monkeypatch.setattr(sources, "_client_end", broken)
+        monkeypatch.setattr(sources, "_client_end", fail_lookup)
         assert not opened_by_this_user(client.getsockname(), server.getsockname())
 
 
 def test_where_users_are_not_told_everybody_is_served_and_that_is_known(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """macOS: `emulate up` warns of it, by this."""
+    """This applies to macOS, where `emulate up` prints a warning."""
     monkeypatch.setattr(sources.platform, "system", lambda: "Darwin")
     users_are_told.cache_clear()
     server, client, accepted = pair()
     with server, client, accepted:
-        told = users_are_told()
+        can_identify = users_are_told()
         served = opened_by_this_user(client.getsockname(), server.getsockname())
     users_are_told.cache_clear()
-    assert (told, served) == (False, True)
+    assert (can_identify, served) == (False, True)
 
 
 @needs_root
@@ -117,26 +117,26 @@ def test_a_listener_serves_its_own_user_and_resets_every_other() -> None:
         listener = Listener("127.0.0.1", 0, serve)
         refused = await asyncio.to_thread(answer_to_nobody, "127.0.0.1", listener.port)
         reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
-        said = await reader.read()
+        response = await reader.read()
         writer.close()
         await writer.wait_closed()
         await listener.end()
-        return refused, said, served
+        return refused, response, served
 
     assert asyncio.run(main()) == ("ConnectionResetError", b"hello", 1)
 
 
 @needs_root
 def test_a_caller_of_another_user_in_front_does_not_keep_out_those_behind() -> None:
-    door = listening("127.0.0.1", 0)
-    port = door.getsockname()[1]
-    with door:
+    server = listening("127.0.0.1", 0)
+    port = server.getsockname()[1]
+    with server:
         code = f"them = [socket.create_connection(('127.0.0.1', {port})) for _ in range(3)]\nprint(len(them))"
         assert as_nobody(code).strip() == "3"
-        with socket.create_connection(("127.0.0.1", port)) as own:
-            accepted, peer = door.accept()
+        with socket.create_connection(("127.0.0.1", port)) as client:
+            accepted, peer = server.accept()
             with accepted:
-                assert peer == own.getsockname()
+                assert peer == client.getsockname()
 
 
 def test_what_is_handed_on_is_known_by_name_and_leaves_no_file() -> None:
@@ -144,7 +144,7 @@ def test_what_is_handed_on_is_known_by_name_and_leaves_no_file() -> None:
         seen: list[object] = []
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            seen.append(front.behind(writer.get_extra_info("peername")))
+            seen.append(proxy.behind(writer.get_extra_info("peername")))
             writer.write(await reader.read(4))
             writer.close()
             await writer.wait_closed()
@@ -152,10 +152,10 @@ def test_what_is_handed_on_is_known_by_name_and_leaves_no_file() -> None:
         async def admit(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, address: str) -> str:
             return f"the caller from {address}"
 
-        front = Front(admit=admit)
-        folder = front.server.parent
-        server = await asyncio.start_unix_server(serve, front.server)
-        port = front.start("127.0.0.1", 0)
+        proxy = Front(admit=admit)
+        folder = proxy.server.parent
+        server = await asyncio.start_unix_server(serve, proxy.server)
+        port = proxy.start("127.0.0.1", 0)
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(b"ping")
         assert await reader.read() == b"ping"
@@ -166,7 +166,7 @@ def test_what_is_handed_on_is_known_by_name_and_leaves_no_file() -> None:
         assert stat.S_IMODE(folder.stat().st_mode) == 0o700
         server.close()
         await server.wait_closed()
-        await front.stop()
+        await proxy.stop()
         assert not folder.exists()
 
     asyncio.run(main())
@@ -180,38 +180,37 @@ def test_who_is_not_admitted_reaches_no_server() -> None:
         async def admit(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, address: str) -> None:
             return None
 
-        front = Front(admit=admit)
-        server = await asyncio.start_unix_server(serve, front.server)
-        reader, writer = await asyncio.open_connection("127.0.0.1", front.start("127.0.0.1", 0))
+        proxy = Front(admit=admit)
+        server = await asyncio.start_unix_server(serve, proxy.server)
+        reader, writer = await asyncio.open_connection("127.0.0.1", proxy.start("127.0.0.1", 0))
         with contextlib.suppress(ConnectionResetError):
             assert await reader.read() == b""
         writer.close()
         server.close()
         await server.wait_closed()
-        await front.stop()
+        await proxy.stop()
 
     asyncio.run(main())
 
 
 def listeners(pid: int) -> list[tuple[str, int]]:
-    """Where a process listens."""
-    found = psutil.Process(pid).net_connections("inet")
-    return sorted({(c.laddr.ip, c.laddr.port) for c in found if c.status == psutil.CONN_LISTEN})
+    connections = psutil.Process(pid).net_connections("inet")
+    return sorted({(c.laddr.ip, c.laddr.port) for c in connections if c.status == psutil.CONN_LISTEN})
 
 
 @needs_root
 def test_nobody_is_answered_at_any_port_of_the_world(world: Path) -> None:
     pid = lifecycle.supervisor_pid(world)
     assert pid is not None
-    doors = listeners(pid)
-    assert (f"{dialled(RACKS)}.0.11", 50000) in doors
-    assert len(doors) >= 4  # AWS, Omni, control, the machine's API and the front behind it
-    answers = {door: answer_to_nobody(*door) for door in doors}
-    assert set(answers.values()) == {"ConnectionResetError"}, answers
+    addresses = listeners(pid)
+    assert (f"{dialled(RACKS)}.0.11", 50000) in addresses
+    assert len(addresses) >= 4  # AWS, Omni, the control API, and the Talos API with its internal proxy
+    outcomes = {address: answer_to_nobody(*address) for address in addresses}
+    assert set(outcomes.values()) == {"ConnectionResetError"}, outcomes
 
 
 def test_the_children_of_an_empty_world_listen_nowhere(world: Path) -> None:
-    """moto is behind a unix socket; etcd and the others are not there before a cluster is."""
+    """moto uses a Unix socket. etcd and the other servers start only during bring-up."""
     pid = lifecycle.supervisor_pid(world)
     assert pid is not None
     children = psutil.Process(pid).children(recursive=True)
@@ -223,7 +222,7 @@ def test_the_children_of_an_empty_world_listen_nowhere(world: Path) -> None:
 def test_nobody_can_read_or_reach_a_hidden_socket(world: Path) -> None:
     sockets = [path for path in world.rglob("*") if path.is_socket()]
     for folder in Path(tempfile.gettempdir()).glob("meshlab-*"):
-        with contextlib.suppress(FileNotFoundError):  # another test's, which has just ended
+        with contextlib.suppress(FileNotFoundError):  # Another test may have just removed it.
             sockets += [path for path in folder.iterdir() if path.is_socket()]
     assert sockets
     code = (
@@ -254,7 +253,7 @@ def test_the_owner_reaches_the_cloud_through_the_target(world: Path) -> None:
 
 
 def test_a_copy_of_the_target_without_the_key_gets_nothing(world: Path, tmp_path: Path) -> None:
-    """What was tried first: target.json with a directory of one's own is no credential."""
+    """A copy of target.json alone does not grant access."""
     session = AwsSession.to(replace(Target.embedded(world), directory=tmp_path))
     with pytest.raises(AwsError) as caught:
         session.call("ec2", "describe_vpcs")
@@ -264,7 +263,7 @@ def test_a_copy_of_the_target_without_the_key_gets_nothing(world: Path, tmp_path
 
 @needs_root
 def test_a_folder_of_another_user_is_not_taken_for_ours(tmp_path: Path) -> None:
-    """In a place where others may write (MESHLAB_STATE=/tmp), somebody may have made it before, mark and all."""
+    """In a shared location (MESHLAB_STATE=/tmp), another user could create the directory and its marker first."""
     trap = tmp_path / "state"
     trap.mkdir()
     (trap / lifecycle.MADE_HERE).write_text("")

@@ -1,4 +1,4 @@
-"""Clusters other than the reference: what is refused up front, what is assumed, and how they are brought up."""
+"""Validation, assumptions and bring-up for clusters other than the reference cluster."""
 
 from __future__ import annotations
 
@@ -50,13 +50,13 @@ def home(address: str) -> Topology:
 def test_private_addresses_are_dialled_on_loopback_and_reported_unchanged(
     address: str, tmp_path: Path
 ) -> None:
-    world = World(home(address), tmp_path)
-    host = world.target().dial(address)
+    emulated = World(home(address), tmp_path)
+    host = emulated.target().dial(address)
     assert host == loopback(address) and host.startswith("127.")
-    assert cluster_url(f"https://{host}:2380", world.site.addresses) == f"https://{address}:2380"
+    assert cluster_url(f"https://{host}:2380", emulated.site.addresses) == f"https://{address}:2380"
     assert localise(f"{address} 0.0.0.0", pod_name="v-0", namespace="v", address_of=str) == f"{host} 0.0.0.0"
     with pytest.raises(NoTarget):
-        world.target().dial("203.0.113.1")
+        emulated.target().dial("203.0.113.1")
 
 
 @pytest.mark.parametrize(
@@ -90,8 +90,8 @@ def test_an_address_is_reserved_before_anything_listens_on_it_and_released_after
     cluster = home(f"{network(5)}.7.10")
     with reservations.reserved(cluster), pytest.raises(EmulatorConflict), reservations.reserved(cluster):
         pass
-    with reservations.reserved(cluster) as held:
-        assert len(held) == 2
+    with reservations.reserved(cluster) as descriptors:
+        assert len(descriptors) == 2
 
 
 def test_a_cluster_name_that_omni_rejects_is_refused_when_planning(tmp_path: Path) -> None:
@@ -107,7 +107,7 @@ def test_effects_refer_to_renamed_components(tmp_path: Path) -> None:
 
 
 def test_a_firewall_missing_from_an_import_is_assumed_only_for_the_emulator(tmp_path: Path) -> None:
-    bare = Topology("bare", [one for one in reference() if not isinstance(one, Firewall)])
+    bare = Topology("bare", [component for component in reference() if not isinstance(component, Firewall)])
     imported = bare.with_component(replace(bare["us-east-1"], gaps=("firewall: not in the design",)))
     emulator = Target.for_loopback(tmp_path)
     real = Target("real", tmp_path)
@@ -115,9 +115,9 @@ def test_a_firewall_missing_from_an_import_is_assumed_only_for_the_emulator(tmp_
     assert step.caution
     assert [rule["first"] for rule in step.settings["rules"] if "0.0.0.0/0" in rule["peers"]] == [51820]
     for draft in (Draft(bare, emulator), Draft(imported, real)):
-        with pytest.raises(CannotPlan) as refused:
+        with pytest.raises(CannotPlan) as caught:
             security_rules(draft)
-        repaired = parse(dump(bare) + str(refused.value).partition("\n")[2])
+        repaired = parse(dump(bare) + str(caught.value).partition("\n")[2])
         assert len(security_rules(Draft(repaired, real))) == len(step.settings["rules"])
 
 

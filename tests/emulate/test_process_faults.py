@@ -1,4 +1,4 @@
-"""The embedded cluster ends one process of a machine that lives, by the names that scenarios have."""
+"""Faults of individual processes, addressed by the component names that scenarios use."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from meshlab.model.spec import reference
 
 
 def world(folder: Path) -> SimpleNamespace:
-    """What faults touch of an embedded world; of its processes only those that a test starts."""
+    """Build the parts of an `EmulatedCluster` that faults use, with an empty process table."""
     return SimpleNamespace(
         topology=reference(),
         state=folder,
@@ -36,118 +36,120 @@ def world(folder: Path) -> SimpleNamespace:
 
 
 def test_a_process_that_fails_ends_whenever_it_is_started_until_it_is_healed(tmp_path: Path) -> None:
-    async def story() -> None:
-        here = world(tmp_path)
-        faults = Faults(here)
+    async def scenario() -> None:
+        cluster = world(tmp_path)
+        faults = Faults(cluster)
 
         async def start():
             log = tmp_path / "etcd.log"
-            return await here.processes.spawn(
+            return await cluster.processes.spawn(
                 "etcd-master-1", ["/bin/sleep", "600"], log=log, machine="master-1"
             )
 
         first = await start()
-        said = await faults.inject({"fault": "fail", "component": "etcd", "machine": "master-1"})
-        assert said.startswith("etcd on master-1 was killed")
+        description = await faults.inject({"fault": "fail", "component": "etcd", "machine": "master-1"})
+        assert description.startswith("etcd on master-1 was killed")
         assert not first.running
         second = await start()
         await until(lambda: not second.running, "it ends again")
-        assert [one["components"] for one in faults.status()] == [("etcd", "master-1")]
+        assert [fault["components"] for fault in faults.status()] == [("etcd", "master-1")]
         await faults.inject({"fault": "heal", "component": "master-1"})
         third = await start()
         assert third.running and not faults.in_force
         await faults.inject({"fault": "restart", "component": "etcd", "machine": "master-1"})
         assert not third.running and not faults.in_force
-        await here.processes.close()
+        await cluster.processes.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_process_that_hangs_stands_still_until_it_is_healed(tmp_path: Path) -> None:
-    async def story() -> None:
-        here = world(tmp_path)
-        faults = Faults(here)
-        hangs = {"fault": "pause", "component": "etcd", "machine": "master-1"}
-        child = await here.processes.spawn("etcd-master-1", ["/bin/sleep", "600"], log=tmp_path / "log")
+    async def scenario() -> None:
+        cluster = world(tmp_path)
+        faults = Faults(cluster)
+        pause_request = {"fault": "pause", "component": "etcd", "machine": "master-1"}
+        child = await cluster.processes.spawn("etcd-master-1", ["/bin/sleep", "600"], log=tmp_path / "log")
         process = psutil.Process(child.pid)
-        await faults.inject(hangs)
+        await faults.inject(pause_request)
         await until(lambda: process.status() == psutil.STATUS_STOPPED, "it stands")
         with pytest.raises(MeshlabError, match="etcd on master-1 hangs; run `meshlab emulate heal`"):
-            await faults.inject(hangs | {"fault": "fail"})
+            await faults.inject(pause_request | {"fault": "fail"})
         await faults.inject({"fault": "heal"})
         await until(lambda: process.status() != psutil.STATUS_STOPPED, "it goes on")
-        await here.processes.close()
+        await cluster.processes.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_program_that_fails_without_a_machine_ends_wherever_it_runs(tmp_path: Path) -> None:
-    async def story() -> None:
-        here = world(tmp_path)
-        faults = Faults(here)
+    async def scenario() -> None:
+        cluster = world(tmp_path)
+        faults = Faults(cluster)
         with pytest.raises(MeshlabError, match="no process of etcd runs on master-1"):
             await faults.inject({"fault": "fail", "component": "etcd"})
 
         async def start(machine: str):
-            return await here.processes.spawn(f"etcd-{machine}", ["/bin/sleep", "600"], log=tmp_path / "log")
+            return await cluster.processes.spawn(
+                f"etcd-{machine}", ["/bin/sleep", "600"], log=tmp_path / "log"
+            )
 
         members = [await start("master-1"), await start("master-3")]
-        said = await faults.inject({"fault": "fail", "component": "etcd"})
-        assert said.startswith("etcd was killed on master-1, master-3")
-        assert not any(one.running for one in members)
-        again = await start("master-3")
-        await until(lambda: not again.running, "it ends again")
+        description = await faults.inject({"fault": "fail", "component": "etcd"})
+        assert description.startswith("etcd was killed on master-1, master-3")
+        assert not any(member.running for member in members)
+        restarted = await start("master-3")
+        await until(lambda: not restarted.running, "it ends again")
         await faults.inject({"fault": "heal", "component": "etcd"})
         assert (await start("master-3")).running and not faults.in_force
-        await here.processes.close()
+        await cluster.processes.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_process_that_is_throttled_goes_on_when_it_is_healed(tmp_path: Path) -> None:
-    async def story() -> None:
-        here = world(tmp_path)
-        faults = Faults(here)
-        child = await here.processes.spawn("etcd-master-1", ["/bin/sleep", "600"], log=tmp_path / "log")
+    async def scenario() -> None:
+        cluster = world(tmp_path)
+        faults = Faults(cluster)
+        child = await cluster.processes.spawn("etcd-master-1", ["/bin/sleep", "600"], log=tmp_path / "log")
         process = psutil.Process(child.pid)
         await faults.inject({"fault": "throttle", "component": "etcd", "machine": "master-1"})
         await until(lambda: process.status() == psutil.STATUS_STOPPED, "it stands")
         await faults.inject({"fault": "heal"})
         await until(lambda: process.status() != psutil.STATUS_STOPPED, "it goes on")
-        await here.processes.close()
+        await cluster.processes.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(tmp_path: Path) -> None:
-    async def story() -> None:
-        here = world(tmp_path)
-        runs = ["kubelet"]
+    async def scenario() -> None:
+        cluster = world(tmp_path)
+        running_services = ["kubelet"]
 
         async def end_kubelet(machine: object) -> None:
-            runs.clear()
+            running_services.clear()
 
         async def restart_kubelet() -> None:
-            runs.append("kubelet")
+            running_services.append("kubelet")
 
-        services = SimpleNamespace(get=lambda name: name, set=lambda *said, healthy: None)
-        here.hooks.end_kubelet = end_kubelet
-        here.site.machines["worker-1"] = SimpleNamespace(
+        services = SimpleNamespace(get=lambda name: name, set=lambda *args, healthy: None)
+        cluster.hooks.end_kubelet = end_kubelet
+        cluster.site.machines["worker-1"] = SimpleNamespace(
             powered=True, services=services, restart_kubelet=restart_kubelet
         )
-        faults = Faults(here)
+        faults = Faults(cluster)
         await faults.inject({"fault": "fail", "component": "kubelet", "machine": "worker-1"})
-        assert not runs
-        runs.append("started anew")
-        await until(lambda: not runs, "it ends again")
+        assert not running_services
+        running_services.append("started anew")
+        await until(lambda: not running_services, "it ends again")
         await faults.inject({"fault": "heal", "component": "worker-1"})
-        assert runs and not faults.in_force
+        assert running_services and not faults.in_force
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(
-    ("component", "machine", "why"),
+    ("component", "machine", "message"),
     [
         ("etcd", "worker-1", "etcd does not run on worker-1"),
         ("omni", "master-1", "no process to target"),
@@ -156,22 +158,22 @@ def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(t
     ],
 )
 def test_what_is_no_process_is_refused_with_the_reason(
-    tmp_path: Path, component: str, machine: str, why: str
+    tmp_path: Path, component: str, machine: str, message: str
 ) -> None:
     faults = Faults(world(tmp_path))
-    with pytest.raises(MeshlabError, match=why):
+    with pytest.raises(MeshlabError, match=message):
         asyncio.run(faults.inject({"fault": "pause", "component": component, "machine": machine}))
 
 
 def test_a_pulled_disk_is_listed_no_more_and_an_empty_one_comes_when_healed(tmp_path: Path) -> None:
-    async def story() -> None:
-        here = world(tmp_path)
+    async def scenario() -> None:
+        cluster = world(tmp_path)
         store = ResourceStore(TALOS_TYPES)
         data = tmp_path / "u-chain" / "head.json"
         data.parent.mkdir()
         data.touch()
         disks = (DiskSpec("sda", 10**11), DiskSpec("nvme0n1", 10**12))
-        here.site.machines["worker-1"] = SimpleNamespace(
+        cluster.site.machines["worker-1"] = SimpleNamespace(
             powered=True,
             directory=tmp_path,
             hardware=Hardware("worker-1", "10.0.0.9", "uuid", "mac", disks=disks),
@@ -179,11 +181,11 @@ def test_a_pulled_disk_is_listed_no_more_and_an_empty_one_comes_when_healed(tmp_
             config=None,
             store=store,
         )
-        publish_disks(here.site.machines["worker-1"])
-        faults = Faults(here)
+        publish_disks(cluster.site.machines["worker-1"])
+        faults = Faults(cluster)
         await faults.inject({"fault": "pull-disk", "component": "worker-1"})
         assert set(store.specs(DISK)) == {"loop0", "sda"}
         await faults.inject({"fault": "heal"})
         assert set(store.specs(DISK)) == {"loop0", "sda", "nvme0n1"} and not data.exists()
 
-    asyncio.run(story())
+    asyncio.run(scenario())

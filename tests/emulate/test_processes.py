@@ -1,3 +1,5 @@
+"""Starting, signalling and cleaning up child processes, and cancelling background tasks."""
+
 from __future__ import annotations
 
 import asyncio
@@ -47,7 +49,7 @@ def test_a_killed_process_is_gone_and_off_the_register(tmp_path: Path) -> None:
     async def scenario() -> None:
         table = ProcessTable(tmp_path)
         child = await table.spawn("sleeper", SLEEPER, log=tmp_path / "log")
-        assert [left.pid for left in leftovers(tmp_path)] == [child.pid]
+        assert [leftover.pid for leftover in leftovers(tmp_path)] == [child.pid]
         await table.kill("sleeper")
         assert child.returncode == -signal.SIGKILL
         assert leftovers(tmp_path) == []
@@ -111,7 +113,7 @@ def test_a_start_that_is_cancelled_leaves_no_process_outside_the_table(tmp_path:
         starting.cancel()
         await asyncio.gather(starting, return_exceptions=True)
         async with asyncio.timeout(PATIENCE_S):
-            while not table.running():  # noqa: ASYNC110 (the start goes on by itself)
+            while not table.running():  # noqa: ASYNC110 (the spawn continues in the background)
                 await asyncio.sleep(0.01)
         await table.close()
         assert leftovers(tmp_path) == []
@@ -174,34 +176,34 @@ def test_the_kernel_kills_the_children_of_a_killed_supervisor(tmp_path: Path) ->
 
 def test_what_an_earlier_supervisor_left_is_found_and_cleaned(tmp_path: Path) -> None:
     with subprocess.Popen(SLEEPER, process_group=0, stdout=subprocess.DEVNULL) as orphan:
-        register = tmp_path / "processes"
-        register.mkdir()
+        registry = tmp_path / "processes"
+        registry.mkdir()
         started = psutil.Process(orphan.pid).create_time()
         record = {"name": "etcd-master-1", "pid": orphan.pid, "started": started, "machine": "master-1"}
-        (register / "etcd-master-1.json").write_text(json.dumps(record))
-        assert [left.name for left in clean(tmp_path)] == ["etcd-master-1"]
+        (registry / "etcd-master-1.json").write_text(json.dumps(record))
+        assert [leftover.name for leftover in clean(tmp_path)] == ["etcd-master-1"]
         assert gone(orphan.pid)
-    assert list(register.iterdir()) == []
+    assert list(registry.iterdir()) == []
 
 
 def test_a_reused_pid_is_left_alone(tmp_path: Path) -> None:
-    register = tmp_path / "processes"
-    register.mkdir()
+    registry = tmp_path / "processes"
+    registry.mkdir()
     record = {"name": "etcd", "pid": os.getpid(), "started": 1.0, "machine": None}
-    (register / "etcd.json").write_text(json.dumps(record))
+    (registry / "etcd.json").write_text(json.dumps(record))
     assert clean(tmp_path) == []
 
 
 def test_a_task_ends_although_its_first_cancellation_was_lost(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As `asyncio.wait_for` loses it: the emulated world then stood still on its way down, for ever."""
+    """`asyncio.wait_for` can swallow a cancellation, which would hang the emulator's shutdown."""
     monkeypatch.setattr(tasks, "AGAIN_S", 0.01)
 
-    async def story() -> int:
+    async def scenario() -> int:
         lost = []
-        begun = asyncio.Event()
+        started = asyncio.Event()
 
         async def work() -> None:
-            begun.set()
+            started.set()
             while True:
                 try:
                     await asyncio.Event().wait()
@@ -211,29 +213,29 @@ def test_a_task_ends_although_its_first_cancellation_was_lost(monkeypatch: pytes
                     lost.append("the first")
 
         task = asyncio.create_task(work())
-        await begun.wait()
+        await started.wait()
         await tasks.end(task)
         return len(lost)
 
-    assert asyncio.run(story()) == 1
+    assert asyncio.run(scenario()) == 1
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason=lacking("Linux"))
 def test_a_process_has_the_hostname_of_its_machine_where_it_may_and_this_machine_keeps_its_own(
     tmp_path: Path,
 ) -> None:
-    own = os.uname().nodename
+    host_name = os.uname().nodename
 
-    async def said() -> str:
+    async def read_child_hostname() -> str:
         table = ProcessTable(tmp_path)
         child = await table.spawn("uname", ["uname", "-n"], log=tmp_path / "log", hostname="master-7")
         await child.wait()
         await table.close()
         return child.log.read_text().strip()
 
-    ways = ("-u", "-Uu") if shutil.which("unshare") else ()
+    flags = ("-u", "-Uu") if shutil.which("unshare") else ()
     granted = any(
-        subprocess.run(["unshare", way, "true"], capture_output=True).returncode == 0 for way in ways
+        subprocess.run(["unshare", flag, "true"], capture_output=True).returncode == 0 for flag in flags
     )
-    assert asyncio.run(said()) in (["master-7"] if granted else ["master-7", own])
-    assert os.uname().nodename == own
+    assert asyncio.run(read_child_hostname()) in (["master-7"] if granted else ["master-7", host_name])
+    assert os.uname().nodename == host_name

@@ -1,4 +1,4 @@
-"""Up and down from the outside; a killed supervisor leaves nothing that a later `down` does not find."""
+"""Starting, controlling and stopping the emulator, including cleanup after a killed supervisor."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def spec(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def world(spec: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """One embedded world that the tests of this file share; healed after each by `control`."""
+    """The state directory of an emulator shared by this module. `control` heals it after each test."""
     folder = tmp_path_factory.mktemp("world") / "embedded"
     lifecycle.up(spec, state=folder)
     yield folder
@@ -81,7 +81,7 @@ def test_the_target_dials_loopback(world: Path) -> None:
 
 
 def test_the_cloud_is_in_the_region_of_the_design(tmp_path: Path) -> None:
-    """A design from eu-central-1 could not be planned: the embedded account had the zones of us-east-1 only."""
+    """Planning a cluster outside us-east-1 needs the zones of its own region."""
     site = Site(name="frankfurt", place="aws-region", region="eu-central-1")
     assert World(Topology("x", [site]), tmp_path).cloud.settings.region == "eu-central-1"
 
@@ -91,20 +91,20 @@ def test_without_a_vpn_an_instance_without_a_public_address_is_reached_by_nobody
     spec.write_text(SPEC.replace(f"{RACKS}.0.", f"{RACKS}.9."))
     address = f"{RACKS}.9.11"
 
-    async def story() -> None:
-        world = World(load(spec), tmp_path / "state", private=False)
+    async def scenario() -> None:
+        cluster = World(load(spec), tmp_path / "state", private=False)
         try:
-            await world._instance_running(Instance("i-1", "a", address, {}, b""))
-            await world.site.machines["rack-1"].wait_for("maintenance", PATIENCE_S)
-            with TalosClient(address, None, dial=world.target().dial, timeout_s=0.5) as client:
+            await cluster._instance_running(Instance("i-1", "a", address, {}, b""))
+            await cluster.site.machines["rack-1"].wait_for("maintenance", PATIENCE_S)
+            with TalosClient(address, None, dial=cluster.target().dial, timeout_s=0.5) as client:
                 with pytest.raises(TalosError) as caught:
                     await asyncio.to_thread(client.version)
                 assert caught.value.silent
         finally:
-            await world.site.machines["rack-1"].power_off()
-            await world.fabric.close()
+            await cluster.site.machines["rack-1"].power_off()
+            await cluster.fabric.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_second_up_says_that_one_is_up(spec: Path, world: Path) -> None:
@@ -128,9 +128,9 @@ def test_the_cluster_in_the_way_is_named_across_state_roots_and_left_running(
 ) -> None:
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path))
     other = parse(SPEC.replace("tiny", "other"))
-    with pytest.raises(running.EmulatorConflict, match="tiny") as refused:
+    with pytest.raises(running.EmulatorConflict, match="tiny") as caught:
         embedded.start(other)
-    assert f"meshlab emulate down {world}" in str(refused.value)
+    assert f"meshlab emulate down {world}" in str(caught.value)
     assert running.select(str(world)) == world
     assert not embedded.stop(other) and not embedded.stop(other, Target.embedded(world))
     assert (lifecycle.status(world)["spec"], running.directories()) == ("tiny", [])
@@ -150,7 +150,7 @@ def test_a_second_cluster_runs_beside_the_first_and_is_selected_by_name(
         assert isinstance(cli.invoke(app, ["down"]).exception, MeshlabError)
         assert cli.invoke(app, ["--name", "other", "kill", "rack-1"]).exit_code == 0
         first = json.loads(cli.invoke(app, ["status", "--json"]).stdout)
-        assert [(one["spec"], len(one["faults"])) for one in (first, *first["others"])] == [
+        assert [(status["spec"], len(status["faults"])) for status in (first, *first["others"])] == [
             ("tiny", 0),
             ("other", 1),
         ]
@@ -171,15 +171,15 @@ def test_faults_change_what_status_says_and_heal_takes_them_back(world: Path, co
 
 
 @pytest.mark.parametrize(
-    ("body", "says"),
+    ("body", "message"),
     [
         ({"fault": "fail", "component": "rack-9"}, "did you mean"),
         ({"fault": "explode", "component": "rack-1"}, "available: fail"),
         ({"fault": "partition", "a": "rack-1", "b": "rack-1"}, "two different machines"),
     ],
 )
-def test_a_fault_that_makes_no_sense_is_refused(control: Control, body: dict[str, str], says: str) -> None:
-    with pytest.raises(MeshlabError, match=says):
+def test_a_fault_that_makes_no_sense_is_refused(control: Control, body: dict[str, str], message: str) -> None:
+    with pytest.raises(MeshlabError, match=message):
         control.call("/fault", body)
 
 
@@ -198,16 +198,16 @@ BAD_LINKS: list[tuple[dict[str, Any], str]] = [
 ]
 
 
-@pytest.mark.parametrize(("wrong", "says"), BAD_LINKS)
+@pytest.mark.parametrize(("overrides", "message"), BAD_LINKS)
 def test_a_refused_link_fault_is_not_in_force_afterwards(
-    world: Path, control: Control, wrong: dict[str, Any], says: str
+    world: Path, control: Control, overrides: dict[str, Any], message: str
 ) -> None:
     body = {"fault": "degrade", "a": "rack-1", "b": "rack-2", "latency": 0.001, "loss": 0.0}
-    with pytest.raises(MeshlabError, match=says) as caught:
-        control.call("/fault", body | wrong)
-    assert type(caught.value) is MeshlabError  # the answer 400: nothing is wrong with the world
+    with pytest.raises(MeshlabError, match=message) as caught:
+        control.call("/fault", body | overrides)
+    assert type(caught.value) is MeshlabError  # HTTP 400, not an emulator failure
     assert lifecycle.status(world)["faults"] == []
-    control.call("/fault", body)  # and a right one still works
+    control.call("/fault", body)  # A valid request still works.
     assert len(lifecycle.status(world)["faults"]) == 1
 
 
@@ -226,10 +226,10 @@ def test_a_second_up_meanwhile_says_that_one_is_at_work(spec: Path, tmp_path: Pa
         environment = {**os.environ, "MESHLAB_STATE": str(tmp_path)}
         (tmp_path / "embedded").symlink_to(state)
         with lifecycle._starting(tmp_path / "embedded"):
-            done = subprocess.run(
+            result = subprocess.run(
                 command, env=environment, capture_output=True, text=True, timeout=120, check=False
             )
-        assert (done.returncode, "up` is running" in done.stderr) == (2, True), done.stderr
+        assert (result.returncode, "up` is running" in result.stderr) == (2, True), result.stderr
         with pytest.raises(MeshlabError, match="up` is running"):
             lifecycle.up(spec, state=state)
     assert not state.exists()
@@ -237,9 +237,9 @@ def test_a_second_up_meanwhile_says_that_one_is_at_work(spec: Path, tmp_path: Pa
 
 @pytest.mark.parametrize("command", ["up", "down"])
 def test_a_folder_that_up_did_not_make_is_left_as_it_is(spec: Path, tmp_path: Path, command: str) -> None:
-    own = tmp_path / "embedded" / "src" / "important.c"
-    own.parent.mkdir(parents=True)
-    own.write_text("int main() {}")
+    user_file = tmp_path / "embedded" / "src" / "important.c"
+    user_file.parent.mkdir(parents=True)
+    user_file.write_text("int main() {}")
     argv = [
         sys.executable,
         "-m",
@@ -249,9 +249,9 @@ def test_a_folder_that_up_did_not_make_is_left_as_it_is(spec: Path, tmp_path: Pa
         *([str(spec)] if command == "up" else []),
     ]
     environment = {**os.environ, "MESHLAB_STATE": str(tmp_path)}
-    done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=120, check=False)
-    assert (done.returncode, "not created by" in done.stderr) == (2, True), done.stderr
-    assert own.read_text() == "int main() {}"
+    result = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=120, check=False)
+    assert (result.returncode, "not created by" in result.stderr) == (2, True), result.stderr
+    assert user_file.read_text() == "int main() {}"
 
 
 def test_state_without_a_marker_is_removed_only_if_it_holds_nothing_else(tmp_path: Path) -> None:
@@ -321,13 +321,15 @@ def test_after_kill_9_of_the_supervisor_a_later_up_cleans_up(spec: Path, tmp_pat
     psutil.wait_procs([supervisor], timeout=PATIENCE_S)
     with pytest.raises(NotRunning, match="not running"):
         Target.embedded(state)
-    for words in (
+    for arguments in (
         ["plan", str(spec)],
         ["observe", str(spec), "--for", "1s", "-o", str(tmp_path / "incident")],
     ):
-        command = [sys.executable, "-m", "meshlab.cli", *words, "--target", str(state / "target.json")]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-        assert (done.returncode, "is not running" in " ".join(done.stderr.split())) == (3, True), done.stderr
+        command = [sys.executable, "-m", "meshlab.cli", *arguments, "--target", str(state / "target.json")]
+        result = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+        assert (result.returncode, "is not running" in " ".join(result.stderr.split())) == (3, True), (
+            result.stderr
+        )
     lifecycle.up(spec, state=state)
     _, alive = psutil.wait_procs(started, timeout=PATIENCE_S)
     assert not [p for p in alive if p.status() != psutil.STATUS_ZOMBIE]

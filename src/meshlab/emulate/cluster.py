@@ -1,4 +1,4 @@
-"""The embedded world of one spec: an empty cloud account, racked machines, the network, Omni and discovery."""
+"""The emulated environment of a spec: an empty AWS account, bare-metal machines, network, Omni and discovery."""
 
 from __future__ import annotations
 
@@ -45,29 +45,30 @@ from meshlab.model.components import Networks
 
 Progress = Callable[[str], None]
 PUBLIC, PUBLIC_HERE = "54.214.0.0/16", "127.214.0.0/16"
-"""The public addresses that the cloud gives, and where they are on this machine."""
+"""The range of emulated public IP addresses, and the loopback range that it maps to."""
 START_S = 300.0
-"""How long racked machines may take to maintenance mode; a second or two on a machine with nothing else to do."""
+"""Timeout for bare-metal machines to reach maintenance mode. An idle host needs a second or two."""
 
 
 class World:
-    """Everything that runs in one supervisor.
+    """All emulators and machines that one supervisor runs.
 
     Parameters
     ----------
     topology
-        What there is; machines need private IPv4 addresses.
+        The cluster to emulate. Machines need private IPv4 addresses.
     state
-        Directory for everything written; removed by whoever removes the embedded cluster.
+        The state directory. The caller is responsible for removing it.
     private
-        Whether the EC2 machines' own addresses can be dialled from outside, as through a VPN; if not, only their public
-        ones can be.
+        Whether clients can reach the private addresses of EC2 machines, as through a VPN.
+        Otherwise only the public addresses are reachable.
     weather
-        Seed of the trouble that strikes some of a user's calls to AWS, Talos, Kubernetes and Vault; None for none.
+        Seed for random faults in user calls to AWS, Talos, Kubernetes and Vault. None disables them.
     omni
-        Whether the racked machines boot from Omni's media and join it; EC2 machines do as their user data says.
+        Whether bare-metal machines boot from Omni installation media and join Omni.
+        EC2 machines follow their user data.
     install_cni
-        Whether a placeholder is installed for a CNI other than flannel.
+        Whether to install a placeholder for a CNI other than flannel.
     """
 
     def __init__(
@@ -140,7 +141,7 @@ class World:
         self._omni_port = 0
 
     async def start(self, progress: Progress) -> None:
-        """Starts the cloud and gives the racked machines power; returns when they are in maintenance mode."""
+        """Start AWS and Omni, power on the bare-metal machines and wait for maintenance mode."""
         self._lay_links()
         if not users_are_told():
             progress(
@@ -166,33 +167,33 @@ class World:
             progress("note: the emulated Omni accepts `backup-every`, but takes no etcd backups")
         private_file.write(self.state / KEY_FILE, self.account.environment_value().reveal())
         regions = {site.name for site in self.topology.sites if site.place == "aws-region"}
-        racked = [m for m in self.topology.machines if m.site not in regions]
-        progress(f"powering on bare-metal machines: {len(racked)}")
-        for planned in racked:
-            await self._machine(planned).power_on()
-        for planned in racked:
-            await self.site.machines[planned.name].wait_for("maintenance", START_S)
+        bare_metal = [m for m in self.topology.machines if m.site not in regions]
+        progress(f"powering on bare-metal machines: {len(bare_metal)}")
+        for machine_spec in bare_metal:
+            await self._machine(machine_spec).power_on()
+        for machine_spec in bare_metal:
+            await self.site.machines[machine_spec.name].wait_for("maintenance", START_S)
 
     async def omni_up(self) -> None:
-        """Starts Omni's API, at the port it had before if it had one."""
+        """Start the Omni API. A restart reuses the same port."""
         url = await self.omni.start(port=self._omni_port)
         self._omni_port = int(url.rpartition(":")[2])
 
     async def omni_down(self) -> None:
-        """Stops Omni's API; its machines go on."""
+        """Stop the Omni API. Its machines keep running."""
         await self.omni.stop()
 
     def _lay_links(self) -> None:
-        """Gives every pair of machines the latency and loss of the link between their places."""
-        for a in self.topology.machines:
-            for b in self.topology.machines:
-                if a.name != b.name:
-                    self.fabric.set_link(a.name, b.name, self.base_policy(a.name, b.name))
+        """Apply the spec's latency and loss to every pair of machines."""
+        for source in self.topology.machines:
+            for target in self.topology.machines:
+                if source.name != target.name:
+                    self.fabric.set_link(source.name, target.name, self.base_policy(source.name, target.name))
 
     def base_policy(self, a: str, b: str) -> LinkPolicy:
-        """Gives the link's policy without faults: the spec's median latency, its spread as jitter, its loss.
+        """Return a link's fault-free policy: the spec's median latency, jitter and loss.
 
-        Bandwidth is not limited: a laptop's loopback is no measure of it.
+        Bandwidth is unlimited, because loopback throughput is not representative.
         """
         link = self.topology.link_between(a, b)
         if link is None:
@@ -202,7 +203,7 @@ class World:
         return LinkPolicy(delay_s=median, jitter_s=max(0.0, min(median, p90 - median)), loss=link.loss)
 
     def reachable(self, source: str, target: str) -> bool:
-        """Whether the underlay carries packets in that direction now."""
+        """Return whether the underlay currently carries packets from `source` to `target`."""
         return (
             self.fabric.powered(source)
             and self.fabric.powered(target)
@@ -219,40 +220,43 @@ class World:
         return Machine(hardware, self.site, self.state / "machines" / planned.name, user_data=secret)
 
     def _cloud_of(self, name: str) -> dict[str, str]:
-        """Gives the variables by which a pod of a machine finds this cloud, and never the real one.
+        """Return environment variables that point a machine's pods at the AWS emulator instead of real AWS.
 
-        In place of a metadata service, the pods of an instance get its key.
+        There is no metadata service, so pods on an instance receive the instance's credentials directly.
         """
-        found = {"AWS_KMS_ENDPOINT": self.cloud.endpoint, "AWS_EC2_METADATA_DISABLED": "true"}
+        environment = {"AWS_KMS_ENDPOINT": self.cloud.endpoint, "AWS_EC2_METADATA_DISABLED": "true"}
         machine = self.site.machines.get(name)
         if machine is None or not machine.hardware.instance_id:
-            return found
+            return environment
         key = self.cloud.roles.key_of(machine.hardware.instance_id)
-        return found | {"AWS_ACCESS_KEY_ID": key.access_key, "AWS_SECRET_ACCESS_KEY": key.secret_key.reveal()}
+        return environment | {
+            "AWS_ACCESS_KEY_ID": key.access_key,
+            "AWS_SECRET_ACCESS_KEY": key.secret_key.reveal(),
+        }
 
     def _planned(self, instance: Instance) -> Planned | None:
         return next((m for m in self.topology.machines if m.address == instance.private_ip), None)
 
     async def _instance_running(self, instance: Instance) -> None:
-        planned = self._planned(instance)
-        if planned is None:
-            return  # an instance at an address that the spec does not know: it runs, and does nothing
-        machine = self.site.machines.get(planned.name)
+        machine_spec = self._planned(instance)
+        if machine_spec is None:
+            return  # An instance at an address outside the spec runs without a Talos machine.
+        machine = self.site.machines.get(machine_spec.name)
         if machine is None or machine.hardware.instance_id != instance.id:
-            machine = self._machine(planned, instance)
+            machine = self._machine(machine_spec, instance)
         machine.hardware = replace(machine.hardware, external_address=instance.public_ip, external_told=True)
-        self.fabric.power(planned.name, True)
-        self._expose(planned, instance)
+        self.fabric.power(machine_spec.name, True)
+        self._expose(machine_spec, instance)
         await machine.power_on()
 
     async def _instance_addressed(self, instance: Instance) -> None:
-        planned = self._planned(instance)
-        machine = self.site.machines.get(planned.name) if planned else None
-        if planned is not None and machine is not None and machine.hardware.instance_id == instance.id:
+        machine_spec = self._planned(instance)
+        machine = self.site.machines.get(machine_spec.name) if machine_spec else None
+        if machine_spec is not None and machine is not None and machine.hardware.instance_id == instance.id:
             machine.hardware = replace(
                 machine.hardware, external_address=instance.public_ip, external_told=False
             )
-            self._expose(planned, instance)
+            self._expose(machine_spec, instance)
 
     def _expose(self, planned: Planned, instance: Instance) -> None:
         if not self.private:
@@ -260,7 +264,7 @@ class World:
             self.fabric.hide(planned.name, behind=public)
 
     def _switched_off(self, machine: Host) -> None:
-        """An instance that shuts itself down is stopped, as `InstanceInitiatedShutdownBehavior` says."""
+        """Stop an instance that shuts itself down, following `InstanceInitiatedShutdownBehavior`."""
         instance = machine.hardware.instance_id
         if instance and self.cloud.instances.state(instance) == "running":
             self.cloud.instances.stop([instance])
@@ -269,38 +273,38 @@ class World:
         await self._off(instance)
 
     async def _instance_terminated(self, instance: Instance) -> None:
-        planned = await self._off(instance)
-        if planned is not None:
-            self.site.machines.pop(planned.name, None)
-            _remove(self.state / "machines" / planned.name)
+        machine_spec = await self._off(instance)
+        if machine_spec is not None:
+            self.site.machines.pop(machine_spec.name, None)
+            _remove(self.state / "machines" / machine_spec.name)
 
     async def _off(self, instance: Instance) -> Planned | None:
-        planned = self._planned(instance)
-        if planned is None or planned.name not in self.site.machines:
+        machine_spec = self._planned(instance)
+        if machine_spec is None or machine_spec.name not in self.site.machines:
             return None
-        if self.site.machines[planned.name].hardware.instance_id != instance.id:
+        if self.site.machines[machine_spec.name].hardware.instance_id != instance.id:
             return None
-        await self.site.machines[planned.name].power_off()
-        return planned
+        await self.site.machines[machine_spec.name].power_off()
+        return machine_spec
 
     async def _instance_rebooted(self, instance: Instance) -> None:
-        planned = await self._off(instance)
-        if planned is not None:
-            self.fabric.power(planned.name, True)
-            await self.site.machines[planned.name].power_on()
+        machine_spec = await self._off(instance)
+        if machine_spec is not None:
+            self.fabric.power(machine_spec.name, True)
+            await self.site.machines[machine_spec.name].power_on()
 
     def _console(self, instance: Instance) -> str:
-        planned = self._planned(instance)
-        machine = self.site.machines.get(planned.name) if planned else None
+        machine_spec = self._planned(instance)
+        machine = self.site.machines.get(machine_spec.name) if machine_spec else None
         return (
             "".join(machine.kernel.lines) if machine and machine.hardware.instance_id == instance.id else ""
         )
 
     def target(self) -> Target:
-        """Gives where the live systems of this world are, for the live clients."""
-        cloud = {site.network for site in self.topology.sites if site.place == "aws-region"}
-        used = {RANGES[0], *(range_of(machine.address) for machine in self.topology.machines)}
-        rules = [DialRule(cidr, loopback(cidr)) for cidr in RANGES if cidr in used]
+        """Return the target that live clients use to connect to this cluster."""
+        cloud_networks = {site.network for site in self.topology.sites if site.place == "aws-region"}
+        used_ranges = {RANGES[0], *(range_of(machine.address) for machine in self.topology.machines)}
+        rules = [DialRule(cidr, loopback(cidr)) for cidr in RANGES if cidr in used_ranges]
         return Target(
             name="embedded",
             directory=self.state,
@@ -308,14 +312,16 @@ class World:
             region=self.cloud.settings.region,
             aws_endpoint=self.cloud.endpoint,
             dial_rules=(*rules, DialRule(PUBLIC, PUBLIC_HERE)),
-            reach=() if self.private else tuple(ReachRule(network, "public") for network in sorted(cloud)),
+            reach=()
+            if self.private
+            else tuple(ReachRule(network, "public") for network in sorted(cloud_networks)),
             patience=Patience.short(),
             omni_endpoint=self.omni.url,
             mode="omni" if self._from_media else "direct",
         )
 
     def status(self) -> dict[str, Any]:
-        """Gives what runs, machine by machine."""
+        """Return the status of all machines, pods and processes."""
         return {
             "spec": self.topology.name,
             "struck": dict(self.weather.struck),
@@ -344,11 +350,11 @@ class World:
         }
 
     def fabric_address(self, name: str) -> str:
-        """Gives the loopback address at which a machine is served."""
+        """Return the loopback address of a machine."""
         return loopback(self.topology.machine(name).address)
 
     async def stop(self) -> None:
-        """Ends everything, machines first."""
+        """Stop all machines, then the services that they depend on."""
         await self.omni.stop()
         for machine in list(self.site.machines.values()):
             await machine.power_off()
@@ -371,12 +377,14 @@ def _account(topology: Topology) -> AwsSettings:
         zone_ids={zone.name: zone.zone_id for zone in topology.zones if zone.zone_id},
         standard_vcpus=max(AwsSettings.standard_vcpus, 2 * sum(machine.cores for machine in instances)),
         addresses=max(AwsSettings.addresses, sum(machine.elastic_ip for machine in instances)),
-        refused_networks=tuple(one for one in AwsSettings.refused_networks if one[0] not in unused_defaults),
+        refused_networks=tuple(
+            entry for entry in AwsSettings.refused_networks if entry[0] not in unused_defaults
+        ),
     )
 
 
 def _size(topology: Topology, machine: Planned) -> tuple[int, int]:
-    """A machine's cores and bytes of memory; where the spec has none, enough for its workloads."""
+    """Return a machine's cores and memory in bytes. Unspecified values are sized to fit its workloads."""
     workloads = [workload for workload in topology.workloads if machine.name in workload.machines]
     return (
         machine.cores or 4 + math.ceil(sum(workload.cores for workload in workloads)),
@@ -385,24 +393,26 @@ def _size(topology: Topology, machine: Planned) -> tuple[int, int]:
 
 
 def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -> Hardware:
-    # Another instance is another machine, wherever it stands.
-    itself = f"{topology.name}/{planned.name}" + (f"/{instance.id}" if instance else "")
-    digest = hashlib.sha256(itself.encode()).digest()
+    # A replacement instance gets a new hardware identity, even at the same address.
+    identity = f"{topology.name}/{planned.name}" + (f"/{instance.id}" if instance else "")
+    digest = hashlib.sha256(identity.encode()).digest()
     site = next(s for s in topology.sites if s.name == planned.site)
     zone = next((z for z in topology.zones if z.name == planned.zone), None)
     # A disk of unstated size is the default EBS volume, or on bare metal large enough for the workloads.
-    stored = sum(sum(w.volumes.values()) for w in topology.workloads if planned.name in w.machines)
-    default_size = 50 * 2**30 if instance else 100e9 + stored
-    system = next((disk for disk in planned.disks if disk.system), Disk("xvda", 0))
+    volume_bytes = sum(sum(w.volumes.values()) for w in topology.workloads if planned.name in w.machines)
+    default_size_bytes = 50 * 2**30 if instance else 100e9 + volume_bytes
+    system_disk = next((disk for disk in planned.disks if disk.system), Disk("xvda", 0))
     disks = tuple(
         DiskSpec(
             disk.name,
-            int(disk.size or default_size),
+            int(disk.size or default_size_bytes),
             "sata" if disk.medium in ("ssd", "hdd") and not instance else "nvme",
             serial=f"EMU{digest[21:24].hex().upper()}{number}",
             rotational=disk.medium == "hdd",
         )
-        for number, disk in enumerate((system, *(disk for disk in planned.disks if disk is not system)))
+        for number, disk in enumerate(
+            (system_disk, *(disk for disk in planned.disks if disk is not system_disk))
+        )
     )
     return Hardware(
         name=planned.name,

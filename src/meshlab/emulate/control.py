@@ -1,4 +1,4 @@
-"""How a command talks to the running supervisor: small JSON calls to a loopback port, with a token from its state."""
+"""Client for the supervisor's control API: JSON over loopback HTTP, with a token from the state directory."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ CONTROL = "control.json"
 
 
 class NotUp(MeshlabError):
-    """No embedded cluster runs in that state directory."""
+    """No emulated cluster is running in the state directory."""
 
 
 @dataclass(frozen=True)
 class Control:
-    """The supervisor's control port: where it listens and the token that its owner may read."""
+    """A client for the control API. Only the cluster's owner can read the saved token."""
 
     url: str
     token: str
 
     @classmethod
     def of(cls, state: Path) -> Control:
-        """Gives the control port of the embedded cluster in a state directory.
+        """Load the URL and token from a state directory.
 
         Raises
         ------
-        NotUp
-            There is none.
+        EmulatorNotRunningError
+            The control file is missing or invalid.
         """
         try:
             data = json.loads((state / CONTROL).read_text())
@@ -45,23 +45,23 @@ class Control:
         private_file.write(state / CONTROL, json.dumps({"url": self.url, "token": self.token}))
 
     def call(self, path: str, body: dict[str, Any] | None = None, timeout: float = 60.0) -> dict[str, Any]:
-        """Gives the supervisor's answer: a GET without a body, else a POST.
+        """Send a POST request, or GET if there is no body, and return the JSON response.
 
         Raises
         ------
-        NotUp
-            Nothing listens there any more.
+        EmulatorNotRunningError
+            The supervisor is unreachable.
         MeshlabError
-            The supervisor refused; the message is its own.
+            The supervisor rejected the request.
         """
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(
             self.url + path, data=data, headers={"Authorization": f"Bearer {self.token}"}
         )
         try:
-            with urllib.request.urlopen(request, timeout=timeout) as answer:
-                found: dict[str, Any] = json.load(answer)
-                return found
+            with urllib.request.urlopen(request, timeout=timeout) as response:
+                payload: dict[str, Any] = json.load(response)
+                return payload
         except urllib.error.HTTPError as error:
             with error:
                 text = error.read().decode(errors="replace")

@@ -1,7 +1,8 @@
-"""Which images the embedded cluster's registries have of Talos and Kubernetes: those that are known to be published.
+"""The Talos and Kubernetes images that the emulated registries serve.
 
-`data/versions.csv` has the newest release of each minor that was seen. What came later, and what is in a registry of
-one's own, is there only on a person's word: ``MESHLAB_PUBLISHED``, images with their tags, parted by spaces.
+Only releases known to be published are available. `data/versions.csv` lists the latest known patch of each
+minor version. Declare newer or private images in ``MESHLAB_PUBLISHED``, as space-separated ``image:tag``
+references.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _OF = {
         r"ghcr\.io/siderolabs/kubelet|registry\.k8s\.io/kube-(apiserver|controller-manager|scheduler|proxy)"
     ),
 }
-"""The vendors' repositories of each software; a release is in all of them."""
+"""The official repositories of each product. Every release is available in all of them."""
 _EXTENSIONS = """
     amazon-ena amd-ucode amdgpu binfmt-misc bird2 bnx2-bnx2x btrfs chelsio-drivers chelsio-firmware
     cloudflared crun ctr drbd dvb-cx23885 dvb-m88ds3103 ecr-credential-provider fuse3 gasket-driver glibc
@@ -40,29 +41,29 @@ EXTENSIONS = tuple(_EXTENSIONS.split())
 
 
 def releases(software: str) -> list[str]:
-    """Gives the releases of ``talos`` or ``kubernetes``, as ``1.13.9``; the oldest first."""
+    """Return the releases of ``talos`` or ``kubernetes``, oldest first, in the form ``1.13.9``."""
     known = {
         (*row.version, patch)
         for row in spans()
         if (row.what, row.needs) == ("published", software)
         for patch in range(row.highest[2] + 1)
     }
-    named = (_parts(image) for image in _vouched())
-    known |= {numbers(tag) for repository, tag in named if _OF[software].fullmatch(repository)}
+    declared = (_parts(image) for image in _vouched())
+    known |= {numbers(tag) for repository, tag in declared if _OF[software].fullmatch(repository)}
     return [written(version) for version in sorted(known)]
 
 
 def missing(image: str) -> str:
-    """Says why an image of Talos or Kubernetes cannot be pulled here; nothing where it can."""
+    """Return the error from pulling a Talos or Kubernetes image, or an empty string if it is available."""
     repository, tag = _parts(image)
-    software = next((name for name, names in _OF.items() if names.fullmatch(repository)), None)
-    if image in _vouched() or (software and tag in (f"v{one}" for one in releases(software))):
+    software = next((name for name, pattern in _OF.items() if pattern.fullmatch(repository)), None)
+    if image in _vouched() or (software and tag in (f"v{release}" for release in releases(software))):
         return ""
     return f"{image}: not found (if it is published, start the embedded cluster with {WORD}={image})"
 
 
 def discontinued(image: str) -> bool:
-    """Whether the image of a workload is of a release of which its vendor is known to publish none."""
+    """Return whether the vendor is known not to publish this version of a workload image."""
     repository, tag = _parts(image)
     row = span("image", repository.removeprefix("docker.io/"))
     return row is not None and bool(numbers(tag)) and not row.has(numbers(tag))

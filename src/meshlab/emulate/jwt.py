@@ -1,4 +1,4 @@
-"""JSON Web Tokens: signed and read with one key, RSA (RS256) or P-256 (ES256)."""
+"""Signing and verification of JSON Web Tokens with an RSA (RS256) or P-256 (ES256) key."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from typing import Any
 
 
 class Signer:
-    """Signs tokens, and knows its own again.
+    """Sign and verify tokens with a single key.
 
     Parameters
     ----------
     key
-        The private key, PEM.
+        The PEM-encoded private key.
     name
-        The ``kid`` of its tokens; none where empty.
+        The ``kid`` header. Omitted if empty.
     """
 
     def __init__(self, key: bytes, name: str = "") -> None:

@@ -1,4 +1,4 @@
-"""Up and down, from the outside: start a supervisor of its own, end it, and clean up after one that was killed."""
+"""Start and stop the supervisor process, and clean up after one that was killed."""
 
 from __future__ import annotations
 
@@ -35,24 +35,24 @@ def state_dir() -> Path:
 
 
 def attach(topology: Topology, *, state: Path | None = None, mode: str | None = None) -> Target | None:
-    """The target of the running emulator of a cluster; None if there is none, or it is still starting.
+    """Return the target of a cluster's emulator, or None if it is not running or still starting.
 
     Raises
     ------
     EmulatorConflict
         The emulator was started with other machines or networks, or in another mode than the given one.
     """
-    found = running.find(topology) if state is None else Emulator.at(state)
-    if found is None or not (found.directory / "target.json").exists():
+    emulator = running.find(topology) if state is None else Emulator.at(state)
+    if emulator is None or not (emulator.directory / "target.json").exists():
         return None
-    target = Target.embedded(found.directory)
-    differences = found.differences(topology)
+    target = Target.embedded(emulator.directory)
+    differences = emulator.differences(topology)
     if mode not in (None, target.mode or "direct"):
         differences.append(f"it was started in {target.mode or 'direct'} mode, not {mode} mode")
     if differences:
         raise EmulatorConflict(
-            f"{found} is running, but does not match this cluster: {'; '.join(differences)}. "
-            f"Stop it with `{found.stop_command}`, which deletes its state, and start again"
+            f"{emulator} is running, but does not match this cluster: {'; '.join(differences)}. "
+            f"Stop it with `{emulator.stop_command}`, which deletes its state, and start again"
         )
     return target
 
@@ -68,31 +68,31 @@ def up(
     weather: int | None = None,
     install_cni: bool = False,
 ) -> Target:
-    """Starts the embedded world of a spec and waits until everything in it listens.
+    """Start the emulated cluster for a spec and wait until all its services listen.
 
-    What an earlier, killed supervisor left is cleaned up first. The world is what a customer has before
-    bring-up: an empty AWS account, racked machines in maintenance mode, Omni and discovery.
+    Leftovers of a killed supervisor are removed first. The initial state is that before bring-up: an empty AWS
+    account, bare-metal machines in maintenance mode, Omni and the discovery service.
 
     Parameters
     ----------
     state
-        The state directory; by default the first free one in the state root.
+        The state directory. Defaults to the first free one in the state root.
     reach
-        Where the EC2 machines answer callers from outside: at their own addresses, or at their public ones only.
+        Whether clients can reach EC2 machines at their private addresses, or only at their public ones.
     mode
-        ``omni``: the racked machines boot from Omni's media and join it.
+        With ``omni``, bare-metal machines boot from Omni installation media and join Omni.
     weather
-        Seed of the trouble that strikes a small share of calls; None for none.
+        Seed for random faults in a small fraction of API calls. None disables them.
     install_cni
         Install a placeholder for a CNI that Talos does not ship. Otherwise a bring-up waits until you install one.
 
     Raises
     ------
     MeshlabError
-        One is up or being started already, the state directory holds what is none of ours, or this machine lacks the
-        loopback addresses; the message says how to get them.
+        The emulator is already running or starting, the state directory contains unrelated files,
+        or the host lacks the required loopback addresses.
     LiveError
-        It did not come up; the message holds the end of its log, and nothing is left behind.
+        Startup failed and was cleaned up. The message includes the tail of the supervisor log.
     """
     topology = spec if isinstance(spec, Topology) else load(spec)
     requirements.check(topology, omni=mode == "omni")
@@ -112,14 +112,14 @@ def up(
 
 def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *how: str) -> Target:
     if supervisor_pid(folder) is not None:
-        found = Emulator.at(folder) or Emulator(folder, None)
-        raise EmulatorConflict(f"{found} is already running; delete it with `{found.stop_command}`")
+        emulator = Emulator.at(folder) or Emulator(folder, None)
+        raise EmulatorConflict(f"{emulator} is already running; delete it with `{emulator.stop_command}`")
     clean(folder)
     own_loopback.insist(own_loopback.needed(topology))
     log = folder / "supervisor.log"
     spec = folder / running.SPEC
     argv = [sys.executable, "-P", "-m", running.SUPERVISOR_MODULE, str(folder), str(spec), *how]
-    with reservations.reserved(topology) as held:
+    with reservations.reserved(topology) as reservation_fds:
         _make(folder)
         spec.write_text(dump(topology), encoding="utf-8")
         with log.open("ab") as output:
@@ -130,10 +130,10 @@ def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *
                 stderr=output,
                 start_new_session=True,
                 cwd=folder,
-                pass_fds=held,
+                pass_fds=reservation_fds,
             )
     _register(folder, process.pid)
-    # Reaped when it ends, whether or not this process still looks at it by then.
+    # Reap the supervisor when it exits, even if the caller has stopped polling it.
     threading.Thread(target=process.wait, name="reap-supervisor", daemon=True).start()
     try:
         _await_ready(folder, process, progress, time.monotonic() + deadline)
@@ -141,22 +141,22 @@ def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *
         with contextlib.suppress(ProcessLookupError):
             process.kill()
         process.wait()
-        text = log.read_text(errors="replace")[-2000:] if log.exists() else ""
+        log_tail = log.read_text(errors="replace")[-2000:] if log.exists() else ""
         clean(folder)
         if sys.exc_info()[0] is KeyboardInterrupt:
             raise
-        raise LiveError(f"the embedded cluster failed to start:\n{text.strip()}") from None
+        raise LiveError(f"the embedded cluster failed to start:\n{log_tail.strip()}") from None
     return Target.embedded(folder)
 
 
 @contextlib.contextmanager
 def _starting(folder: Path) -> Iterator[None]:
-    """Keeps a second ``up`` out of the same state directory meanwhile; the lock goes with the process.
+    """Lock a state directory against a concurrent ``up``. The lock is released if the process exits.
 
     Raises
     ------
     MeshlabError
-        Another one is at work there.
+        Another process holds the lock.
     """
     import fcntl
 
@@ -178,15 +178,9 @@ def _make(folder: Path) -> None:
 
 
 def _insist_it_is_ours(folder: Path) -> None:
-    """Refuses a folder that no ``up`` made: it is somebody's own, and would be removed.
-
-    Raises
-    ------
-    MeshlabError
-        It is one.
-    """
-    ours = not folder.is_symlink() and folder.is_dir() and folder.stat().st_uid == os.geteuid()
-    if not ours or (any(folder.iterdir()) and not _is_ours(folder)):
+    """Raise `MeshlabError` unless the folder is empty or was created by ``up``, so user data is never deleted."""
+    owned_by_user = not folder.is_symlink() and folder.is_dir() and folder.stat().st_uid == os.geteuid()
+    if not owned_by_user or (any(folder.iterdir()) and not _is_ours(folder)):
         raise MeshlabError(
             f"{folder} was not created by `meshlab emulate up` and was left untouched: set MESHLAB_STATE to another "
             "directory, or delete this one if you do not need its contents"
@@ -231,19 +225,19 @@ def _await_ready(folder: Path, process: subprocess.Popen[bytes], progress: Progr
 
 
 def status(state: Path | None = None) -> dict[str, Any]:
-    """Gives what the supervisor says of its world."""
+    """Return the status that the supervisor reports."""
     return Control.of(state or running.select()).call("/status")
 
 
 def down(state: Path | None = None, *, deadline: float = 30.0) -> bool:
-    """Ends the embedded cluster and removes everything of it; whether there was anything to end.
+    """Stop the emulated cluster and delete its state. Return whether any state existed.
 
-    Works also when its supervisor was killed: what is registered as its process is ended too.
+    Registered child processes are terminated even if the supervisor was killed.
 
     Raises
     ------
     MeshlabError
-        The state directory is not one that ``up`` made: nothing of it is touched.
+        The state directory was not created by ``up``. It is left untouched.
     """
     folder = state or running.select()
     if not folder.exists():
@@ -271,12 +265,12 @@ def _await_end(pid: int, deadline: float) -> None:
 
 
 def clean(folder: Path) -> None:
-    """Ends what a dead supervisor left running and removes its state directory.
+    """Kill the supervisor and any leftover processes, then remove the state directory.
 
     Raises
     ------
     MeshlabError
-        The directory is not one that ``up`` made: nothing of it is touched.
+        The directory was not created by ``up``. It is left untouched.
     """
     from meshlab.emulate.processes import processes
 
@@ -294,14 +288,13 @@ def clean(folder: Path) -> None:
 
 
 def _end_runners(folder: Path) -> None:
-    """Ends provisioning runners that still work on this embedded cluster: their world is gone."""
+    """Kill provisioning runners that still target this emulated cluster."""
     import psutil
 
     for process in psutil.process_iter(["cmdline"]):
         argv = process.info["cmdline"] or []
-        if {"meshlab.provision.run.runner", "meshlab.provision.runner"} & set(argv) and any(
-            f"{folder}{os.sep}" in part + os.sep for part in argv
-        ):
+        is_runner = bool({"meshlab.provision.run.runner", "meshlab.provision.runner"} & set(argv))
+        if is_runner and any(f"{folder}{os.sep}" in part + os.sep for part in argv):
             with contextlib.suppress(psutil.Error):
                 process.kill()
                 process.wait(10.0)

@@ -1,6 +1,6 @@
-"""Whether this machine has the loopback addresses that an embedded cluster needs, and how to give it them.
+"""Check that the host has the loopback addresses that an emulated cluster needs.
 
-Linux answers on all of 127.0.0.0/8; macOS only on 127.0.0.1, until each other address is made an alias.
+Linux accepts all of 127.0.0.0/8. macOS needs an alias for every address other than 127.0.0.1.
 """
 
 from __future__ import annotations
@@ -17,26 +17,26 @@ from meshlab.provision.manifests import chains, vault
 
 
 def needed(topology: Topology) -> list[str]:
-    """Gives the loopback address of every machine of the spec, and of every pod that its plan will start."""
+    """Return the loopback addresses of all machines in the spec and all pods that bring-up will start."""
     machines = [machine.address for machine in topology.machines if range_of(machine.address)]
-    given = PodAddresses(topology.networks.pods, machines)
-    return [loopback(address) for address in (*machines, *map(given.of, _pods(topology)))]
+    pod_addresses = PodAddresses(topology.networks.pods, machines)
+    return [loopback(address) for address in (*machines, *map(pod_addresses.of, _pods(topology)))]
 
 
 def _pods(topology: Topology) -> list[str]:
-    found = []
+    names = []
     for workload in topology.of(Workload):
         if workload.role == "vault":
-            found += [f"{vault.NAMESPACE}/{pod}" for pod in vault.pods(workload.replicas)]
+            names += [f"{vault.NAMESPACE}/{pod}" for pod in vault.pods(workload.replicas)]
         elif len(workload.machines) == 1:
-            found.append(f"{chains.NAMESPACE}/{workload.name}-0")
+            names.append(f"{chains.NAMESPACE}/{workload.name}-0")
         else:
-            found += [f"{chains.NAMESPACE}/{workload.name}-{n}-0" for n in range(len(workload.machines))]
-    return found
+            names += [f"{chains.NAMESPACE}/{workload.name}-{n}-0" for n in range(len(workload.machines))]
+    return names
 
 
 def missing(addresses: Iterable[str]) -> list[str]:
-    """Gives those addresses that are none of this machine, in order."""
+    """Return the addresses that are not configured on this host, in input order."""
     return [address for address in addresses if not _is_ours(address)]
 
 
@@ -50,12 +50,12 @@ def _is_ours(address: str) -> bool:
 
 
 def insist(addresses: Iterable[str], system: str = sys.platform) -> None:
-    """Refuses when this machine lacks one of the addresses.
+    """Check that all addresses are configured on this host.
 
     Raises
     ------
     MeshlabError
-        Names them, with the command that makes them available until the next reboot.
+        Some are missing. The message includes a command that adds them until the next reboot.
     """
     absent = missing(addresses)
     if absent:

@@ -1,4 +1,4 @@
-"""What a spec must satisfy to be emulated; checked before anything is started."""
+"""Validate that a spec can be emulated, before anything is started."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ def _address_problems(topology: Topology) -> Iterator[str]:
         name = machine.name
         address = machine.address
         if range_of(address) is None:
-            has = f"the address {address}" if address else "no address"
-            yield f"{name} has {has}: set its `address` to one in {_PRIVATE}"
+            description = f"the address {address}" if address else "no address"
+            yield f"{name} has {description}: set its `address` to one in {_PRIVATE}"
         elif (other := used.setdefault(loopback(address), name)) != name:
             yield (
                 f"{name} ({address}) would share {loopback(address)} with {other}: "
@@ -82,7 +82,7 @@ def _aws_problems(topology: Topology) -> Iterator[str]:
 
 
 def _kubernetes_problems(topology: Topology) -> Iterator[str]:
-    """What the API server or a kubelet would reject only late in a bring-up."""
+    """Yield problems that the API server or a kubelet would otherwise report late in a bring-up."""
     for machine in topology.machines:
         if not re.fullmatch(rf"{_LABEL}(\.{_LABEL})*", machine.name):
             yield f"{machine.name} is not a valid node name: use lowercase letters, digits, '-' and '.'"
@@ -98,8 +98,10 @@ def _kubernetes_problems(topology: Topology) -> Iterator[str]:
 def _omni_problems(topology: Topology) -> Iterator[str]:
     for extension in topology.orchestrator.extensions if topology.orchestrator else ():
         if (name := extension.removeprefix("siderolabs/")) not in EXTENSIONS:
-            near = "".join(f" (did you mean siderolabs/{one}?)" for one in near_names(name, EXTENSIONS))
-            yield f"the emulated Omni does not offer {extension}{near}: change `orchestrator.extensions`"
+            hint = "".join(
+                f" (did you mean siderolabs/{suggestion}?)" for suggestion in near_names(name, EXTENSIONS)
+            )
+            yield f"the emulated Omni does not offer {extension}{hint}: change `orchestrator.extensions`"
     for machine in topology.machines:
         installable = any(disk.system or disk.name == "xvda" for disk in machine.disks)
         if machine.disks and not machine.instance_type and not installable:

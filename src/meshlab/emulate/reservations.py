@@ -31,16 +31,16 @@ def reserved(topology: Topology) -> Iterator[list[int]]:
     """
     machines = {loopback(machine.address) for machine in topology.machines}
     with contextlib.ExitStack() as stack:
-        held = []
+        descriptors = []
         for host in dict.fromkeys(own_loopback.needed(topology)):
             reservation = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
             _bind(reservation, host, RESERVATION_PORT, topology)
-            held.append(reservation.fileno())
+            descriptors.append(reservation.fileno())
             if host in machines:
                 with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
                     probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                     _bind(probe, host, TALOS_PORT, topology)
-        yield held
+        yield descriptors
 
 
 def _bind(unbound: socket.socket, host: str, port: int, topology: Topology) -> None:
@@ -52,11 +52,13 @@ def _bind(unbound: socket.socket, host: str, port: int, topology: Topology) -> N
         change = f"change {'the machine addresses' if machine else '`networks.pods`'} in the spec"
         pid = _holder(host, port)
         if pid is not None and (other := Emulator.of_process(pid)):
-            why = f"{host}, which is in use by {other}. Stop it with `{other.stop_command}`"
+            conflict = f"{host}, which is in use by {other}. Stop it with `{other.stop_command}`"
         else:
             holder = f"Process {pid} holds it" if pid else "A process of another user may hold it"
-            why = f"{host}:{port}, which is unavailable ({error.strerror}). {holder}: stop that process"
-        raise EmulatorConflict(f"cannot emulate {topology.name}: {user} needs {why}, or {change}") from None
+            conflict = f"{host}:{port}, which is unavailable ({error.strerror}). {holder}: stop that process"
+        raise EmulatorConflict(
+            f"cannot emulate {topology.name}: {user} needs {conflict}, or {change}"
+        ) from None
 
 
 def _holder(host: str, port: int) -> int | None:
@@ -66,7 +68,11 @@ def _holder(host: str, port: int) -> int | None:
     # Per process: the system-wide table needs root on macOS.
     for process in psutil.process_iter():
         with contextlib.suppress(psutil.Error):
-            bound = {tuple(one.laddr) for one in process.net_connections("inet") if not one.raddr}
+            bound = {
+                tuple(connection.laddr)
+                for connection in process.net_connections("inet")
+                if not connection.raddr
+            }
             if bound & {(host, port), ("0.0.0.0", port), ("::", port)}:
                 return int(process.pid)
     return None

@@ -71,8 +71,8 @@ class Emulator:
 
     def shares_addresses(self, topology: Topology) -> bool:
         """Whether it emulates a machine at one of the addresses of a cluster."""
-        own = () if self.topology is None else self.topology.machines
-        return not {m.address for m in own}.isdisjoint(m.address for m in topology.machines)
+        emulated_machines = () if self.topology is None else self.topology.machines
+        return not {m.address for m in emulated_machines}.isdisjoint(m.address for m in topology.machines)
 
     def belongs_to(self, topology: Topology) -> bool:
         """Whether it was started for some revision of a cluster: the name and at least one address match."""
@@ -84,27 +84,29 @@ class Emulator:
         Only the name, the machines' locations and the networks count. Versions, workloads and removed machines are
         changes that a plan applies to the running cluster.
         """
-        own = self.topology
-        if own is None or own.name != topology.name:
+        emulated_topology = self.topology
+        if emulated_topology is None or emulated_topology.name != topology.name:
             return [f"it emulates {self.name}, not {topology.name}"]
-        found = []
-        emulated = {machine.name: machine for machine in own.machines}
+        differences = []
+        emulated = {machine.name: machine for machine in emulated_topology.machines}
         for machine in topology.machines:
-            there = emulated.get(machine.name)
-            if there is None:
-                found.append(f"it has no machine {machine.name}")
-            elif there.address != machine.address:
-                found.append(f"its {machine.name} has the address {there.address}, not {machine.address}")
-            elif there.place != machine.place:
-                found.append(f"its {machine.name} is in {there.place}, not {machine.place}")
-        for what, has, wanted in (
-            ("pod network", own.networks.pods, topology.networks.pods),
-            ("service network", own.networks.services, topology.networks.services),
-            ("AWS region", own.aws_region, topology.aws_region),
+            emulated_machine = emulated.get(machine.name)
+            if emulated_machine is None:
+                differences.append(f"it has no machine {machine.name}")
+            elif emulated_machine.address != machine.address:
+                differences.append(
+                    f"its {machine.name} has the address {emulated_machine.address}, not {machine.address}"
+                )
+            elif emulated_machine.place != machine.place:
+                differences.append(f"its {machine.name} is in {emulated_machine.place}, not {machine.place}")
+        for setting, actual, wanted in (
+            ("pod network", emulated_topology.networks.pods, topology.networks.pods),
+            ("service network", emulated_topology.networks.services, topology.networks.services),
+            ("AWS region", emulated_topology.aws_region, topology.aws_region),
         ):
-            if wanted and has != wanted:
-                found.append(f"its {what} is {has or 'not set'}, not {wanted}")
-        return found
+            if wanted and actual != wanted:
+                differences.append(f"its {setting} is {actual or 'not set'}, not {wanted}")
+        return differences
 
 
 def default_directory() -> Path:
@@ -127,8 +129,8 @@ def supervisor_pid(folder: Path) -> int | None:
 
 def directories() -> list[Path]:
     """The emulators' state directories in the state root, including those left by a crash."""
-    found = [default_directory(), *sorted(state_root().glob("embedded-[0-9]*"))]
-    return [directory for directory in found if _has_state(directory)]
+    candidates = [default_directory(), *sorted(state_root().glob("embedded-[0-9]*"))]
+    return [directory for directory in candidates if _has_state(directory)]
 
 
 def _has_state(directory: Path) -> bool:
@@ -138,18 +140,18 @@ def _has_state(directory: Path) -> bool:
 
 def emulators() -> list[Emulator]:
     """The emulators that run in the state root."""
-    return [found for directory in directories() if (found := Emulator.at(directory))]
+    return [emulator for directory in directories() if (emulator := Emulator.at(directory))]
 
 
 def find(topology: Topology) -> Emulator | None:
     """The emulator in the state root that has a cluster's name and some of its addresses."""
-    return next((one for one in emulators() if one.belongs_to(topology)), None)
+    return next((emulator for emulator in emulators() if emulator.belongs_to(topology)), None)
 
 
 def directory_for(topology: Topology) -> Path:
     """The state directory of a cluster's emulator, or else the first one in which nothing runs."""
-    if found := find(topology):
-        return found.directory
+    if emulator := find(topology):
+        return emulator.directory
     numbered = (state_root() / f"embedded-{number}" for number in itertools.count(2))
     return next(d for d in itertools.chain([default_directory()], numbered) if supervisor_pid(d) is None)
 
@@ -163,10 +165,10 @@ def target_for(topology: Topology) -> Target:
         None is running, or only emulators of other clusters are.
     """
     running = emulators()
-    for one in running:
-        if one.shares_addresses(topology):
-            return Target.embedded(one.directory)
-    if running and all(one.topology is not None for one in running):
+    for emulator in running:
+        if emulator.shares_addresses(topology):
+            return Target.embedded(emulator.directory)
+    if running and all(emulator.topology is not None for emulator in running):
         raise NoTarget(
             f"no embedded cluster has the machines of {topology.name}: start one with `meshlab emulate up SPEC` "
             f"or `cluster.emulate()`. Running: {'; '.join(map(str, running))}"
@@ -182,23 +184,23 @@ def select(which: str | None = None) -> Path:
     MeshlabError
         Nothing matches, or several emulators do.
     """
-    found = directories()
-    if which is None and len(found) < 2:
-        return found[0] if found else default_directory()
+    state_dirs = directories()
+    if which is None and len(state_dirs) < 2:
+        return state_dirs[0] if state_dirs else default_directory()
     running = emulators()
-    matching = [one for one in running if which in (None, one.name)]
+    matching = [emulator for emulator in running if which in (None, emulator.name)]
     if len(matching) > 1:
         raise MeshlabError(
             "several embedded clusters are running; select one by its name or state directory with "
-            "`meshlab emulate --name NAME COMMAND`:" + "".join(f"\n  - {one}" for one in matching)
+            "`meshlab emulate --name NAME COMMAND`:" + "".join(f"\n  - {emulator}" for emulator in matching)
         )
     if matching:
         return matching[0].directory
     if which is None:
-        return found[0]
+        return state_dirs[0]
     if _has_state(Path(which)):
         return Path(which).absolute()
-    names = [one.name for one in running]
+    names = [emulator.name for emulator in running]
     hint = "".join(f"; did you mean {name}?" for name in near_names(which, names))
     raise NoTarget(
         f"{which!r} is neither the name nor the state directory of an embedded cluster "

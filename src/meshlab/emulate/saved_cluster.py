@@ -1,6 +1,6 @@
-"""An incident as a Kubernetes API that nobody can change: `kubectl get events -A`, k9s and stern read it.
+"""Serve an incident as a read-only Kubernetes API for `kubectl get events -A`, k9s and stern.
 
-It answers on the loopback interface, and only who has the token of its kubeconfig.
+The server listens on loopback and requires the token from its kubeconfig.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ if TYPE_CHECKING:
 HOST = "127.0.0.1"
 LONGEST_WATCH_S = 300.0
 MAY_I = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
-"""A question, though it is posted: k9s shows nothing of which it is not told that it may."""
+"""The only path that accepts POST. k9s shows a resource only after an access review allows it."""
 _UNCHANGING = "this cluster is a read-only snapshot of an incident"
 
 
 class SavedCluster:
-    """The objects of one incident, and who may read them."""
+    """A read-only API server for the objects and logs of one incident."""
 
     def __init__(self, incident: Incident) -> None:
         self.token = secrets.token_urlsafe(32)
@@ -51,12 +51,12 @@ class SavedCluster:
 
     @asynccontextmanager
     async def served(self, port: int = 0) -> AsyncIterator[str]:
-        """Answers while the block runs; gives the address.
+        """Serve the API for the duration of the context and yield its URL.
 
         Raises
         ------
         MeshlabError
-            The port is taken, or not for everybody.
+            The port is in use or privileged.
         """
         from aiohttp import web
 
@@ -68,36 +68,36 @@ class SavedCluster:
             try:
                 await web.TCPSite(runner, HOST, port, ssl_context=self._tls()).start()
             except OSError as error:
-                why = os.strerror(error.errno) if error.errno else error
-                raise MeshlabError(f"cannot listen on {HOST}:{port}: {why}") from None
+                reason = os.strerror(error.errno) if error.errno else error
+                raise MeshlabError(f"cannot listen on {HOST}:{port}: {reason}") from None
             yield f"https://{HOST}:{runner.addresses[0][1]}"
         finally:
             await runner.cleanup()
 
     def _tls(self) -> ssl.SSLContext:
-        """kubectl shows its token only to who has a certificate."""
-        shown = issue(self._authority, usage="server", common_name="incident", addresses=[HOST])
+        """Create the server's TLS context. kubectl sends bearer tokens only over TLS."""
+        key_pair = issue(self._authority, usage="server", common_name="incident", addresses=[HOST])
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        load_pair(context, shown.certificate.encode(), shown.key.reveal().encode())
+        load_pair(context, key_pair.certificate.encode(), key_pair.key.reveal().encode())
         return context
 
     def kubeconfig(self, address: str) -> Object:
-        """Gives what kubectl takes to read it."""
+        """Return a kubeconfig for this server."""
         name = "incident"
-        trusted = base64.b64encode(self._authority.certificate.encode()).decode()
+        ca_data = base64.b64encode(self._authority.certificate.encode()).decode()
         return {
             "apiVersion": "v1",
             "kind": "Config",
             "current-context": name,
             "clusters": [
-                {"name": name, "cluster": {"server": address, "certificate-authority-data": trusted}}
+                {"name": name, "cluster": {"server": address, "certificate-authority-data": ca_data}}
             ],
             "users": [{"name": name, "user": {"token": self.token}}],
             "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
         }
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
-        """Answers one request; what goes wrong is a Status object."""
+        """Handle a request. API errors are returned as Status objects."""
         from aiohttp import web
 
         try:
@@ -106,8 +106,8 @@ class SavedCluster:
             return web.Response(status=error.code, body=dumps(error.status), content_type=JSON)
 
     async def _answered(self, request: web.Request) -> web.StreamResponse:
-        given = request.headers.get("Authorization", "").removeprefix("Bearer ")
-        if not secrets.compare_digest(given.encode(), self.token.encode()):
+        token = request.headers.get("Authorization", "").removeprefix("Bearer ")
+        if not secrets.compare_digest(token.encode(), self.token.encode()):
             raise status.unauthorized()
         if (request.method, request.path) == ("POST", MAY_I):
             return answer(_reviewed(await request.read()), 201)
@@ -118,80 +118,84 @@ class SavedCluster:
         info = parse(request.rel_url.raw_path, request.method, request.query)
         if info.subresource == "log":
             return await self._log(request, info)
-        found = self._found(request, info)
+        matches = self._found(request, info)
         if info.name and not info.watch:
-            if not found:
+            if not matches:
                 raise status.not_found(info.resource.plural, info.resource.group, info.name)
-            return answer(found[0] if (how := wanted_table(request)) is None else _table(info, found, how))
+            table_mode = wanted_table(request)
+            return answer(matches[0] if table_mode is None else _table(info, matches, table_mode))
         if info.watch:
-            return await self._watch(request, info, found)
-        if (how := wanted_table(request)) is not None:
-            return answer(_table(info, found, how))
+            return await self._watch(request, info, matches)
+        if (table_mode := wanted_table(request)) is not None:
+            return answer(_table(info, matches, table_mode))
         kind = {"kind": f"{info.resource.kind}List", "apiVersion": info.resource.api_version}
-        return answer({**kind, "metadata": {"resourceVersion": "1"}, "items": found})
+        return answer({**kind, "metadata": {"resourceVersion": "1"}, "items": matches})
 
     def _found(self, request: web.Request, info: RequestInfo) -> list[Object]:
         by_label = selectors.label_query(request.query.get("labelSelector", ""))
         by_field = selectors.field_query(request.query.get("fieldSelector", ""), info.resource.plural)
         return [
-            one if info.resource.storage is None else as_new_event(one)
-            for one in self._objects.get(info.resource.plural, ())
-            if info.namespace in ("", one["metadata"].get("namespace"))
-            and info.name in ("", one["metadata"]["name"])
-            and by_label(selectors.labels_of(one))
-            and by_field(one)
+            obj if info.resource.storage is None else as_new_event(obj)
+            for obj in self._objects.get(info.resource.plural, ())
+            if info.namespace in ("", obj["metadata"].get("namespace"))
+            and info.name in ("", obj["metadata"]["name"])
+            and by_label(selectors.labels_of(obj))
+            and by_field(obj)
         ]
 
     async def _watch(
         self, request: web.Request, info: RequestInfo, found: list[Object]
     ) -> web.StreamResponse:
-        """Tells of everything once where the client has seen nothing yet; after that nothing ever happens."""
+        """Send the initial events if the client needs them, then stay idle until the watch times out."""
         from aiohttp import web
 
-        lasts_s = min(count(request.query, "timeoutSeconds") or LONGEST_WATCH_S, LONGEST_WATCH_S)
+        timeout_s = min(count(request.query, "timeoutSeconds") or LONGEST_WATCH_S, LONGEST_WATCH_S)
         response = web.StreamResponse(headers={"Content-Type": JSON})
         await response.prepare(request)
-        as_list = wished(request.query, "sendInitialEvents")
-        how = wanted_table(request)
-        if as_list or request.query.get("resourceVersion", "") in ("", "0"):
-            for one in found:
-                item = one if how is None else _table(info, [one], how)
+        send_initial_events = wished(request.query, "sendInitialEvents")
+        table_mode = wanted_table(request)
+        if send_initial_events or request.query.get("resourceVersion", "") in ("", "0"):
+            for obj in found:
+                item = obj if table_mode is None else _table(info, [obj], table_mode)
                 await response.write(dumps({"type": "ADDED", "object": item}))
-        if (
-            as_list
-        ):  # client-go asks so in place of a list, and shows nothing until it hears that this was all
+        if send_initial_events:
+            # client-go uses this instead of a list request, and shows nothing until the bookmark arrives.
             metadata = {"resourceVersion": "1", "annotations": {INITIAL_END: "true"}}
-            mark = {"kind": info.resource.kind, "apiVersion": info.resource.api_version, "metadata": metadata}
-            item = mark if how is None else tables.table(info.resource, [], metadata, how)
+            bookmark = {
+                "kind": info.resource.kind,
+                "apiVersion": info.resource.api_version,
+                "metadata": metadata,
+            }
+            item = bookmark if table_mode is None else tables.table(info.resource, [], metadata, table_mode)
             await response.write(dumps({"type": "BOOKMARK", "object": item}))
-        await asyncio.sleep(lasts_s)
+        await asyncio.sleep(timeout_s)
         await response.write_eof()
         return response
 
     async def _log(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         from aiohttp import web
 
-        whose = self._programs.get((info.namespace, info.name))
-        if whose is None:
+        log_source = self._programs.get((info.namespace, info.name))
+        if log_source is None:
             raise status.not_found("pods", "", info.name)
         if wished(request.query, "previous"):
             raise status.bad_request(
                 f'no previous log for pod "{info.name}": all saved lines are in its current log'
             )
-        asked = Asked.of(request.query)
-        body = await asyncio.to_thread(lambda: asked.cut(said(self._incident, whose)))
+        options = Asked.of(request.query)
+        body = await asyncio.to_thread(lambda: options.cut(said(self._incident, log_source)))
         return web.Response(body=body, content_type="text/plain", charset="utf-8")
 
 
 def _reviewed(body: bytes) -> Object:
-    """Answers a SelfSubjectAccessReview: all may be read, and nothing else be done."""
+    """Answer a SelfSubjectAccessReview, allowing only read verbs."""
     try:
         spec = (protobuf.decode(body) if body.startswith(protobuf.MAGIC) else json.loads(body))["spec"]
-        wanted = spec.get("resourceAttributes") or spec["nonResourceAttributes"]
-        reads = wanted.get("verb") in ("get", "list", "watch")
+        attributes = spec.get("resourceAttributes") or spec["nonResourceAttributes"]
+        is_read = attributes.get("verb") in ("get", "list", "watch")
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         raise status.bad_request("invalid SelfSubjectAccessReview: attributes are missing") from None
-    verdict = {"allowed": True} if reads else {"allowed": False, "denied": True, "reason": _UNCHANGING}
+    verdict = {"allowed": True} if is_read else {"allowed": False, "denied": True, "reason": _UNCHANGING}
     return {
         "kind": "SelfSubjectAccessReview",
         "apiVersion": "authorization.k8s.io/v1",

@@ -1,4 +1,4 @@
-"""The log of a program of an incident, as the API gives that of a pod (Kubernetes' ``PodLogOptions``)."""
+"""Present the logs of an incident as pod logs, honouring Kubernetes' ``PodLogOptions``."""
 
 from __future__ import annotations
 
@@ -15,31 +15,32 @@ from meshlab.incident.store.store import FILE
 from meshlab.model.sanitize import plain
 
 NO_TIME = "0001-01-01T00:00:00.000000Z"
-"""Go's time that is none. Where stamps are asked for every line has one: k9s and stern take the first word for it."""
+"""Go's zero time, used for undated lines. k9s and stern parse the first word of every line as a timestamp."""
 
 
 def who_spoke(incident: Incident) -> set[tuple[str, str]]:
-    """Gives machine and program of all that said anything, whether or not it was of note."""
+    """Return every (machine, program) pair that has log lines, including routine ones."""
     if incident.folder is not None and (incident.folder / FILE).exists():
         return speakers(incident.folder)
     return {(row.component, row.actor) for row in incident.rows}
 
 
 def said(incident: Incident, whose: tuple[str, str]) -> list[Row]:
-    """Gives what a program of a machine said: each source in its own order, the one that begins first before others."""
+    """Return the rows of a (machine, program) pair. Sources are sorted by start time and keep their line order."""
     if incident.folder is not None and (incident.folder / FILE).exists():
-        own = list(rows(incident.folder, of_note=False, whose=whose))
+        log_rows = list(rows(incident.folder, of_note=False, whose=whose))
     else:
-        own = [row for row in incident.rows if (row.component, row.actor) == whose]
-    begins = {row.source: row.time for row in reversed(own) if row.dated}
-    return sorted(own, key=lambda row: (begins.get(row.source, math.inf), row.source))
+        log_rows = [row for row in incident.rows if (row.component, row.actor) == whose]
+    start_times = {row.source: row.time for row in reversed(log_rows) if row.dated}
+    return sorted(log_rows, key=lambda row: (start_times.get(row.source, math.inf), row.source))
 
 
 @dataclass(frozen=True)
 class Asked:
-    """Which part of a log is asked for: from when on (Unix time), its last seconds and lines, how many bytes.
+    """The part of a log that a request selects. `since` is a Unix time.
 
-    Its last seconds end with its last line and not now: stern asks for 48 hours unless it is told otherwise.
+    `last_s` counts back from the last line instead of the current time, because stern requests the last 48
+    hours by default.
     """
 
     stamped: bool = False
@@ -50,13 +51,7 @@ class Asked:
 
     @classmethod
     def of(cls, query: Mapping[str, str]) -> Asked:
-        """Reads the options of a request.
-
-        Raises
-        ------
-        ApiError
-            400: one of them is no number, or no time.
-        """
+        """Parse the query parameters. Raise `ApiError` 400 for an invalid number or timestamp."""
         since = -math.inf
         if text := query.get("sinceTime"):
             try:
@@ -67,32 +62,26 @@ class Asked:
         return cls(wished(query, "timestamps"), since, *counts)
 
     def cut(self, every: Sequence[Row]) -> bytes:
-        """Gives that part, with corrected stamps. What has no time is not left out for being early."""
+        """Return the selected lines with clock-corrected timestamps. Undated rows pass the time filter."""
         since = self.since
         lines = []
         if self.last_s is not None:
             since = max((row.time for row in every if row.dated), default=0.0) - self.last_s
         for row in every:
             if row.t_hi >= since:
-                stamp = f"{rfc3339(row.time) if row.dated else NO_TIME} " if self.stamped else ""
-                lines += [f"{stamp}{line}\n" for line in plain(row.text).split("\n")]
+                prefix = f"{rfc3339(row.time) if row.dated else NO_TIME} " if self.stamped else ""
+                lines += [f"{prefix}{line}\n" for line in plain(row.text).split("\n")]
         first = 0 if self.last_lines is None else max(0, len(lines) - self.last_lines)
         return "".join(lines[first:]).encode(errors="replace")[: self.first_bytes]
 
 
 def wished(query: Mapping[str, str], name: str) -> bool:
-    """Whether a request has switched an option on."""
+    """Return whether a boolean query parameter is true."""
     return query.get(name, "").lower() in ("1", "true")
 
 
 def count(query: Mapping[str, str], name: str) -> int | None:
-    """Gives an option of a request that counts something; None where it is not given.
-
-    Raises
-    ------
-    ApiError
-        400: it is no such number.
-    """
+    """Return a non-negative integer query parameter, or None if absent. Raise `ApiError` 400 if it is invalid."""
     text = query.get(name, "")
     if text and not (text.isascii() and text.isdigit() and len(text) < 20):
         raise status.bad_request(f"{name} must be a non-negative integer, got {text!r}")

@@ -1,4 +1,4 @@
-"""What is known of an incident, as objects of Kubernetes: nodes, pods, namespaces, events."""
+"""Convert an incident into Kubernetes nodes, pods, namespaces and events."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from meshlab.review.interface import stated
 
 Object = dict[str, Any]
 Programs = dict[tuple[str, str], tuple[str, str]]
-"""Machine and program, by the namespace and name of the pod that stands for it."""
+"""Maps a pod's (namespace, name) to the (machine, program) whose log it presents."""
 
 SYSTEM = "kube-system"
 ALL = "default"
 _IN_PODS = re.compile(r"etcd|vault|openbao|kube-.*|coredns|cilium.*|flannel.*")
-"""Programs that run in pods; those of chain nodes do too."""
+"""Programs that are presented as pods, in addition to blockchain clients."""
 _REASON = re.compile(r"[A-Z][A-Za-z]+")
 _NOT_EVENTS = ("", "sample", "state")
 _WARNS = ("warning", "error", "critical")
@@ -29,27 +29,32 @@ _READY = {State.UP: "True", State.DEGRADED: "True"}
 
 
 def objects(incident: Incident, spoke: Programs) -> dict[str, list[Object]]:
-    """Gives the objects by the plural of their kind, each list in the order of time or names.
+    """Return the objects by plural resource name. Each list is ordered by time or name.
 
-    Of what nobody knows nothing is said: a node that nobody saw has no condition, a pod no phase but Unknown,
-    and what the topology only assumes of a machine is left out.
+    Only known facts are included. An unobserved node has no conditions, every pod has phase Unknown, and
+    machine properties that the topology merely assumes are omitted.
     """
     events = list(_events(incident, spoke))
     pods = list(_pods(spoke, _machines(incident)))
     nodes = [_node(incident, name) for name in _machines(incident)]
-    names = sorted({ALL, SYSTEM, *(one["metadata"]["namespace"] for one in (*pods, *events))})
-    spaces = [{**_meta("Namespace", name), "spec": {}, "status": {"phase": "Active"}} for name in names]
-    return {"nodes": nodes, "pods": pods, "events": events, "namespaces": spaces}
+    names = sorted({ALL, SYSTEM, *(obj["metadata"]["namespace"] for obj in (*pods, *events))})
+    namespaces = [{**_meta("Namespace", name), "spec": {}, "status": {"phase": "Active"}} for name in names]
+    return {"nodes": nodes, "pods": pods, "events": events, "namespaces": namespaces}
 
 
 def programs(incident: Incident) -> Programs:
-    """Gives whose log each pod stands for."""
-    found = {}
-    for where, actor in sorted(who_spoke(incident)):
+    log_sources = {}
+    for component, actor in sorted(who_spoke(incident)):
         if _IN_PODS.fullmatch(actor) or chain(actor):
-            space = "chains" if chain(actor) else "vault" if actor in ("vault", "openbao") else SYSTEM
-            found[space, _named(where if where.startswith(actor) else f"{actor}-{where}")] = where, actor
-    return found
+            if chain(actor):
+                namespace = "chains"
+            elif actor in ("vault", "openbao"):
+                namespace = "vault"
+            else:
+                namespace = SYSTEM
+            pod_name = _named(component if component.startswith(actor) else f"{actor}-{component}")
+            log_sources[namespace, pod_name] = component, actor
+    return log_sources
 
 
 def _machines(incident: Incident) -> list[str]:
@@ -62,7 +67,7 @@ def _node(incident: Incident, name: str) -> Object:
     state = observed.state_at(name, max(0.0, observed.horizon - 1e-6))
     ready = {"type": "Ready", "status": _READY.get(state, "Unknown"), "reason": str(state)} if state else None
     roles = {"node-role.kubernetes.io/control-plane": ""} if machine.role == "control-plane" else {}
-    room = {"cpu": str(machine.cores), "memory": str(int(machine.memory))}
+    allocatable = {"cpu": str(machine.cores), "memory": str(int(machine.memory))}
     return {
         **_meta("Node", name, labels=roles),
         "spec": {},
@@ -71,56 +76,61 @@ def _node(incident: Incident, name: str) -> Object:
             if stated(machine, "address")
             else [],
             "conditions": [ready] if ready else [],
-            "allocatable": room if stated(machine, "cores") else {},
+            "allocatable": allocatable if stated(machine, "cores") else {},
         },
     }
 
 
 def _pods(spoke: Programs, machines: list[str]) -> Iterator[Object]:
-    for (namespace, name), (where, actor) in spoke.items():
+    for (namespace, name), (component, actor) in spoke.items():
         container = {"name": _named(actor), "image": "saved"}
         # stern reads the log only of a container that has a state and an id.
-        ended = {
+        terminated = {
             "reason": "Saved",
             "message": "placeholder for a saved log; the container's real state is unknown",
             "containerID": f"saved://{_uid('Pod', namespace, name)}",
         }
         yield {
             **_meta("Pod", name, namespace, labels={"app": _named(actor)}),
-            "spec": {"nodeName": where if where in machines else "", "containers": [container]},
+            "spec": {"nodeName": component if component in machines else "", "containers": [container]},
             "status": {
                 "phase": "Unknown",
-                "containerStatuses": [container | {"state": {"terminated": ended}}],
+                "containerStatuses": [container | {"state": {"terminated": terminated}}],
             },
         }
 
 
 def _events(incident: Incident, spoke: Programs) -> Iterator[Object]:
     machines = set(_machines(incident))
-    spaces = {named: key for key, named in spoke.items()}
+    pods_by_source = {source: key for key, source in spoke.items()}
     for number, row in enumerate(incident.rows):
         if row.kind in _NOT_EVENTS or not row.dated:
             continue
-        namespace, pod = spaces.get((row.component, row.actor), (ALL, ""))
+        namespace, pod = pods_by_source.get((row.component, row.actor), (ALL, ""))
         if row.component in machines and not pod:
-            # kubectl looks for a node's events by its name in place of its uid.
-            about = {"kind": "Node", "name": row.component, "uid": row.component}
+            # kubectl looks up a node's events with the node name as the UID.
+            involved_object = {"kind": "Node", "name": row.component, "uid": row.component}
         else:
             name = pod or _named(row.component)
-            about = {"kind": "Pod", "name": name, "namespace": namespace, "uid": _uid("Pod", namespace, name)}
-        at = stamp(row.time)
+            involved_object = {
+                "kind": "Pod",
+                "name": name,
+                "namespace": namespace,
+                "uid": _uid("Pod", namespace, name),
+            }
+        timestamp = stamp(row.time)
         reason = str(row.keys.get("reason", ""))
         yield {
-            **_meta("Event", f"{_named(row.component or 'incident')}.{number:08x}", namespace, at),
-            "involvedObject": about,
+            **_meta("Event", f"{_named(row.component or 'incident')}.{number:08x}", namespace, timestamp),
+            "involvedObject": involved_object,
             "reason": reason
             if _REASON.fullmatch(reason)
             else "".join(map(str.capitalize, row.kind.split("-"))),
             "message": f"{row.text} [{row.evidence}]",
             "type": "Warning" if row.severity in _WARNS else "Normal",
             "source": {"component": row.actor, "host": row.component},
-            "firstTimestamp": at,
-            "lastTimestamp": at,
+            "firstTimestamp": timestamp,
+            "lastTimestamp": timestamp,
             "count": 1,
         }
 
@@ -140,5 +150,5 @@ def _uid(kind: str, namespace: str, name: str) -> str:
 
 
 def _named(text: str) -> str:
-    """Gives a name as Kubernetes takes it."""
+    """Convert text to a valid Kubernetes object name."""
     return re.sub(r"[^a-z0-9.-]+", "-", text.lower()).strip("-.") or "unknown"

@@ -1,8 +1,8 @@
-"""The process that is the embedded cluster.
+"""The background process that runs an emulated cluster.
 
 ``python -m meshlab.emulate.supervisor STATE SPEC private|public direct|omni [SEED] [--install-cni]``
 
-It serves a control port on loopback; whoever may read its state directory may command it.
+It serves a control API on loopback. Read access to the state directory grants access to this API.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 class Supervisor:
-    """A world, its faults, and the control port."""
+    """The owner of an emulated cluster, its fault injector and the control API."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class Supervisor:
         self._token = secrets.token_urlsafe(24)
 
     async def run(self) -> None:
-        """Brings the world up, serves until it is told to end, and ends everything."""
+        """Start the cluster, serve until a stop is requested, then shut down."""
         loop = asyncio.get_running_loop()
         for signum in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signum, self._ending.set)
@@ -64,9 +64,9 @@ class Supervisor:
         try:
             hold(self.state)
             await self.world.start(self._progress)
-            running = await asyncio.to_thread(self._components)
-            listed = "; ".join(f"{name}: {one}" for name, one in running.items())
-            self._progress(f"programs: {listed.replace('stand-in', 'emulated')}")
+            components = await asyncio.to_thread(self._components)
+            summary = "; ".join(f"{name}: {program}" for name, program in components.items())
+            self._progress(f"programs: {summary.replace('stand-in', 'emulated')}")
             runner = await self._serve()
             self.world.target().save(self.state / "target.json")
             await self._ending.wait()
@@ -78,7 +78,7 @@ class Supervisor:
     def _components(self) -> dict[str, str]:
         """Return the program that runs each component: a vendor's, with its version, or ``stand-in``."""
         hooks = self.world.hooks
-        found = {
+        components = {
             "etcd": binaries.named("etcd"),
             "API server": hooks.api_server,
             "controller manager": hooks.controller_manager,
@@ -86,8 +86,8 @@ class Supervisor:
         }
         for workload in self.world.topology.workloads:
             if workload.role == "vault":
-                found["Vault"] = binaries.named(binaries.vault_for(openbao=is_openbao(workload.image)))
-        return found | {"AWS, Omni, Talos, kubelets, chain nodes": "stand-in"}
+                components["Vault"] = binaries.named(binaries.vault_for(openbao=is_openbao(workload.image)))
+        return components | {"AWS, Omni, Talos, kubelets, chain nodes": "stand-in"}
 
     def _progress(self, text: str) -> None:
         print(text, flush=True)
@@ -115,8 +115,8 @@ class Supervisor:
         async def guard(
             request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
         ) -> web.StreamResponse:
-            given = request.headers.get("Authorization", "")
-            if not secrets.compare_digest(given, f"Bearer {self._token}"):
+            authorization = request.headers.get("Authorization", "")
+            if not secrets.compare_digest(authorization, f"Bearer {self._token}"):
                 raise web.HTTPForbidden(text="the emulator requires the token from control.json")
             try:
                 return await handler(request)
@@ -129,20 +129,20 @@ class Supervisor:
         from aiohttp import web
 
         programs = await asyncio.to_thread(binaries.in_use)
-        said = [program.as_document() for program in programs]
-        running = {"programs": said, "components": await asyncio.to_thread(self._components)}
+        documents = [program.as_document() for program in programs]
+        running = {"programs": documents, "components": await asyncio.to_thread(self._components)}
         return web.json_response({**self.world.status(), "faults": self.faults.status(), **running})
 
     async def _fault(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
         try:
-            asked = await request.json()
+            payload = await request.json()
         except ValueError:
             raise MeshlabError("the fault request must be valid JSON") from None
-        if not isinstance(asked, dict):
+        if not isinstance(payload, dict):
             raise MeshlabError("the fault request must be a JSON object")
-        text = await self.faults.inject(asked)
+        text = await self.faults.inject(payload)
         return web.json_response({"text": text, "faults": self.faults.status()})
 
     async def _down(self, request: web.Request) -> web.StreamResponse:
@@ -153,7 +153,7 @@ class Supervisor:
 
 
 def _say_what_waits() -> None:
-    """Writes to the log where every task stands (``kill -USR1``), for when something hangs."""
+    """Log the stack of every asyncio task. Trigger this with ``kill -USR1`` to debug a hang."""
     for task in asyncio.all_tasks():
         try:
             task.print_stack(limit=6, file=sys.stderr)
@@ -162,21 +162,22 @@ def _say_what_waits() -> None:
 
 
 def main() -> None:
-    """Runs the supervisor as the command line says: state directory, spec, the way to EC2 machines, who manages."""
+    """Run the supervisor with the arguments shown in the module docstring."""
     state = Path(sys.argv[1])
     spec = Path(sys.argv[2])
     reach = sys.argv[3]
     mode = sys.argv[4]
     install_cni = "--install-cni" in sys.argv[5:]
-    weather = next((int(word) for word in sys.argv[5:] if word != "--install-cni"), None)
+    fault_seed = next((int(argument) for argument in sys.argv[5:] if argument != "--install-cni"), None)
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
-    look_seldom()  # all traffic waits meanwhile: on a busy host longer than etcd waits for its leader
+    # Garbage collection pauses all relayed traffic, on a busy host for longer than etcd's election timeout.
+    look_seldom()
 
     async def supervise() -> None:
         private = reach == "private"
         omni = mode == "omni"
         await Supervisor(
-            state, spec, private=private, omni=omni, weather=weather, install_cni=install_cni
+            state, spec, private=private, omni=omni, weather=fault_seed, install_cni=install_cni
         ).run()
 
     try:

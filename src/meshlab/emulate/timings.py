@@ -1,4 +1,4 @@
-"""How long emulated machines take for what real ones do; every duration of the Talos stand-in is here."""
+"""All delays, intervals and timeouts of the Talos and Omni emulators."""
 
 from __future__ import annotations
 
@@ -7,20 +7,22 @@ from dataclasses import dataclass, field, fields
 
 @dataclass(frozen=True)
 class KubeSpanTimings:
-    """Constants of KubeSpan and WireGuard in seconds, as Talos has them (facts: talos-omni-kubespan §3.2, §3.4).
+    """KubeSpan and WireGuard timing constants in seconds, with the values that Talos uses.
+
+    Source: Talos, pkg/machinery/constants, controllers/kubespan and adapters/kubespan/peer_status.go.
 
     Attributes
     ----------
     tick_s
-        How often peers are looked at.
+        Interval between peer state checks.
     peer_down_s
-        Since the last handshake, after which an established peer is down.
+        Time since the last handshake after which an established peer is down.
     endpoint_timeout_s
-        A new endpoint without a handshake is given up after this.
+        Timeout for the first handshake with a new endpoint.
     rekey_s
-        A session is renewed after this.
+        Session renewal interval.
     handshake_retry_s
-        WireGuard tries a handshake again after this.
+        Interval between WireGuard handshake attempts.
     """
 
     tick_s: float = 30.0
@@ -30,42 +32,46 @@ class KubeSpanTimings:
     handshake_retry_s: float = 5.0
 
     def scaled(self, factor: float) -> KubeSpanTimings:
-        """Give the same with every constant multiplied."""
+        """Return a copy with every duration multiplied by `factor`."""
         return KubeSpanTimings(**{part.name: getattr(self, part.name) * factor for part in fields(self)})
 
 
 @dataclass(frozen=True)
 class Timings:
-    """Durations of emulated machines in seconds. The defaults suit a laptop; :meth:`faithful` has a real machine's.
+    """Durations of emulated machines in seconds. The defaults are shortened; see :meth:`realistic`.
 
     Attributes
     ----------
-    boot_s, install_s, shutdown_s
-        From power or reset to the API; writing the image to disk; from the request to silence.
+    boot_s
+        Time from power-on or reset until the API is available.
+    install_s
+        Time to write the image to disk.
+    shutdown_s
+        Time from a shutdown request until the machine stops responding.
     service_s
-        A service's way from Preparing to Running.
+        Time for a service to go from Preparing to Running.
     etcd_join_retry_s, etcd_promote_retry_s
-        Between attempts to join as a learner, and to be promoted.
+        Retry intervals for joining as a learner and for promotion.
     etcd_health_period_s
-        How often etcd's health is looked at (by a quorum read).
+        Interval between etcd health checks, which are quorum reads.
     service_restart_s
-        Until a service whose process ended by itself is started anew (Talos: RestartInterval of runner/restart).
+        Delay before an exited service restarts (RestartInterval in Talos' runner/restart).
     etcd_leave_deadline_s
-        How long a graceful reset tries to leave etcd.
+        Timeout for leaving etcd during a graceful reset.
     trustd_retry_s
-        A worker asks a control plane for its certificate again after this.
+        Retry interval for a worker's certificate request to a control-plane node.
     proxy_timeout_s
-        How long a machine waits for another one that it forwards a call to.
+        Timeout for a call that is proxied to another machine.
     discovery_ttl_s, discovery_refresh_s
-        Life of an entry of the discovery service, and how often a machine renews its own.
+        Lifetime and refresh interval of a discovery service entry.
     omni_poll_s
-        How often the emulated Omni looks at its machines.
+        Interval at which Omni polls its machines.
     omni_drain_s, omni_retry_s
-        How long it waits for the pods of a machine that it upgrades, and when it tries anew what went wrong.
+        Omni's drain timeout during an upgrade, and its retry interval after a failure.
     omni_orphan_s
-        Between two looks at etcd's members; who belongs to no machine at both is taken out.
+        Interval between etcd member audits. A member with no machine in two consecutive audits is removed.
     siderolink_retry_s
-        A machine asks Omni again to be let in after this.
+        Retry interval for joining Omni.
     """
 
     boot_s: float = 1.0
@@ -90,7 +96,7 @@ class Timings:
 
     @classmethod
     def faithful(cls) -> Timings:
-        """Give the durations of Talos 1.13 on a cloud machine (facts: §3.2, §5.3; boot and install are assumptions)."""
+        """Return the durations of Talos 1.13 on a cloud machine. Boot and install times are assumptions."""
         return cls(
             boot_s=60.0,
             install_s=90.0,

@@ -1,4 +1,4 @@
-"""The emulated cloud for every test here."""
+"""AWS emulator fixtures."""
 
 from __future__ import annotations
 

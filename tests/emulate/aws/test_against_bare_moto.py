@@ -1,4 +1,4 @@
-"""The same calls against moto alone and against the layer: the difference is real, and this is the table of it."""
+"""Compare the AWS emulator with plain moto, to show that each added rule is needed."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def _launch(ec2: Any, net: dict[str, str], **changes: Any) -> str:
         "MaxCount": 1,
         "SubnetId": net["subnet"],
     }
-    made = ec2.run_instances(**{**params, "SecurityGroupIds": [net["group"]], **changes})
-    return str(made["Instances"][0]["InstanceId"])
+    response = ec2.run_instances(**{**params, "SecurityGroupIds": [net["group"]], **changes})
+    return str(response["Instances"][0]["InstanceId"])
 
 
 def _outcome(call: Callable[[], Any]) -> str:
@@ -47,10 +47,10 @@ def _launch_token(ec2: Any) -> str:
 
 def _table_token(ec2: Any) -> str:
     vpc = _net(ec2)["vpc"]
-    made = {
+    table_ids = {
         ec2.create_route_table(VpcId=vpc, ClientToken="t")["RouteTable"]["RouteTableId"] for _ in range(2)
     }
-    return "one" if len(made) == 1 else "two"
+    return "one" if len(table_ids) == 1 else "two"
 
 
 def _vpc_dry_run(ec2: Any) -> str:
@@ -81,7 +81,7 @@ def _launch_with(**changes: Any) -> Callable[[Any], str]:
 
 
 _TABLE: dict[str, tuple[Callable[[Any], str], str, str]] = {
-    # what: (how, moto alone, the layer)
+    # name: (scenario, result with moto, result with the emulator)
     "RunInstances twice with one token": (_launch_token, "two", "one"),
     "CreateRouteTable twice with one token": (_table_token, "two", "one"),
     "CreateVpc with DryRun": (_vpc_dry_run, "1 made", "0 made"),
@@ -100,23 +100,23 @@ _TABLE: dict[str, tuple[Callable[[Any], str], str, str]] = {
 
 @pytest.fixture(scope="module")
 def bare_endpoint(loop: Loop, moto: MotoBackend) -> Iterator[str]:
-    """moto's socket, served at a port of its own: it takes any key."""
-    front = Front(server=moto.socket)
+    """A TCP endpoint for plain moto, which accepts any credentials."""
+    proxy = Front(server=moto.socket)
 
     async def start() -> int:
-        return front.start("127.0.0.1", 0)
+        return proxy.start("127.0.0.1", 0)
 
     yield f"http://127.0.0.1:{loop.run(start())}"
-    loop.run(front.stop())
+    loop.run(proxy.stop())
 
 
-@pytest.mark.parametrize("what", sorted(_TABLE))
+@pytest.mark.parametrize("case", sorted(_TABLE))
 def test_the_layer_is_stricter_than_moto(
-    lab: Lab, loop: Loop, moto: MotoBackend, bare_endpoint: str, what: str
+    lab: Lab, loop: Loop, moto: MotoBackend, bare_endpoint: str, case: str
 ) -> None:
-    how, alone, layered = _TABLE[what]
+    scenario, expected_moto, expected_emulator = _TABLE[case]
     bare = client(bare_endpoint, "ec2")
-    with_moto = how(bare)
+    with_moto = scenario(bare)
     bare.close()
     loop.run(moto.reset())
-    assert (with_moto, how(lab.ec2)) == (alone, layered)
+    assert (with_moto, scenario(lab.ec2)) == (expected_moto, expected_emulator)

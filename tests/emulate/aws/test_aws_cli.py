@@ -1,4 +1,4 @@
-"""Amazon's own command line drives the emulated cloud: its waiters, its pages, its words for an error."""
+"""The official AWS CLI works with the emulator, including waiters, pagination and error codes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.vendor, pytest.mark.skipif(AWS is None, reason=lacking
 
 
 class Cli:
-    """The program, signed in to an emulated cloud."""
+    """The AWS CLI, configured with the emulator's endpoint and credentials."""
 
     def __init__(self, lab: Lab, home: Path) -> None:
         credentials = lab.cloud.credentials
@@ -44,37 +44,39 @@ class Cli:
         )
 
     def __call__(self, command: str, *more: str) -> Any:
-        """Gives what it answers; fails where it fails."""
-        done = self.run(command, *more)
-        assert done.returncode == 0, f"aws {command}: {done.stderr}"
-        return json.loads(done.stdout) if done.stdout.strip() else None
+        """Run a command that must succeed and return its parsed output."""
+        result = self.run(command, *more)
+        assert result.returncode == 0, f"aws {command}: {result.stderr}"
+        return json.loads(result.stdout) if result.stdout.strip() else None
 
     def refused(self, command: str) -> str:
-        """Gives the words with which it is refused."""
-        done = self.run(command)
-        assert done.returncode != 0, f"aws {command}: {done.stdout}"
-        return done.stderr
+        """Run a command that must fail and return its stderr."""
+        result = self.run(command)
+        assert result.returncode != 0, f"aws {command}: {result.stdout}"
+        return result.stderr
 
 
 def test_the_aws_cli_launches_a_machine_waits_for_it_and_takes_it_away(lab: Lab, tmp_path: Path) -> None:
     aws = Cli(lab, tmp_path)
     net = lab.net()
     launch = net.launch()
-    asked = (
+    launch_command = (
         f"ec2 run-instances --image-id {launch['ImageId']} --instance-type {launch['InstanceType']}"
         f" --subnet-id {net.subnet} --security-group-ids {net.group} --private-ip-address 10.20.1.11"
         " --client-token once --tag-specifications ResourceType=instance,Tags=[{Key=Name,Value=master-1}]"
     )
-    assert "DryRunOperation" in aws.refused(f"{asked} --dry-run")
-    (made,) = aws(asked)["Instances"]
-    assert aws(asked)["Instances"][0]["InstanceId"] == made["InstanceId"], "the token is of that launch"
-    machine = f"--instance-ids {made['InstanceId']}"
+    assert "DryRunOperation" in aws.refused(f"{launch_command} --dry-run")
+    (instance,) = aws(launch_command)["Instances"]
+    assert aws(launch_command)["Instances"][0]["InstanceId"] == instance["InstanceId"], (
+        "the token is of that launch"
+    )
+    machine = f"--instance-ids {instance['InstanceId']}"
     aws(f"ec2 wait instance-running {machine}")
     aws(f"ec2 wait instance-status-ok {machine}")
-    named = aws("ec2 describe-instances --filters Name=tag:Name,Values=master-1")
-    assert named["Reservations"][0]["Instances"][0]["PrivateIpAddress"] == "10.20.1.11"
+    response = aws("ec2 describe-instances --filters Name=tag:Name,Values=master-1")
+    assert response["Reservations"][0]["Instances"][0]["PrivateIpAddress"] == "10.20.1.11"
     assert "IncorrectInstanceState" in aws.refused(
-        f"ec2 modify-instance-attribute --instance-id {made['InstanceId']} --instance-type m6i.xlarge"
+        f"ec2 modify-instance-attribute --instance-id {instance['InstanceId']} --instance-type m6i.xlarge"
     )
     assert "DependencyViolation" in aws.refused(f"ec2 delete-subnet --subnet-id {net.subnet}")
     aws(f"ec2 terminate-instances {machine}")
@@ -87,10 +89,10 @@ def test_the_aws_cli_reads_pages_to_their_end(lab: Lab, tmp_path: Path) -> None:
     vpc = lab.net().vpc
     for number in range(2, 9):
         lab.ec2.create_subnet(VpcId=vpc, CidrBlock=f"10.20.{number}.0/24")
-    ours = f"ec2 describe-subnets --filters Name=vpc-id,Values={vpc}"
-    assert len(aws(f"{ours} --page-size 5")["Subnets"]) == 8
-    first = aws(f"{ours} --max-items 5")
+    describe_command = f"ec2 describe-subnets --filters Name=vpc-id,Values={vpc}"
+    assert len(aws(f"{describe_command} --page-size 5")["Subnets"]) == 8
+    first = aws(f"{describe_command} --max-items 5")
     assert len(first["Subnets"]) == 5
-    rest = aws(f"{ours} --starting-token {first['NextToken']}")
+    rest = aws(f"{describe_command} --starting-token {first['NextToken']}")
     assert len(rest["Subnets"]) == 3
     assert "InvalidParameterValue" in aws.refused("ec2 describe-subnets --filters Name=colour,Values=red")

@@ -1,4 +1,4 @@
-"""The cloud starts by itself or in the cluster's process table, and leaves nothing behind."""
+"""Startup and shutdown of the AWS emulator's moto process."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from meshlab.emulate.processes.processes import ProcessTable, leftovers
 
 
 def test_the_cloud_in_a_process_table_ends_with_nothing_running(tmp_path: Path) -> None:
-    async def life() -> tuple[int, bool]:
+    async def scenario() -> tuple[int, bool]:
         table = ProcessTable(tmp_path)
         cloud = AwsCloud(AwsSettings(timings=INSTANT), processes=table, state_dir=tmp_path / "aws")
         await cloud.start()
         child = table.get("aws-moto")
-        assert child is not None and [left.name for left in leftovers(tmp_path)] == ["aws-moto"]
+        assert child is not None and [orphan.name for orphan in leftovers(tmp_path)] == ["aws-moto"]
         zones = await asyncio.to_thread(_zones, cloud)
         await cloud.stop()
         await table.close()
         return child.pid, "us-east-1c" in zones
 
-    pid, answered = asyncio.run(life())
+    pid, answered = asyncio.run(scenario())
     assert answered
     assert not psutil.pid_exists(pid)
     assert leftovers(tmp_path) == []
@@ -45,9 +45,9 @@ def test_a_moto_that_does_not_start_says_what_its_log_says(
 ) -> None:
     monkeypatch.setattr("meshlab.emulate.aws.moto.backend.sys.executable", "/bin/false")
 
-    async def life() -> None:
+    async def scenario() -> None:
         cloud = AwsCloud(state_dir=tmp_path)
         await cloud.start()
 
     with pytest.raises(RuntimeError, match=r"install moto\[server\]"):
-        asyncio.run(life())
+        asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""Read lag, DryRun and injected faults: what a careful client must survive."""
+"""Read lag, DryRun and fault injection in the AWS emulator."""
 
 from __future__ import annotations
 
@@ -93,10 +93,10 @@ def test_a_lost_reply_breaks_the_connection_after_the_commit(lab: Lab) -> None:
 
 
 def test_bad_weather_keeps_a_refusal_from_the_caller_too(lab: Lab) -> None:
-    lab.cloud.faults.weather = storm = Storm()
-    storm.trouble = Trouble.DONE_AND_FAILED
+    lab.cloud.faults.weather = injector = Storm()
+    injector.trouble = Trouble.DONE_AND_FAILED
     assert refused(lab.ec2.delete_vpc, VpcId="vpc-00000000") == "InternalError"
-    storm.trouble = Trouble.UNANSWERED
+    injector.trouble = Trouble.UNANSWERED
     with pytest.raises(ConnectionClosedError):
         lab.ec2.delete_vpc(VpcId="vpc-00000000")
     assert refused(lab.ec2.delete_vpc, VpcId="vpc-00000000") == "InvalidVpcID.NotFound"
@@ -107,8 +107,8 @@ def test_in_bad_weather_what_was_changed_or_deleted_is_shown_as_it_was_for_some_
 ) -> None:
     clock = HandClock()
     lab = make_lab(clock=clock)
-    lab.cloud.faults.weather = storm = Storm()
-    storm.always = frozenset({Trouble.OUTDATED})
+    lab.cloud.faults.weather = injector = Storm()
+    injector.always = frozenset({Trouble.OUTDATED})
     net = lab.net()
     ec2 = lab.ec2
     iam = lab.client("iam")
@@ -117,14 +117,14 @@ def test_in_bad_weather_what_was_changed_or_deleted_is_shown_as_it_was_for_some_
     iam.create_role(RoleName="r", AssumeRolePolicyDocument="{}")
     key = kms.create_key()["KeyMetadata"]["KeyId"]
 
-    def shown() -> tuple[Any, ...]:
-        listed = ec2.describe_subnets(Filters=[{"Name": "vpc-id", "Values": [net.vpc]}])["Subnets"]
+    def read_state() -> tuple[Any, ...]:
+        subnets = ec2.describe_subnets(Filters=[{"Name": "vpc-id", "Values": [net.vpc]}])["Subnets"]
         groups = ec2.describe_security_groups(GroupIds=[net.group])["SecurityGroups"]
         roles = [role["RoleName"] for role in iam.list_roles()["Roles"]]
         state = kms.describe_key(KeyId=key)["KeyMetadata"]["KeyState"]
-        return len(listed), len(groups[0]["IpPermissions"]), roles, state
+        return len(subnets), len(groups[0]["IpPermissions"]), roles, state
 
-    before = shown()
+    before = read_state()
     assert before == (1, 0, ["r"], "Enabled")
     rule = {"IpProtocol": "tcp", "FromPort": 1, "ToPort": 1, "IpRanges": [{"CidrIp": "10.0.0.0/8"}]}
     ec2.authorize_security_group_ingress(GroupId=net.group, IpPermissions=[rule])
@@ -132,13 +132,13 @@ def test_in_bad_weather_what_was_changed_or_deleted_is_shown_as_it_was_for_some_
     kms.schedule_key_deletion(KeyId=key)
     ec2.delete_subnet(SubnetId=net.subnet)
     clock.sleep(PAST_S)
-    assert shown() == before
+    assert read_state() == before
     clock.sleep(0.1)
-    assert shown() == (0, 1, [], "PendingDeletion")
+    assert read_state() == (0, 1, [], "PendingDeletion")
 
 
 def test_the_sdk_alone_makes_two_vpcs_of_one_lost_reply(lab: Lab) -> None:
-    """Why our own client never repeats a create that has no token."""
+    """This is why meshlab's client never retries a create call that has no token."""
     lab.cloud.faults.lose_reply("CreateVpc")
     lab.client("ec2", attempts=3).create_vpc(CidrBlock="10.20.0.0/16")
     assert len(lab.cloud.log.committed("CreateVpc")) == 2
@@ -156,7 +156,7 @@ def test_an_unsigned_request_is_refused(lab: Lab) -> None:
 
 
 def test_a_role_that_was_taken_out_of_its_profile_is_not_found_there_again(lab: Lab) -> None:
-    """A destroy whose first answer was lost asked again, and met an internal error for ever."""
+    """A destroy repeats this call after a lost reply, and would retry an internal error forever."""
     iam = lab.client("iam")
     names = {"InstanceProfileName": "twice", "RoleName": "twice"}
     iam.create_role(RoleName="twice", AssumeRolePolicyDocument="{}")

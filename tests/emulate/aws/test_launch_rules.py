@@ -1,4 +1,4 @@
-"""What RunInstances refuses on AWS, and what it does that moto does not."""
+"""RunInstances validation and behaviour that the emulator adds to moto."""
 
 from __future__ import annotations
 
@@ -101,10 +101,10 @@ def test_protection_set_at_launch_is_honoured(lab: Lab) -> None:
 
 
 def test_the_template_fills_what_the_call_leaves_open(make_lab: Callable[..., Lab]) -> None:
-    seen: list[Any] = []
+    started: list[Any] = []
 
     async def on_running(instance: Any) -> None:
-        seen.append(instance)
+        started.append(instance)
 
     lab = make_lab(INSTANT, PowerHooks(on_running=on_running))
     net = lab.net()
@@ -124,7 +124,7 @@ def test_the_template_fills_what_the_call_leaves_open(make_lab: Callable[..., La
         {"ResourceType": kind, "Tags": [{"Key": "Name", "Value": "master-1"}]}
         for kind in ("instance", "volume", "network-interface")
     ]
-    made = ec2.run_instances(
+    launched = ec2.run_instances(
         MinCount=1,
         MaxCount=1,
         LaunchTemplate={"LaunchTemplateId": template["LaunchTemplateId"]},
@@ -132,7 +132,7 @@ def test_the_template_fills_what_the_call_leaves_open(make_lab: Callable[..., La
         PrivateIpAddress="10.20.1.11",
         TagSpecifications=tags,
     )["Instances"][0]
-    row = lab.until(made["InstanceId"], "running")
+    row = lab.until(launched["InstanceId"], "running")
     assert row["MetadataOptions"]["HttpTokens"] == "required"
     assert {tag["Key"] for tag in row["Tags"]} >= {"Name", "role", "aws:ec2launchtemplate:id"}
     volume = ec2.describe_volumes()["Volumes"][0]
@@ -140,8 +140,8 @@ def test_the_template_fills_what_the_call_leaves_open(make_lab: Callable[..., La
     assert (volume["Size"], volume["Encrypted"]) == (50, True)
     assert volume["Tags"] == interface["TagSet"] == [{"Key": "Name", "Value": "master-1"}]
     assert [group["GroupId"] for group in interface["Groups"]] == [net.group]
-    assert refused(ec2.terminate_instances, InstanceIds=[made["InstanceId"]]) == "OperationNotPermitted"
-    assert [(i.private_ip, i.zone, i.user_data) for i in seen] == [
+    assert refused(ec2.terminate_instances, InstanceIds=[launched["InstanceId"]]) == "OperationNotPermitted"
+    assert [(i.private_ip, i.zone, i.user_data) for i in started] == [
         ("10.20.1.11", "us-east-1a", b"machine config")
     ]
 
@@ -189,12 +189,16 @@ def test_an_instance_is_described_as_it_was_launched(lab: Lab) -> None:
     row = lab.until(instance, "running")
     assert [group["GroupId"] for group in row["SecurityGroups"]] == [net.group]
     assert "Association" not in row["NetworkInterfaces"][0], "it has no public address"
-    volumes = {one["Attachments"][0]["Device"]: one for one in lab.ec2.describe_volumes()["Volumes"]}
+    volumes = {volume["Attachments"][0]["Device"]: volume for volume in lab.ec2.describe_volumes()["Volumes"]}
     assert all(disk.items() <= volumes[name].items() for name, disk in disks.items())
 
 
 def test_a_tag_is_for_an_instance_that_is_there_and_has_no_key_of_aws(lab: Lab) -> None:
     tag = lab.ec2.create_tags
-    nobody = ["i-0123456789abcdef0"]
-    assert refused(tag, Resources=nobody, Tags=[{"Key": "a", "Value": ""}]) == "InvalidInstanceID.NotFound"
-    assert refused(tag, Resources=nobody, Tags=[{"Key": "aws:a", "Value": ""}]) == "InvalidParameterValue"
+    unknown_ids = ["i-0123456789abcdef0"]
+    assert (
+        refused(tag, Resources=unknown_ids, Tags=[{"Key": "a", "Value": ""}]) == "InvalidInstanceID.NotFound"
+    )
+    assert (
+        refused(tag, Resources=unknown_ids, Tags=[{"Key": "aws:a", "Value": ""}]) == "InvalidParameterValue"
+    )

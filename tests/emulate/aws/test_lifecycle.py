@@ -1,4 +1,4 @@
-"""Instances change state over time, call back, and leave nothing behind."""
+"""EC2 instance state transitions, callbacks and status checks."""
 
 from __future__ import annotations
 
@@ -22,13 +22,18 @@ def _state(lab: Lab, instance: str) -> str:
 def test_every_state_is_seen_and_every_callback_called(make_lab: Callable[..., Lab]) -> None:
     calls: list[tuple[str, str]] = []
 
-    def note(what: str) -> Any:
+    def make_recorder(what: str) -> Any:
         async def callback(instance: Any) -> None:
             calls.append((what, instance.tags.get("Name", "")))
 
         return callback
 
-    hooks = PowerHooks(note("running"), note("stopped"), note("terminated"), note("rebooted"))
+    hooks = PowerHooks(
+        make_recorder("running"),
+        make_recorder("stopped"),
+        make_recorder("terminated"),
+        make_recorder("rebooted"),
+    )
     clock = HandClock()
     lab = make_lab(_SLOW, hooks, clock)
     net = lab.net()
@@ -62,17 +67,17 @@ def test_every_state_is_seen_and_every_callback_called(make_lab: Callable[..., L
 def test_terminating_twice_is_allowed_and_rebooting_the_dead_is_not(lab: Lab) -> None:
     instance = lab.launch(lab.net())
     lab.end(instance)
-    answer = lab.ec2.terminate_instances(InstanceIds=[instance])["TerminatingInstances"][0]
-    assert answer["CurrentState"]["Name"] == "terminated"
+    change = lab.ec2.terminate_instances(InstanceIds=[instance])["TerminatingInstances"][0]
+    assert change["CurrentState"]["Name"] == "terminated"
     assert refused(lab.ec2.reboot_instances, InstanceIds=[instance]) == "IncorrectInstanceState"
 
 
 def test_the_console_is_of_now_only_where_that_is_asked_for(make_lab: Callable[..., Lab]) -> None:
     lab = make_lab(_SLOW, PowerHooks(console=lambda instance: "x" * 70_000 + instance.zone))
     instance = lab.launch(lab.net())
-    said = lab.ec2.get_console_output(InstanceId=instance, Latest=True)["Output"]
-    assert len(said) == 64 * 1024 and said.endswith("us-east-1a")
-    assert lab.ec2.get_console_output(InstanceId=instance)["Output"] == ""  # posted minutes after a start
+    output = lab.ec2.get_console_output(InstanceId=instance, Latest=True)["Output"]
+    assert len(output) == 64 * 1024 and output.endswith("us-east-1a")
+    assert lab.ec2.get_console_output(InstanceId=instance)["Output"] == ""  # AWS takes minutes to post it.
     assert (
         refused(lab.ec2.get_console_output, InstanceId="i-0123456789abcdef0") == "InvalidInstanceID.NotFound"
     )
@@ -83,14 +88,14 @@ def test_states_can_be_filtered(make_lab: Callable[..., Lab]) -> None:
     lab = make_lab(_SLOW, clock=clock)
     instance = lab.launch(lab.net())
 
-    def in_state(name: str) -> list[str]:
-        found = lab.ec2.describe_instances(Filters=[{"Name": "instance-state-name", "Values": [name]}])
-        return [row["InstanceId"] for r in found["Reservations"] for row in r["Instances"]]
+    def list_in_state(name: str) -> list[str]:
+        response = lab.ec2.describe_instances(Filters=[{"Name": "instance-state-name", "Values": [name]}])
+        return [row["InstanceId"] for r in response["Reservations"] for row in r["Instances"]]
 
-    assert (in_state("pending"), in_state("running")) == ([instance], [])
+    assert (list_in_state("pending"), list_in_state("running")) == ([instance], [])
     clock.sleep(10)
     lab.until(instance, "running")
-    assert (in_state("pending"), in_state("running")) == ([], [instance])
+    assert (list_in_state("pending"), list_in_state("running")) == ([], [instance])
 
 
 def test_a_failed_zone_shows_impaired_instances_and_takes_no_new_ones(lab: Lab) -> None:
@@ -100,11 +105,8 @@ def test_a_failed_zone_shows_impaired_instances_and_takes_no_new_ones(lab: Lab) 
     lab.until(instance, "running")
 
     def status() -> str:
-        return str(
-            ec2.describe_instance_status(InstanceIds=[instance])["InstanceStatuses"][0]["SystemStatus"][
-                "Status"
-            ]
-        )
+        statuses = ec2.describe_instance_status(InstanceIds=[instance])["InstanceStatuses"]
+        return str(statuses[0]["SystemStatus"]["Status"])
 
     assert status() == "ok"
     assert lab.cloud.fail_zone("us-east-1a") == [instance]
@@ -121,18 +123,18 @@ def test_announced_events_are_described(lab: Lab) -> None:
     instance = lab.launch(lab.net())
     lab.until(instance, "running")
     lab.cloud.instances.schedule_event(instance, "instance-retirement", datetime(2027, 1, 2, tzinfo=UTC))
-    found = lab.ec2.describe_instance_status(
+    response = lab.ec2.describe_instance_status(
         Filters=[{"Name": "event.code", "Values": ["instance-retirement"]}]
     )
-    event = found["InstanceStatuses"][0]["Events"][0]
+    event = response["InstanceStatuses"][0]["Events"][0]
     assert (event["Code"], event["NotBefore"]) == ("instance-retirement", datetime(2027, 1, 2, tzinfo=UTC))
 
 
 def test_a_callback_that_fails_is_shown_and_stops_nothing(make_lab: Callable[..., Lab]) -> None:
-    async def broken(_: Any) -> None:
+    async def fail(_: Any) -> None:
         raise RuntimeError("no power")
 
-    lab = make_lab(hooks=PowerHooks(on_running=broken))
+    lab = make_lab(hooks=PowerHooks(on_running=fail))
     instance = lab.launch(lab.net())
     lab.until(instance, "running")
     lab.end(instance)

@@ -1,4 +1,4 @@
-"""What is in use is not deleted: each rule refuses, and lets pass once nothing is in the way."""
+"""Network and volume rules. A resource can be deleted only after its dependencies are removed."""
 
 from __future__ import annotations
 
@@ -101,13 +101,13 @@ def test_an_address_needs_a_gateway_and_an_instance_that_is_not_gone(lab: Lab) -
     address = ec2.allocate_address(Domain="vpc")["AllocationId"]
     instance = lab.launch(net)
     lab.until(instance, "running")
-    wanted = {"AllocationId": address, "InstanceId": instance}
-    assert refused(ec2.associate_address, **wanted) == "Gateway.NotAttached"
+    params = {"AllocationId": address, "InstanceId": instance}
+    assert refused(ec2.associate_address, **params) == "Gateway.NotAttached"
     _gateway(lab, net.vpc)
-    first = ec2.associate_address(**wanted)["AssociationId"]
-    assert ec2.associate_address(**wanted)["AssociationId"] == first, "AssociateAddress may be repeated"
+    first = ec2.associate_address(**params)["AssociationId"]
+    assert ec2.associate_address(**params)["AssociationId"] == first, "AssociateAddress may be repeated"
     lab.end(instance)
-    assert refused(ec2.associate_address, **wanted) == "InvalidInstanceID"
+    assert refused(ec2.associate_address, **params) == "InvalidInstanceID"
 
 
 def test_a_route_needs_a_gateway_of_its_own_network(lab: Lab) -> None:
@@ -149,8 +149,10 @@ def test_an_interface_in_use_stays(lab: Lab) -> None:
     net = lab.net()
     ec2 = lab.ec2
     instance = lab.launch(net)
-    held = lab.until(instance, "running")["NetworkInterfaces"][0]["NetworkInterfaceId"]
-    assert refused(ec2.delete_network_interface, NetworkInterfaceId=held) == "InvalidNetworkInterface.InUse"
+    attached = lab.until(instance, "running")["NetworkInterfaces"][0]["NetworkInterfaceId"]
+    assert (
+        refused(ec2.delete_network_interface, NetworkInterfaceId=attached) == "InvalidNetworkInterface.InUse"
+    )
     free = ec2.create_network_interface(SubnetId=net.subnet)["NetworkInterface"]["NetworkInterfaceId"]
     ec2.delete_network_interface(NetworkInterfaceId=free)
 
@@ -167,12 +169,14 @@ def test_a_volume_goes_to_its_own_zone_and_stays_while_attached(lab: Lab) -> Non
     net = lab.net()
     ec2 = lab.ec2
     instance = lab.launch(net)
-    far, near = (ec2.create_volume(AvailabilityZone=f"us-east-1{z}", Size=1)["VolumeId"] for z in "ba")
+    other_zone, same_zone = (
+        ec2.create_volume(AvailabilityZone=f"us-east-1{z}", Size=1)["VolumeId"] for z in "ba"
+    )
     attach = {"InstanceId": instance, "Device": "/dev/sdf"}
-    assert refused(ec2.attach_volume, VolumeId=far, **attach) == "InvalidVolume.ZoneMismatch"
-    ec2.attach_volume(VolumeId=near, **attach)
-    assert refused(ec2.delete_volume, VolumeId=near) == "VolumeInUse"
-    ec2.delete_volume(VolumeId=far)
+    assert refused(ec2.attach_volume, VolumeId=other_zone, **attach) == "InvalidVolume.ZoneMismatch"
+    ec2.attach_volume(VolumeId=same_zone, **attach)
+    assert refused(ec2.delete_volume, VolumeId=same_zone) == "VolumeInUse"
+    ec2.delete_volume(VolumeId=other_zone)
 
 
 def test_a_rule_keeps_its_description_and_is_refused_for_a_bad_one_or_a_bad_port(lab: Lab) -> None:
@@ -188,5 +192,5 @@ def test_a_rule_keeps_its_description_and_is_refused_for_a_bad_one_or_a_bad_port
 
     for bad in (rule(70_000, "etcd"), rule(2379, "etcd's"), rule(2379, "x" * 256)):
         assert refused(allow, **bad) == "InvalidParameterValue"
-    (made,) = allow(**rule(2379, "etcd; peers"))["SecurityGroupRules"]
-    assert made["Description"] == "etcd; peers"
+    (created,) = allow(**rule(2379, "etcd; peers"))["SecurityGroupRules"]
+    assert created["Description"] == "etcd; peers"

@@ -1,4 +1,4 @@
-"""Listings come in pages, and a client that follows them misses nothing."""
+"""Pagination in the AWS emulator."""
 
 from __future__ import annotations
 
@@ -10,50 +10,52 @@ from fakes.awslab import Lab
 
 def test_a_listing_comes_in_pages_and_is_whole_when_they_are_followed(lab: Lab) -> None:
     ec2 = lab.client("ec2")
-    known = {
+    subnet_ids = {
         subnet["SubnetId"]
         for page in ec2.get_paginator("describe_subnets").paginate()
         for subnet in page["Subnets"]
     }
-    assert len(known) > 5
+    assert len(subnet_ids) > 5
     first = ec2.describe_subnets(MaxResults=5)
     assert len(first["Subnets"]) == 5 and first["NextToken"]
     second = ec2.describe_subnets(MaxResults=5, NextToken=first["NextToken"])
     assert {s["SubnetId"] for s in first["Subnets"]}.isdisjoint(s["SubnetId"] for s in second["Subnets"])
-    assert len(ec2.describe_subnets(SubnetIds=sorted(known))["Subnets"]) == len(known)
+    assert len(ec2.describe_subnets(SubnetIds=sorted(subnet_ids))["Subnets"]) == len(subnet_ids)
 
 
 def test_what_goes_meanwhile_moves_nothing_out_of_the_next_page(lab: Lab) -> None:
     net = lab.net()
     for number in range(6):
         lab.ec2.create_security_group(GroupName=f"g{number}", Description="x", VpcId=net.vpc)
-    chosen = [{"Name": "vpc-id", "Values": [net.vpc]}]
-    first = lab.ec2.describe_security_groups(Filters=chosen)
-    gone = next(g["GroupId"] for g in first["SecurityGroups"] if g["GroupName"] != "default")
-    lab.ec2.delete_security_group(GroupId=gone)
-    second = lab.ec2.describe_security_groups(Filters=chosen, NextToken=first["NextToken"])
+    filters = [{"Name": "vpc-id", "Values": [net.vpc]}]
+    first = lab.ec2.describe_security_groups(Filters=filters)
+    deleted_id = next(g["GroupId"] for g in first["SecurityGroups"] if g["GroupName"] != "default")
+    lab.ec2.delete_security_group(GroupId=deleted_id)
+    second = lab.ec2.describe_security_groups(Filters=filters, NextToken=first["NextToken"])
     assert len(first["SecurityGroups"] + second["SecurityGroups"]) == 8
 
 
-@pytest.mark.parametrize("asked", [{"NextToken": "x"}, {"NextToken": "meshlab-page-x"}])
-def test_a_page_that_cannot_be_is_refused(lab: Lab, asked: dict[str, object]) -> None:
+@pytest.mark.parametrize("params", [{"NextToken": "x"}, {"NextToken": "meshlab-page-x"}])
+def test_a_page_that_cannot_be_is_refused(lab: Lab, params: dict[str, object]) -> None:
     with pytest.raises(botocore.exceptions.ClientError, match="Invalid"):
-        lab.client("ec2").describe_subnets(**asked)
+        lab.client("ec2").describe_subnets(**params)
 
 
 def test_the_second_page_of_instances_is_had_by_the_token_of_the_first(lab: Lab) -> None:
     net = lab.net()
     ids = {lab.launch(net, PrivateIpAddress=f"10.20.1.{host}") for host in range(11, 18)}
-    for asked in ({}, {"MaxResults": 5}):
-        pages = list(lab.ec2.get_paginator("describe_instances").paginate(**asked))
-        found = [row["InstanceId"] for page in pages for r in page["Reservations"] for row in r["Instances"]]
-        assert len(pages) == 2 and sorted(found) == sorted(ids)
+    for params in ({}, {"MaxResults": 5}):
+        pages = list(lab.ec2.get_paginator("describe_instances").paginate(**params))
+        listed_ids = [
+            row["InstanceId"] for page in pages for r in page["Reservations"] for row in r["Instances"]
+        ]
+        assert len(pages) == 2 and sorted(listed_ids) == sorted(ids)
 
 
 def test_more_things_than_the_backend_lists_at_once_are_all_listed(lab: Lab) -> None:
-    """moto lists 15 launch templates and 100 tags on objects, and then no more or by a token of its own."""
+    """moto truncates or paginates results after 15 launch templates or 100 tags."""
     tags = [{"Key": f"part-{number}", "Value": "x"} for number in range(8)]
-    made = {
+    template_ids = {
         lab.ec2.create_launch_template(
             LaunchTemplateName=f"t{number}",
             LaunchTemplateData={"InstanceType": "m6i.large"},
@@ -62,7 +64,7 @@ def test_more_things_than_the_backend_lists_at_once_are_all_listed(lab: Lab) -> 
         for number in range(17)
     }
     pages = lab.ec2.get_paginator("describe_launch_templates").paginate()
-    assert {row["LaunchTemplateId"] for page in pages for row in page["LaunchTemplates"]} == made
+    assert {row["LaunchTemplateId"] for page in pages for row in page["LaunchTemplates"]} == template_ids
     kms = lab.client("kms")
     keys = {
         kms.create_key(Tags=[{"TagKey": tag["Key"], "TagValue": "x"} for tag in tags])["KeyMetadata"]["KeyId"]
@@ -70,4 +72,4 @@ def test_more_things_than_the_backend_lists_at_once_are_all_listed(lab: Lab) -> 
     }
     listing = lab.client("resourcegroupstaggingapi").get_paginator("get_resources").paginate()
     arns = [row["ResourceARN"] for page in listing for row in page["ResourceTagMappingList"]]
-    assert sorted(arn.partition("/")[2] for arn in arns) == sorted(made | keys)
+    assert sorted(arn.partition("/")[2] for arn in arns) == sorted(template_ids | keys)

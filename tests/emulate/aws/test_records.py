@@ -45,8 +45,8 @@ def test_cloudtrail_is_late(make_lab: Callable[..., Lab]) -> None:
 
 
 def test_boto3_sees_the_request_id_that_the_log_holds(lab: Lab) -> None:
-    answer = lab.ec2.create_vpc(CidrBlock="10.20.0.0/16")
-    assert answer["ResponseMetadata"]["RequestId"] == lab.cloud.log.of("CreateVpc")[0].request_id
+    response = lab.ec2.create_vpc(CidrBlock="10.20.0.0/16")
+    assert response["ResponseMetadata"]["RequestId"] == lab.cloud.log.of("CreateVpc")[0].request_id
     key = lab.client("kms").create_key()
     assert key["ResponseMetadata"]["RequestId"] == lab.cloud.log.of("CreateKey")[0].request_id
 
@@ -57,16 +57,16 @@ def test_every_kind_of_tagged_object_is_in_the_tagging_api_also_after_it_is_dele
     net = lab.net()
     ec2.create_tags(Resources=[net.vpc, net.subnet, net.group], Tags=[{"Key": "cluster", "Value": "ref"}])
 
-    def kinds() -> list[str]:
+    def list_resource_types() -> list[str]:
         rows = tagging.get_resources(TagFilters=[{"Key": "cluster", "Values": ["ref"]}])[
             "ResourceTagMappingList"
         ]
         return sorted(row["ResourceARN"].split(":")[5].split("/")[0] for row in rows)
 
-    assert kinds() == ["security-group", "subnet", "vpc"]
+    assert list_resource_types() == ["security-group", "subnet", "vpc"]
     ec2.delete_subnet(SubnetId=net.subnet)
     ec2.delete_tags(Resources=[net.group], Tags=[{"Key": "cluster"}])
-    assert kinds() == ["subnet", "vpc"]
+    assert list_resource_types() == ["subnet", "vpc"]
 
 
 def test_talos_images_of_both_processors_are_published_by_their_vendor(lab: Lab) -> None:
@@ -92,19 +92,19 @@ def test_zones_have_ids_and_the_vcpu_quota_is_known(lab: Lab) -> None:
 def test_the_same_load_balancer_is_made_once_and_another_is_refused(lab: Lab) -> None:
     net = lab.net()
     elb = lab.client("elbv2")
-    wanted = {"Name": "api", "Type": "network", "Scheme": "internal", "Subnets": [net.subnet]}
+    params = {"Name": "api", "Type": "network", "Scheme": "internal", "Subnets": [net.subnet]}
     first, second = (
-        elb.create_load_balancer(**wanted)["LoadBalancers"][0]["LoadBalancerArn"] for _ in range(2)
+        elb.create_load_balancer(**params)["LoadBalancers"][0]["LoadBalancerArn"] for _ in range(2)
     )
     assert first == second
-    other = {**wanted, "Scheme": "internet-facing"}
+    other = {**params, "Scheme": "internet-facing"}
     assert refused(elb.create_load_balancer, **other) == "DuplicateLoadBalancerName"
 
 
 def test_the_same_target_group_is_made_once_and_another_is_refused(lab: Lab) -> None:
     net = lab.net()
     elb = lab.client("elbv2")
-    wanted = {"Name": "api", "Protocol": "TCP", "Port": 6443, "VpcId": net.vpc, "TargetType": "ip"}
-    first, second = (elb.create_target_group(**wanted)["TargetGroups"][0]["TargetGroupArn"] for _ in range(2))
+    params = {"Name": "api", "Protocol": "TCP", "Port": 6443, "VpcId": net.vpc, "TargetType": "ip"}
+    first, second = (elb.create_target_group(**params)["TargetGroups"][0]["TargetGroupArn"] for _ in range(2))
     assert first == second
-    assert refused(elb.create_target_group, **{**wanted, "Port": 443}) == "DuplicateTargetGroupName"
+    assert refused(elb.create_target_group, **{**params, "Port": 443}) == "DuplicateTargetGroupName"

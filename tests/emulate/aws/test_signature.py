@@ -1,4 +1,4 @@
-"""Who may call the cloud, held against botocore's own signer; what others are answered; web pages get nothing."""
+"""Request authentication, checked against botocore's signer, and rejection of browser requests."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def signed(
     credentials: Credentials = KEY,
     **headers: str,
 ) -> wire.Call:
-    """A request signed by botocore, as a server reads it."""
+    """Sign a request with botocore and parse it as the server does."""
     import botocore.auth
 
     monkeypatch.setattr(
@@ -47,7 +47,7 @@ def moment(call: wire.Call) -> datetime:
 
 
 def code(call: wire.Call, *, query: str = "", late: timedelta = timedelta(0), key: Credentials = KEY) -> str:
-    """The code with which a call is refused; "passes" if it is not."""
+    """Return the error code, or "passes" if the signature is valid."""
     try:
         signature.check(call, query, key, moment(call) + late)
     except wire.AwsFault as fault:
@@ -89,12 +89,12 @@ def test_a_query_and_a_path_are_counted(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.parametrize(
-    ("late", "answer"), [(14, "passes"), (16, "RequestExpired"), (-16, "RequestExpired")]
+    ("late", "expected"), [(14, "passes"), (16, "RequestExpired"), (-16, "RequestExpired")]
 )
 def test_a_signature_is_good_for_a_quarter_of_an_hour(
-    monkeypatch: pytest.MonkeyPatch, late: int, answer: str
+    monkeypatch: pytest.MonkeyPatch, late: int, expected: str
 ) -> None:
-    assert code(signed(monkeypatch), late=timedelta(minutes=late)) == answer
+    assert code(signed(monkeypatch), late=timedelta(minutes=late)) == expected
 
 
 @pytest.mark.parametrize(
@@ -114,11 +114,11 @@ def test_each_service_refuses_in_its_own_words(
 
 
 def test_every_world_has_a_key_of_its_own() -> None:
-    one = signature.new_credentials()
+    first = signature.new_credentials()
     other = signature.new_credentials()
-    assert one.access_key != other.access_key
-    assert one.secret_key.reveal() != other.secret_key.reveal()
-    assert len(one.secret_key.reveal()) == 40
+    assert first.access_key != other.access_key
+    assert first.secret_key.reveal() != other.secret_key.reveal()
+    assert len(first.secret_key.reveal()) == 40
 
 
 @pytest.mark.parametrize(
@@ -133,15 +133,15 @@ def test_every_world_has_a_key_of_its_own() -> None:
 def test_boto3_with_another_key_or_secret_is_refused(
     lab: Lab, service: str, operation: str, unknown_key: str, wrong_secret: str
 ) -> None:
-    own = lab.cloud.credentials
+    valid = lab.cloud.credentials
     for credentials, expected in (
-        (Credentials("AKIAANOTHERANOTHERAN", own.secret_key), unknown_key),
-        (Credentials(own.access_key, Secret("guessed")), wrong_secret),
+        (Credentials("AKIAANOTHERANOTHERAN", valid.secret_key), unknown_key),
+        (Credentials(valid.access_key, Secret("guessed")), wrong_secret),
     ):
         caller = client(lab.cloud.endpoint, service, credentials=credentials)
         assert refused(getattr(caller, operation)) == expected
         caller.close()
-    assert len(lab.cloud.log) == 0  # nothing of it came as far as the account
+    assert len(lab.cloud.log) == 0  # No request got past authentication.
 
 
 def test_a_service_that_the_account_has_not_is_not_passed_on(lab: Lab) -> None:
@@ -160,8 +160,8 @@ def raw(
         connection.request(
             method, path, body, {name.replace("_", "-"): value for name, value in headers.items()}
         )
-        answer = connection.getresponse()
-        return answer.status, dict(answer.getheaders()), answer.read()
+        response = connection.getresponse()
+        return response.status, dict(response.getheaders()), response.read()
     finally:
         connection.close()
 
@@ -196,12 +196,14 @@ def test_an_unsigned_request_is_answered_as_aws_answers_it(lab: Lab) -> None:
 
 
 def test_a_signature_made_for_another_body_does_not_pass_the_endpoint(lab: Lab, monkeypatch: Any) -> None:
-    own = lab.cloud.credentials
+    valid = lab.cloud.credentials
     host = lab.cloud.endpoint.removeprefix("http://")
     request = AWSRequest(
         "POST", lab.cloud.endpoint + "/", headers={"Host": host}, data=b"Action=DescribeVpcs"
     )
-    SigV4Auth(BotoCredentials(own.access_key, own.secret_key.reveal()), "ec2", "us-east-1").add_auth(request)
+    SigV4Auth(BotoCredentials(valid.access_key, valid.secret_key.reveal()), "ec2", "us-east-1").add_auth(
+        request
+    )
     headers = {name.replace("-", "_"): value for name, value in request.headers.items()}
     status, _, body = raw(lab, "POST", "/", b"Action=DeleteVpc&VpcId=vpc-1", **headers)
     assert (status, b"AuthFailure" in body) == (401, True)

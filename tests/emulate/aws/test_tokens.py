@@ -1,4 +1,4 @@
-"""Client tokens, as facts/live-bringup §1.2 has them from EC2's "Ensuring idempotency"."""
+"""Client tokens. Source: EC2 API reference, "Ensuring idempotency"."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ def test_same_token_with_other_parameters_is_refused(lab: Lab) -> None:
 def test_a_token_stays_bound_after_termination(lab: Lab) -> None:
     net = lab.net()
     lab.end(lab.launch(net, ClientToken="run-1"))
-    again = net.launch(ClientToken="run-1")
-    assert refused(lab.ec2.run_instances, **again) == "IdempotentInstanceTerminated"
+    retry = net.launch(ClientToken="run-1")
+    assert refused(lab.ec2.run_instances, **retry) == "IdempotentInstanceTerminated"
     assert lab.launch(net, ClientToken="run-1.2") in lab.cloud.instances
 
 
@@ -60,8 +60,10 @@ def test_route_tables_and_templates_are_made_once_per_token(lab: Lab) -> None:
         "LaunchTemplateData": {"InstanceType": "m6i.large"},
         "ClientToken": "t",
     }
-    made = {ec2.create_launch_template(**template)["LaunchTemplate"]["LaunchTemplateId"] for _ in range(2)}
-    assert len(tables) == len(made) == 1
+    template_ids = {
+        ec2.create_launch_template(**template)["LaunchTemplate"]["LaunchTemplateId"] for _ in range(2)
+    }
+    assert len(tables) == len(template_ids) == 1
     assert refused(ec2.create_route_table, VpcId=net.vpc, ClientToken="t", DryRun=True) == "DryRunOperation"
 
 
@@ -75,7 +77,7 @@ def test_an_instance_is_found_by_its_token(lab: Lab) -> None:
     net = lab.net()
     instance = lab.launch(net, ClientToken="run-1")
     lab.launch(net, ClientToken="run-2", PrivateIpAddress="10.20.1.12")
-    found = lab.ec2.describe_instances(Filters=[{"Name": "client-token", "Values": ["run-1"]}])[
+    reservations = lab.ec2.describe_instances(Filters=[{"Name": "client-token", "Values": ["run-1"]}])[
         "Reservations"
     ]
-    assert [row["InstanceId"] for r in found for row in r["Instances"]] == [instance]
+    assert [row["InstanceId"] for r in reservations for row in r["Instances"]] == [instance]

@@ -1,4 +1,4 @@
-"""Route 53 and KMS refuse what AWS refuses, and a policy is never taken for less than it says."""
+"""Route 53 and KMS rules, and IAM policy evaluation."""
 
 from __future__ import annotations
 
@@ -14,19 +14,20 @@ from support.clock import until
 def test_a_reference_serves_once_and_a_network_has_one_zone_of_a_name(lab: Lab) -> None:
     route53 = lab.client("route53")
     zone = {"Name": "api.internal", "HostedZoneConfig": {"PrivateZone": True}}
-    here = {"VPC": {"VPCRegion": "us-east-1", "VPCId": lab.net().vpc}}
-    made = route53.create_hosted_zone(CallerReference="one", **zone, **here)["HostedZone"]["Id"]
+    vpc = {"VPC": {"VPCRegion": "us-east-1", "VPCId": lab.net().vpc}}
+    zone_id = route53.create_hosted_zone(CallerReference="one", **zone, **vpc)["HostedZone"]["Id"]
     assert (
-        refused(route53.create_hosted_zone, CallerReference="two", **zone, **here)
-        == "ConflictingDomainExists"
+        refused(route53.create_hosted_zone, CallerReference="two", **zone, **vpc) == "ConflictingDomainExists"
     )
-    route53.delete_hosted_zone(Id=made)
+    route53.delete_hosted_zone(Id=zone_id)
     assert (
-        refused(route53.create_hosted_zone, CallerReference="one", **zone, **here)
-        == "HostedZoneAlreadyExists"
+        refused(route53.create_hosted_zone, CallerReference="one", **zone, **vpc) == "HostedZoneAlreadyExists"
     )
-    nowhere = {"VPCRegion": "us-east-1", "VPCId": "vpc-0123456789abcdef0"}
-    assert refused(route53.create_hosted_zone, CallerReference="three", VPC=nowhere, **zone) == "InvalidVPCId"
+    unknown_vpc = {"VPCRegion": "us-east-1", "VPCId": "vpc-0123456789abcdef0"}
+    assert (
+        refused(route53.create_hosted_zone, CallerReference="three", VPC=unknown_vpc, **zone)
+        == "InvalidVPCId"
+    )
 
 
 def test_a_record_is_deleted_by_what_it_is_now_and_its_zone_after_it(lab: Lab) -> None:
@@ -56,11 +57,11 @@ def test_a_launch_under_a_key_that_does_not_serve_is_taken_and_fails(lab: Lab) -
     kms.schedule_key_deletion(KeyId=key)
     assert refused(kms.enable_key, KeyId=key) == "KMSInvalidStateException"
     disk = [{"DeviceName": "/dev/xvda", "Ebs": {"VolumeSize": 10, "Encrypted": True, "KmsKeyId": key}}]
-    asked = lab.net().launch(BlockDeviceMappings=disk, DisableApiTermination=True)
+    params = lab.net().launch(BlockDeviceMappings=disk, DisableApiTermination=True)
 
-    (made,) = lab.ec2.run_instances(**asked)["Instances"]
+    (instance,) = lab.ec2.run_instances(**params)["Instances"]
 
-    until(lambda: lab.cloud.instances.state(made["InstanceId"]) == "terminated", "the instance to end")
+    until(lambda: lab.cloud.instances.state(instance["InstanceId"]) == "terminated", "the instance to end")
     (row,) = lab.ec2.describe_instances()["Reservations"][0]["Instances"]
     assert row["StateReason"]["Code"] == "Client.InvalidKMSKey.InvalidState"
 

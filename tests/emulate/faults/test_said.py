@@ -1,4 +1,4 @@
-"""What the embedded cluster is made to say is read as that fault, and what the table names can be typed."""
+"""Injected symptoms are diagnosed as the intended fault, and the catalogue's injection commands are valid."""
 
 from __future__ import annotations
 
@@ -41,15 +41,22 @@ CONTAINERS = {
     "worker-3": {"tron": "tron-0"},
 }
 LED = "raft.node: 2bf21d07e5a84c22 elected leader 2bf21d07e5a84c22 at term 8"
-"""A fault of etcd's clients is one only where etcd is known to have a leader."""
+"""An etcd client fault is diagnosed only if etcd is known to have a leader."""
 WITH_IT = {"keeper-away": {"sealed"}, "other-keys": {"sealed"}, "client-fault": {"election"}}
-"""What the lines tell of too: who does not get to unseal is sealed; and that leader was elected."""
+"""Other expected findings: a Vault that cannot unseal is sealed, and the leader line shows an election."""
 INJECTIONS = {name: fault.injection for name, fault in FAULTS.items()}
-COMMANDS = sorted({one for played in INJECTIONS.values() for one in (played.effect, played.symptoms) if one})
+COMMANDS = sorted(
+    {
+        command
+        for injection in INJECTIONS.values()
+        for command in (injection.effect, injection.symptoms)
+        if command
+    }
+)
 
 
 class Api:
-    """As much of Kubernetes as events take."""
+    """The Kubernetes client methods that recording events needs."""
 
     def __init__(self) -> None:
         self.events: dict[str, dict[str, Any]] = {}
@@ -72,7 +79,7 @@ class Api:
 
 
 class World(SimpleNamespace):
-    """What `say` touches of an embedded world; its logs lie where they are collected to."""
+    """The parts of an `EmulatedCluster` that symptom injection uses. Logs go directly into an evidence bundle."""
 
     def __init__(self, folder: Path) -> None:
         self.bundle = folder / "bundle"
@@ -132,69 +139,71 @@ class World(SimpleNamespace):
 
 
 def say(world: World, word: str, machine: str) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         faults = Faults(world)
         await faults.inject({"fault": "say", "component": machine, "word": word})
         assert bool(faults.in_force) == bool(sayings()[word].every)
         await faults.inject({"fault": "heal"})
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def faults_in(bundle: Path) -> set[str]:
-    return {one.fault or one.kind for one in gather([bundle], bundle.with_name("read")).findings}
-
-
-@pytest.mark.parametrize("word", [word for word, saying in sayings().items() if not saying.every])
-def test_what_is_said_is_read_as_that_fault_and_no_other(tmp_path: Path, word: str) -> None:
-    world = World(tmp_path)
-    say(world, *INJECTIONS[word].symptoms.split()[1:])
-    if word == "client-fault":
-        before = (datetime.now(UTC) - timedelta(minutes=1)).isoformat()
-        world.file("etcd-master-2.log").write_text(json.dumps({"level": "info", "ts": before, "msg": LED}))
-    assert faults_in(world.collected()) == {word} | WITH_IT.get(word, set())
-
-
-@pytest.mark.parametrize("word", [word for word, saying in sayings().items() if saying.every])
-def test_what_is_said_again_and_again_is_read_as_that_fault_once_it_has_lasted(
-    tmp_path: Path, word: str
-) -> None:
-    world = World(tmp_path)
-    saying = sayings()[word]
-    now = datetime.now(UTC)
-    say(world, word, "worker-1")
-    lasted = max([60, *(one.min_seconds for one in FAULTS[word].signatures)]) + 10
-    machine = world.site.machines["worker-1"]
-    then = now - timedelta(seconds=lasted)
-    (earlier,) = render(saying, then, machine="worker-1")
-    if saying.by == "kernel":
-        machine.kernel.lines.insert(0, f"user:     err: [{then:%Y-%m-%dT%H:%M:%S.%f}Z]: {earlier}\n")
-    else:
-        machine.services.logs[saying.by].appendleft(earlier)
-    assert faults_in(world.collected()) == {word}
+    return {finding.fault or finding.kind for finding in gather([bundle], bundle.with_name("read")).findings}
 
 
 @pytest.mark.parametrize(
-    ("word", "why"),
+    "symptom", [symptom for symptom, template in sayings().items() if not template.every]
+)
+def test_what_is_said_is_read_as_that_fault_and_no_other(tmp_path: Path, symptom: str) -> None:
+    cluster = World(tmp_path)
+    say(cluster, *INJECTIONS[symptom].symptoms.split()[1:])
+    if symptom == "client-fault":
+        before = (datetime.now(UTC) - timedelta(minutes=1)).isoformat()
+        cluster.file("etcd-master-2.log").write_text(json.dumps({"level": "info", "ts": before, "msg": LED}))
+    assert faults_in(cluster.collected()) == {symptom} | WITH_IT.get(symptom, set())
+
+
+@pytest.mark.parametrize("symptom", [symptom for symptom, template in sayings().items() if template.every])
+def test_what_is_said_again_and_again_is_read_as_that_fault_once_it_has_lasted(
+    tmp_path: Path, symptom: str
+) -> None:
+    cluster = World(tmp_path)
+    template = sayings()[symptom]
+    now = datetime.now(UTC)
+    say(cluster, symptom, "worker-1")
+    duration_s = max([60, *(signature.min_seconds for signature in FAULTS[symptom].signatures)]) + 10
+    machine = cluster.site.machines["worker-1"]
+    started_at = now - timedelta(seconds=duration_s)
+    (earlier,) = render(template, started_at, machine="worker-1")
+    if template.by == "kernel":
+        machine.kernel.lines.insert(0, f"user:     err: [{started_at:%Y-%m-%dT%H:%M:%S.%f}Z]: {earlier}\n")
+    else:
+        machine.services.logs[template.by].appendleft(earlier)
+    assert faults_in(cluster.collected()) == {symptom}
+
+
+@pytest.mark.parametrize(
+    ("symptom", "message"),
     [
         ("too-slow", "tron, which does not run on worker-1"),
         ("slow-answers", "etcd"),
         ("rain", "available: addresses"),
     ],
 )
-def test_what_nobody_on_a_machine_says_is_refused(tmp_path: Path, word: str, why: str) -> None:
-    with pytest.raises(MeshlabError, match=why):
-        say(World(tmp_path), word, "worker-1")
+def test_what_nobody_on_a_machine_says_is_refused(tmp_path: Path, symptom: str, message: str) -> None:
+    with pytest.raises(MeshlabError, match=message):
+        say(World(tmp_path), symptom, "worker-1")
 
 
 def test_the_table_names_every_word_that_can_be_said_and_each_has_its_source() -> None:
-    named = {
-        word: played.symptoms.split()[1]
-        for word, played in INJECTIONS.items()
-        if played.symptoms.startswith("inject-log ")
+    injected_symptoms = {
+        symptom: injection.symptoms.split()[1]
+        for symptom, injection in INJECTIONS.items()
+        if injection.symptoms.startswith("inject-log ")
     }
-    assert named == {word: word for word in words()}
-    assert all(re.search(r"\S \[[SR]\]", saying.source) for saying in sayings().values())
+    assert injected_symptoms == {symptom: symptom for symptom in words()}
+    assert all(re.search(r"\S \[[SR]\]", template.source) for template in sayings().values())
 
 
 @pytest.mark.parametrize("command", COMMANDS)

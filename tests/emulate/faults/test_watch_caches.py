@@ -1,4 +1,4 @@
-"""What the watch caches of an API server ask of its storage, and that each kind gets its own changes, once."""
+"""API server watch caches share one storage watch and deliver each change once, even after storage errors."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ VALUE = b'{"metadata": {}}'
 
 
 class Breaking(MemoryStorage):
-    """Ends its first watch by an error, after the first changes."""
+    """A storage whose first watch raises an error after its first batch."""
 
     def __init__(self, error: Exception) -> None:
         super().__init__()
@@ -42,27 +42,27 @@ class Breaking(MemoryStorage):
 async def told_of_two_pods(storage: Breaking) -> tuple[list[int | None], dict[str, list[str]]]:
     caches = {PODS: WatchCache(), TEMPLATES: WatchCache()}
     await storage.create(f"{TEMPLATES}a/old", VALUE)
-    feeding = asyncio.create_task(feed(storage, caches))
+    feed_task = asyncio.create_task(feed(storage, caches))
     await caches[PODS].ready(PATIENCE_S)
-    told = []
+    revisions = []
     async with asyncio.timeout(PATIENCE_S), caches[PODS].subscribe(None) as (_, subscription):
         for name in ("one", "two"):
             await storage.create(f"/registry/others/{name}", b"no object")
             await storage.create(f"{PODS}a/{name}", VALUE)
             event = await subscription.queue.get()
-            told.append(event and event.revision)
-    await end(feeding)
-    return told, {prefix: list(cache.state) for prefix, cache in caches.items()}
+            revisions.append(event and event.revision)
+    await end(feed_task)
+    return revisions, {prefix: list(cache.state) for prefix, cache in caches.items()}
 
 
 def test_an_election_costs_one_new_watch_and_no_change(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchcache, "_RETRY_S", 0.0)
     storage = Breaking(StorageUnavailable("no leader"))
-    told, known = asyncio.run(told_of_two_pods(storage))
-    assert (told, storage.watches) == ([4, 6], 2)
-    assert known == {PODS: [f"{PODS}a/one", f"{PODS}a/two"], TEMPLATES: [f"{TEMPLATES}a/old"]}
+    revisions, cached_keys = asyncio.run(told_of_two_pods(storage))
+    assert (revisions, storage.watches) == ([4, 6], 2)
+    assert cached_keys == {PODS: [f"{PODS}a/one", f"{PODS}a/two"], TEMPLATES: [f"{TEMPLATES}a/old"]}
 
 
 def test_after_a_compaction_watchers_are_told_to_list_again() -> None:
-    told, known = asyncio.run(told_of_two_pods(Breaking(RevisionCompacted("4"))))
-    assert told == [4, None] and f"{PODS}a/one" in known[PODS]
+    revisions, cached_keys = asyncio.run(told_of_two_pods(Breaking(RevisionCompacted("4"))))
+    assert revisions == [4, None] and f"{PODS}a/one" in cached_keys[PODS]

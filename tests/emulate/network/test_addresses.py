@@ -1,3 +1,5 @@
+"""The mapping between cluster addresses and loopback addresses."""
+
 from __future__ import annotations
 
 import pytest

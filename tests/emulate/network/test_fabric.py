@@ -1,3 +1,5 @@
+"""Relaying, source attribution and link faults in the emulated network."""
+
 from __future__ import annotations
 
 import asyncio
@@ -24,7 +26,7 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Rig:
-    """Machines a, b, c; an echo server of b, with what it has received; connections opened by a test."""
+    """A fabric with machines a, b and c, a recording echo server on b, and the test's connections."""
 
     def __init__(self, fabric: Fabric, port: int, peers: list[str], received: bytearray) -> None:
         self.fabric = fabric
@@ -74,12 +76,12 @@ async def rig() -> AsyncIterator[Rig]:
     fabric = Fabric({"a": A, "b": B, "c": C})
     port = free_port(B_HOST)
     await fabric.expose("b", port, server.sockets[0].getsockname()[:2])
-    it = Rig(fabric, port, peers, received)
-    it.hidden = server.sockets[0].getsockname()[1]
+    lab = Rig(fabric, port, peers, received)
+    lab.hidden = server.sockets[0].getsockname()[1]
     try:
-        yield it
+        yield lab
     finally:
-        await it.close()
+        await lab.close()
         server.close()
         for task in serving:
             task.cancel()
@@ -88,26 +90,26 @@ async def rig() -> AsyncIterator[Rig]:
 
 def run(scenario: Callable[[Rig], Awaitable[None]]) -> None:
     async def main() -> None:
-        async with rig() as it, asyncio.timeout(PATIENCE_S):
-            await scenario(it)
+        async with rig() as lab, asyncio.timeout(PATIENCE_S):
+            await scenario(lab)
 
     asyncio.run(main())
 
 
 async def round_trip(streams: Streams, data: bytes = b"ping") -> float:
     reader, writer = streams
-    began = time.perf_counter()
+    start = time.perf_counter()
     writer.write(data)
     assert await reader.readexactly(len(data)) == data
-    return time.perf_counter() - began
+    return time.perf_counter() - start
 
 
 async def quickest(streams: Streams, below_s: float, data: bytes = b"ping") -> float:
-    """The least of as many round trips as it takes for one to be below a time: what the links cost, not the machine."""
-    took = [await round_trip(streams, data)]
-    while took[-1] >= below_s:
-        took.append(await round_trip(streams, data))
-    return min(took)
+    """Repeat round trips until one takes less than `below_s` and return its duration. This filters out host load."""
+    durations_s = [await round_trip(streams, data)]
+    while durations_s[-1] >= below_s:
+        durations_s.append(await round_trip(streams, data))
+    return min(durations_s)
 
 
 async def silent(reader: asyncio.StreamReader, for_s: float) -> bool:
@@ -173,17 +175,17 @@ sys.stdin.readline()
 
 def test_from_outside_a_hidden_machine_is_reached_at_its_public_address_or_not_at_all() -> None:
     async def scenario(it: Rig) -> None:
-        async def silently(data: bytes) -> None:
+        async def send_to_private_address(data: bytes) -> None:
             _, writer = await it.dial("127.0.0.1")
             writer.write(data)
 
         public = f"{HOSTS}.10.9"
         it.fabric.hide("b", behind=public)
-        await silently(b"no")
+        await send_to_private_address(b"no")
         await round_trip(await it.dial("127.0.0.1", host=public), b"public ")
         await round_trip(await it.dial(), b"inside ")
         it.fabric.hide("b", behind=None)
-        await silently(b"no")
+        await send_to_private_address(b"no")
         with pytest.raises(ConnectionRefusedError):
             await it.dial("127.0.0.1", host=public)
         await round_trip(await it.dial(), b"inside")
@@ -233,10 +235,10 @@ def test_delay_is_one_way_and_per_direction() -> None:
         streams = await it.dial()
         await round_trip(streams)
         it.fabric.set_link("a", "b", LinkPolicy(delay_s=0.03))
-        there = await quickest(streams, 0.058)
+        one_way = await quickest(streams, 0.058)
         it.fabric.set_link("b", "a", LinkPolicy(delay_s=0.05))
         both = await quickest(streams, 0.110)
-        assert there >= 0.029
+        assert one_way >= 0.029
         assert both >= 0.079
 
     run(scenario)
@@ -246,12 +248,12 @@ def test_opening_a_connection_costs_a_round_trip() -> None:
     async def scenario(it: Rig) -> None:
         it.fabric.set_link("a", "b", LinkPolicy(delay_s=0.03))
         it.fabric.set_link("b", "a", LinkPolicy(delay_s=0.02))
-        took = [1.0]
-        while took[-1] >= 0.149:  # three ways there and back would be 0.15 s
-            began = time.perf_counter()
+        durations_s = [1.0]
+        while durations_s[-1] >= 0.149:  # Three round trips would take 0.15 s.
+            start = time.perf_counter()
             await round_trip(await it.dial())
-            took.append(time.perf_counter() - began)
-        assert min(took) >= 0.099
+            durations_s.append(time.perf_counter() - start)
+        assert min(durations_s) >= 0.099
 
     run(scenario)
 
@@ -283,35 +285,37 @@ def test_a_slow_link_is_as_slow_as_its_rate() -> None:
 def test_connections_share_the_rate_of_a_link() -> None:
     async def scenario(it: Rig) -> None:
         it.fabric.set_link("a", "b", LinkPolicy(rate_bps=8e6))
-        one, two = await it.dial(), await it.dial()
-        took = [1.0]
-        while took[-1] >= 0.79:
-            both = await asyncio.gather(round_trip(one, b"x" * 200_000), round_trip(two, b"y" * 200_000))
-            took.append(max(both))
-        assert min(took) >= 0.38
+        first, second = await it.dial(), await it.dial()
+        durations_s = [1.0]
+        while durations_s[-1] >= 0.79:
+            both = await asyncio.gather(round_trip(first, b"x" * 200_000), round_trip(second, b"y" * 200_000))
+            durations_s.append(max(both))
+        assert min(durations_s) >= 0.38
 
     run(scenario)
 
 
 def test_a_lost_segment_is_a_stall_of_a_retransmission_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
-    drawn: list[float] = []
+    stalls_s: list[float] = []
     stall = Link.stall_s
 
-    def told(link: Link, size: int, round_trip_s: float) -> float:
-        drawn.append(stall(link, size, round_trip_s))
-        return drawn[-1]
+    def record_stall(link: Link, size: int, round_trip_s: float) -> float:
+        stalls_s.append(stall(link, size, round_trip_s))
+        return stalls_s[-1]
 
-    monkeypatch.setattr(Link, "stall_s", told)
+    monkeypatch.setattr(Link, "stall_s", record_stall)
 
     async def scenario(it: Rig) -> None:
         streams = await it.dial()
         await round_trip(streams)
         it.fabric.set_link("a", "b", LinkPolicy(loss=0.3))
-        drawn.clear()
-        took = [await round_trip(streams) for _ in range(20)]  # none lost: 0.7 ** 20, once in 1 250 seeds
-        assert len(drawn) == len(took) and any(drawn)
-        assert all(at_least in (0.0, 0.2) or at_least >= 0.6 for at_least in drawn)
-        assert all(t >= at_least for t, at_least in zip(took, drawn, strict=True))
+        stalls_s.clear()
+        durations_s = [
+            await round_trip(streams) for _ in range(20)
+        ]  # none lost: 0.7 ** 20, once in 1 250 seeds
+        assert len(stalls_s) == len(durations_s) and any(stalls_s)
+        assert all(at_least in (0.0, 0.2) or at_least >= 0.6 for at_least in stalls_s)
+        assert all(t >= at_least for t, at_least in zip(durations_s, stalls_s, strict=True))
 
     run(scenario)
 
@@ -333,9 +337,9 @@ def test_a_cut_is_silence_and_its_bytes_arrive_after_it_heals() -> None:
 def test_what_was_on_its_way_when_a_link_was_cut_arrives_and_what_came_after_waits_for_it_to_heal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    taken: list[bytes] = []
+    fed_chunks: list[bytes] = []
     feed = Pipe.feed
-    monkeypatch.setattr(Pipe, "feed", lambda pipe, data: (taken.append(data), feed(pipe, data)))
+    monkeypatch.setattr(Pipe, "feed", lambda pipe, data: (fed_chunks.append(data), feed(pipe, data)))
 
     async def scenario(it: Rig) -> None:
         reader, writer = await it.dial()
@@ -343,7 +347,7 @@ def test_what_was_on_its_way_when_a_link_was_cut_arrives_and_what_came_after_wai
         slow = LinkPolicy(delay_s=0.3)
         it.fabric.set_link("a", "b", slow)
         writer.write(b"left")
-        await until(lambda: b"left" in taken)
+        await until(lambda: b"left" in fed_chunks)
         it.fabric.set_link("a", "b", replace(slow, cut=True))
         writer.write(b"late")
         assert await reader.readexactly(4) == b"left"
@@ -439,14 +443,14 @@ def test_a_port_withdrawn_before_power_goes_is_silent_too() -> None:
         it.fabric.power("b", False)
         streams: list[Streams] = []
 
-        async def connected() -> None:
+        async def connect_with_retry() -> None:
             while not streams:
                 try:
                     streams.append(await it.dial())
                 except ConnectionRefusedError:
                     await asyncio.sleep(0.01)
 
-        await connected()
+        await connect_with_retry()
         assert await silent(streams[0][0], 0.2)
 
     run(scenario)

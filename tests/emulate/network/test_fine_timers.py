@@ -1,4 +1,4 @@
-"""Timers of links: in order, on time, taken back, and gone with their loop."""
+"""Ordering, accuracy, cancellation and cleanup of high-resolution timers."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_what_falls_due_first_is_called_first_and_none_early() -> None:
 
     called = asyncio.run(run())
     assert [after for after, _ in called] == [0.0, 0.0013, 0.0021, 0.004, 0.0301]
-    assert all(at >= after - early_s() for after, at in called)
+    assert all(elapsed_s >= after - early_s() for after, elapsed_s in called)
 
 
 def test_one_that_was_taken_back_is_not_called_and_the_next_one_is() -> None:
@@ -97,15 +97,15 @@ def test_timers_are_set_from_within_timers() -> None:
         done = asyncio.Event()
         count = 0
 
-        def again() -> None:
+        def reschedule() -> None:
             nonlocal count
             count += 1
             if count == 50:
                 done.set()
             else:
-                call_at(loop, loop.time() + 0.0002, again)
+                call_at(loop, loop.time() + 0.0002, reschedule)
 
-        again()
+        reschedule()
         await asyncio.wait_for(done.wait(), PATIENCE_S)
         return count
 
@@ -122,21 +122,21 @@ def test_a_loop_that_is_gone_leaves_no_descriptor() -> None:
         call_at(loop, loop.time() + 0.001, done.set)
         await asyncio.wait_for(done.wait(), PATIENCE_S)
 
-    def timer_descriptors() -> int:
-        found = 0
+    def count_timer_descriptors() -> int:
+        count = 0
         for entry in Path("/proc/self/fd").iterdir():
             try:
-                found += "timerfd" in str(entry.readlink())
+                count += "timerfd" in str(entry.readlink())
             except OSError:
-                continue  # the listing's own
-        return found
+                continue  # The descriptor of the directory listing is already closed.
+        return count
 
     gc.collect()
-    before = timer_descriptors()
+    before = count_timer_descriptors()
     for _ in range(5):
         asyncio.run(run())
     gc.collect()
-    assert timer_descriptors() == before
+    assert count_timer_descriptors() == before
 
 
 def test_without_timerfd_the_loop_serves(monkeypatch: pytest.MonkeyPatch) -> None:

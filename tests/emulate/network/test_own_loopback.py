@@ -1,4 +1,4 @@
-"""Where a loopback address per machine cannot be had (macOS), `up` says so before anything is started."""
+"""`up` reports missing loopback addresses, as on macOS, before it starts anything."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from meshlab.model.spec import reference
 from support import needs
 from support.clock import PATIENCE_S
 
-OF_NOBODY = ["192.0.2.11", "192.0.2.12"]  # RFC 5737: for documentation, on no machine
+OF_NOBODY = ["192.0.2.11", "192.0.2.12"]  # Reserved for documentation (RFC 5737).
 
 LIKE_MACOS = """
 ip link set lo up && ip address delete 127.0.0.1/8 dev lo && ip address add 127.0.0.1/32 dev lo || exit 99
 exec "$@"
 """
-"""A network of its own in which only 127.0.0.1 is there, as on macOS."""
+"""A script that leaves only 127.0.0.1 in a network namespace, as on macOS."""
 
 
 def test_every_machine_and_every_pod_of_the_reference_cluster_needs_an_address() -> None:
-    found = own_loopback.needed(reference())
-    assert {"127.20.1.11", "127.40.0.13"} <= set(found)
-    assert sum(address.startswith("127.244.") for address in found) == 6
+    addresses = own_loopback.needed(reference())
+    assert {"127.20.1.11", "127.40.0.13"} <= set(addresses)
+    assert sum(address.startswith("127.244.") for address in addresses) == 6
     assert own_loopback.missing(["127.0.0.1"]) == []
 
 
@@ -42,18 +42,18 @@ def test_every_machine_and_every_pod_of_the_reference_cluster_needs_an_address()
 def test_addresses_that_are_not_there_are_named_with_the_command_that_makes_them(
     system: str, command: str
 ) -> None:
-    with pytest.raises(MeshlabError) as told:
+    with pytest.raises(MeshlabError) as caught:
         own_loopback.insist(["127.0.0.1", *OF_NOBODY], system)
-    assert "lacks 2 of the loopback addresses" in str(told.value)
-    assert command in str(told.value)
-    assert told.value.exit_code == 2
+    assert "lacks 2 of the loopback addresses" in str(caught.value)
+    assert command in str(caught.value)
+    assert caught.value.exit_code == 2
 
 
 def test_up_on_a_machine_with_one_loopback_address_starts_nothing(tmp_path: Path) -> None:
     if not (shutil.which("unshare") and shutil.which("ip")):
         needs.skip("unshare and ip")
     meshlab = Path(sys.executable).with_name("meshlab")
-    done = subprocess.run(
+    result = subprocess.run(
         ["unshare", "-rn", "sh", "-c", LIKE_MACOS, "sh", str(meshlab), "emulate", "up"],
         env={**os.environ, "MESHLAB_STATE": str(tmp_path / "state")},
         capture_output=True,
@@ -61,9 +61,13 @@ def test_up_on_a_machine_with_one_loopback_address_starts_nothing(tmp_path: Path
         check=False,
         timeout=PATIENCE_S,
     )
-    if done.returncode in (1, 99) and "meshlab" not in done.stderr and "this machine" not in done.stderr:
-        needs.skip("a network namespace", done.stderr.strip())
-    assert done.returncode == 2, done.stderr
-    assert "127.20.1.11" in done.stderr and "; do sudo " in done.stderr
-    assert "Traceback" not in done.stderr
+    if (
+        result.returncode in (1, 99)
+        and "meshlab" not in result.stderr
+        and "this machine" not in result.stderr
+    ):
+        needs.skip("a network namespace", result.stderr.strip())
+    assert result.returncode == 2, result.stderr
+    assert "127.20.1.11" in result.stderr and "; do sudo " in result.stderr
+    assert "Traceback" not in result.stderr
     assert not (tmp_path / "state" / "embedded").exists()

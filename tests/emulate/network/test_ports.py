@@ -1,3 +1,5 @@
+"""Port allocation within and across processes."""
+
 from __future__ import annotations
 
 import socket
@@ -21,16 +23,16 @@ def test_a_free_port_can_be_listened_on() -> None:
 
 
 def test_no_two_processes_are_given_the_same_port_even_while_nobody_listens_yet() -> None:
-    others = [
+    children = [
         subprocess.Popen(
             [sys.executable, "-c", TAKE], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
         for _ in range(3)
     ]
-    given = [free_port() for _ in range(100)]
-    for other in others:
-        assert other.stdout is not None
-        given += map(int, other.stdout.readline().split())
-    for other in others:
-        other.communicate("\n")
-    assert len(set(given)) == len(given) == 400
+    ports = [free_port() for _ in range(100)]
+    for child in children:
+        assert child.stdout is not None
+        ports += map(int, child.stdout.readline().split())
+    for child in children:
+        child.communicate("\n")
+    assert len(set(ports)) == len(ports) == 400

@@ -1,4 +1,4 @@
-"""No socket outlives the one that opened it, at whatever moment that one is ended."""
+"""Stopping a server closes all its sockets, regardless of timing."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from support.clock import PATIENCE_S
 ADDRESS = f"{network(0)}.11.1"
 HOST = f"{dialled(network(0))}.11.1"
 MOMENTS = range(6)
-"""Turns of the event loop between a connection's arrival and the end; in asyncio it takes three to be registered."""
+"""Event loop iterations between connecting and stopping. asyncio needs three to register a connection."""
 
 
 def callers(port: int, count: int = 5) -> list[socket.socket]:
-    """Connections that the kernel has opened and nobody has accepted yet, as of an etcd that keeps dialling."""
+    """Open connections that wait in the accept backlog, like those of a reconnecting etcd peer."""
     return [socket.create_connection((HOST, port), timeout=PATIENCE_S) for _ in range(count)]
 
 
 def hung_up(caller: socket.socket) -> bool:
-    """Whether the other end of a connection is closed; it is not when the kernel still holds it open."""
+    """Return whether the server side of a connection is closed, and close the client side."""
     try:
         return caller.recv(1) == b""
     except ConnectionResetError:
@@ -40,47 +40,47 @@ def hung_up(caller: socket.socket) -> bool:
 
 
 def ends_them(start: Callable[[int], Awaitable[Callable[[], Awaitable[None]]]], turns: int) -> list[bool]:
-    """Starts a server, lets callers in, ends it after some turns of the loop; whether each caller was hung up on."""
+    """Start a server, connect, and stop it after some loop iterations. Return whether each connection closed."""
 
     async def main() -> list[bool]:
         port = free_port(HOST)
-        end = await start(port)
-        them = callers(port)
+        stop = await start(port)
+        clients = callers(port)
         for _ in range(turns):
             await asyncio.sleep(0)
-        await end()
-        return [hung_up(caller) for caller in them]
+        await stop()
+        return [hung_up(client) for client in clients]
 
     return asyncio.run(main())
 
 
-@pytest.mark.parametrize("turns", MOMENTS)
-def test_a_closed_fabric_holds_no_connection_that_was_just_accepted(turns: int) -> None:
+@pytest.mark.parametrize("iterations", MOMENTS)
+def test_a_closed_fabric_holds_no_connection_that_was_just_accepted(iterations: int) -> None:
     async def start(port: int) -> Callable[[], Awaitable[None]]:
         fabric = Fabric({"m": ADDRESS})
         await fabric.expose("m", port, ("127.0.0.1", free_port()))
         return fabric.close
 
-    assert ends_them(start, turns) == [True] * 5
+    assert ends_them(start, iterations) == [True] * 5
 
 
-@pytest.mark.parametrize("turns", MOMENTS)
-def test_a_stopped_machine_holds_no_connection_that_was_just_accepted(turns: int) -> None:
+@pytest.mark.parametrize("iterations", MOMENTS)
+def test_a_stopped_machine_holds_no_connection_that_was_just_accepted(iterations: int) -> None:
     async def start(port: int) -> Callable[[], Awaitable[None]]:
-        front = TlsFront()
-        await front.start(HOST, port)
-        return front.stop
+        proxy = TlsFront()
+        await proxy.start(HOST, port)
+        return proxy.stop
 
-    assert ends_them(start, turns) == [True] * 5
+    assert ends_them(start, iterations) == [True] * 5
 
 
-@pytest.mark.parametrize("turns", MOMENTS)
-def test_serving_a_port_leaves_no_listener_when_it_is_cancelled_half_way(turns: int) -> None:
+@pytest.mark.parametrize("iterations", MOMENTS)
+def test_serving_a_port_leaves_no_listener_when_it_is_cancelled_half_way(iterations: int) -> None:
     async def main() -> None:
         fabric = Fabric({"m": ADDRESS})
         port = free_port(HOST)
         exposing = asyncio.create_task(fabric.expose("m", port, ("127.0.0.1", free_port())))
-        for _ in range(turns):
+        for _ in range(iterations):
             await asyncio.sleep(0)
         exposing.cancel()
         await asyncio.wait([exposing])
@@ -104,15 +104,18 @@ def test_nothing_is_served_by_a_closed_fabric() -> None:
 
 
 def test_a_machine_can_listen_where_the_kernel_let_it_dial_from() -> None:
-    """The API's port, 50000, is of the range that Linux hands to outgoing connections (32768 to 60999)."""
+    """The Talos API port, 50000, is in Linux's ephemeral range (32768 to 60999)."""
 
     async def main() -> None:
-        far = socket.create_server(("127.0.0.1", 0))
-        outgoing = await dialled_from(*far.getsockname(), HOST)
-        with far, outgoing:
-            own = Listener(HOST, outgoing.getsockname()[1], lambda accepted, _: asyncio.sleep(0))
-            assert (own.port, outgoing.getpeername()) == (outgoing.getsockname()[1], far.getsockname())
-            await own.end()
+        server = socket.create_server(("127.0.0.1", 0))
+        outgoing = await dialled_from(*server.getsockname(), HOST)
+        with server, outgoing:
+            listener = Listener(HOST, outgoing.getsockname()[1], lambda accepted, _: asyncio.sleep(0))
+            assert (listener.port, outgoing.getpeername()) == (
+                outgoing.getsockname()[1],
+                server.getsockname(),
+            )
+            await listener.end()
 
     asyncio.run(main())
 
@@ -123,11 +126,11 @@ def test_a_connection_is_closed_when_its_task_ends() -> None:
             assert peer[0] == "127.0.0.1"
 
         listener = Listener(HOST, 0, serve)
-        (caller,) = callers(listener.port, 1)
+        (client,) = callers(listener.port, 1)
         async with asyncio.timeout(PATIENCE_S):
-            with caller:
-                caller.setblocking(False)
-                assert await asyncio.get_running_loop().sock_recv(caller, 1) == b""
+            with client:
+                client.setblocking(False)
+                assert await asyncio.get_running_loop().sock_recv(client, 1) == b""
         await listener.end()
 
     asyncio.run(main())

@@ -1,5 +1,5 @@
-"""AWS on one machine: moto's server behind a layer that adds what the real service does and moto does not.
+"""The AWS emulator: a proxy in front of moto that adds the AWS behaviour that moto lacks.
 
-The layer is stricter than moto and never laxer than AWS, so that a plan which passes here is right. Import
-from the modules: :class:`meshlab.emulate.aws.cloud.AwsCloud` is the one to start.
+It aims to reject everything that AWS rejects, so that a plan that succeeds here is valid on AWS. Start reading
+at :class:`meshlab.emulate.aws.cloud.AwsCloud`.
 """

@@ -1,4 +1,4 @@
-"""Faults that can be injected into the emulated cloud: what a careful client must survive."""
+"""Fault injection for the AWS emulator: throttling, server errors, lost replies and denied calls."""
 
 from __future__ import annotations
 
@@ -11,22 +11,21 @@ from meshlab.emulate.network.api_faults import Trouble, Weather
 
 
 class LostReply(Exception):
-    """The call was carried out and its reply must never reach the client."""
+    """Raised to drop the connection after a call has been executed."""
 
 
 _IN_POLICIES = {"service-quotas": "servicequotas", "resourcegroupstaggingapi": "tag"}
-"""Services that policies call differently."""
+"""Services whose IAM action prefix differs from their boto3 name."""
 
 _DENIED = {"ec2": "UnauthorizedOperation", "kms": "AccessDeniedException", "ssm": "AccessDeniedException"}
 
 
 def action(call: Call | Entry) -> str:
-    """Gives the name that policies have for a call."""
+    """Return the IAM action of a call, such as ``ec2:RunInstances``."""
     return f"{_IN_POLICIES.get(call.service, call.service)}:{call.operation}"
 
 
 def refusal(call: Call, what: str) -> AwsFault:
-    """Gives what a service answers to who may not do something."""
     code = _DENIED.get(call.service, "AccessDenied")
     return AwsFault(code, f"You are not authorized to perform this operation: {what}.", 403)
 
@@ -45,7 +44,6 @@ class _Planned:
 
 
 def _throttled(call: Call) -> AwsFault:
-    """What a service answers to too many calls."""
     if call.service == "ec2":
         return AwsFault("RequestLimitExceeded", "Request limit exceeded.", 503)
     return AwsFault("Throttling", "Request limit exceeded.", 400)
@@ -53,7 +51,7 @@ def _throttled(call: Call) -> AwsFault:
 
 @dataclass
 class Faults:
-    """What is to go wrong, and how often still.
+    """The faults that apply to upcoming AWS calls.
 
     Operations are named as in the API; ``*`` and ``?`` are wildcards.
     """
@@ -66,74 +64,76 @@ class Faults:
     full_zones: set[str] = field(default_factory=set)
 
     def throttle(self, operation: str = "*", n: int = 1) -> None:
-        """The next ``n`` calls are refused for their rate: RequestLimitExceeded on EC2, Throttling elsewhere."""
+        """Throttle the next ``n`` calls, with RequestLimitExceeded for EC2 and Throttling for other services."""
         self._before.append(_Planned(operation, n, AwsFault("", "Request limit exceeded.", 503)))
 
     def error_before_commit(self, operation: str, n: int = 1, code: str = "InternalError") -> None:
-        """The next ``n`` calls answer 500 and change nothing."""
+        """Fail the next ``n`` calls with HTTP 500 without executing them."""
         self._before.append(_Planned(operation, n, AwsFault(code, "An internal error has occurred", 500)))
 
     def error_after_commit(self, operation: str, n: int = 1, code: str = "InternalError") -> None:
-        """The next ``n`` calls are carried out and answer 500 all the same."""
+        """Execute the next ``n`` calls, but respond with HTTP 500."""
         self._after.append(_Planned(operation, n, AwsFault(code, "An internal error has occurred", 500)))
 
     def lose_reply(self, operation: str, n: int = 1) -> None:
-        """The next ``n`` calls are carried out and the connection breaks before the reply."""
+        """Execute the next ``n`` calls, but drop the connection before replying."""
         self._after.append(_Planned(operation, n, None))
 
     def deny(self, operation: str) -> None:
-        """The credentials may not do this (wildcards allowed), until :meth:`allow`."""
+        """Deny matching operations until :meth:`allow` is called."""
         self._denied.add(operation)
 
     def allow(self, operation: str) -> None:
-        """Takes back :meth:`deny`."""
+        """Undo :meth:`deny`."""
         self._denied.discard(operation)
 
     def insufficient_capacity(self, zone: str) -> None:
-        """The zone has no machines to give: launches and starts there fail, until :meth:`enough_capacity`."""
+        """Fail launches and starts in a zone until :meth:`restore_capacity` is called."""
         self.full_zones.add(zone)
 
     def enough_capacity(self, zone: str) -> None:
-        """Takes back :meth:`insufficient_capacity`."""
+        """Undo :meth:`exhaust_capacity`."""
         self.full_zones.discard(zone)
 
     def clear(self) -> None:
-        """Nothing more goes wrong."""
+        """Remove all explicitly injected faults."""
         self._before.clear()
         self._after.clear()
         self._denied.clear()
         self.full_zones.clear()
 
     def before(self, call: Call) -> None:
-        """Raises what is planned to happen instead of the call, or what the weather does to it."""
-        trouble = self.weather.strikes("aws")
-        if trouble is Trouble.THROTTLED:
+        """Raise any scheduled or random fault that prevents the call from executing."""
+        random_fault = self.weather.strikes("aws")
+        if random_fault is Trouble.THROTTLED:
             raise _throttled(call)
-        if trouble is Trouble.FAILED:
+        if random_fault is Trouble.FAILED:
             raise AwsFault("InternalError", "An internal error has occurred", 500)
-        if trouble:
-            self._struck[call.request_id] = trouble
-        for planned in self._before:
-            if planned.takes(call):
-                assert planned.fault is not None
-                raise planned.fault if planned.fault.code else _throttled(call)
+        if random_fault:
+            self._struck[call.request_id] = random_fault
+        for scheduled in self._before:
+            if scheduled.takes(call):
+                assert scheduled.fault is not None
+                raise scheduled.fault if scheduled.fault.code else _throttled(call)
         if any(fnmatch.fnmatchcase(call.operation, pattern) for pattern in self._denied):
-            launched = f" on resource: arn:aws:ec2:{call.region}:{ACCOUNT}:instance/*"
-            raise refusal(call, call.operation + (launched if call.operation == "RunInstances" else ""))
+            resource_suffix = f" on resource: arn:aws:ec2:{call.region}:{ACCOUNT}:instance/*"
+            raise refusal(
+                call, call.operation + (resource_suffix if call.operation == "RunInstances" else "")
+            )
 
     def after(self, call: Call) -> None:
-        """Raises what is planned to happen to the reply of a call that was carried out."""
+        """Raise any fault that replaces the reply to an executed call."""
         self.unheard(call)
-        for planned in self._after:
-            if planned.takes(call):
-                if planned.fault is None:
+        for scheduled in self._after:
+            if scheduled.takes(call):
+                if scheduled.fault is None:
                     raise LostReply(call.operation)
-                raise planned.fault
+                raise scheduled.fault
 
     def unheard(self, call: Call) -> None:
-        """Raises what the weather does to a call's answer, be it a refusal."""
-        trouble = self._struck.pop(call.request_id, None)
-        if trouble is Trouble.DONE_AND_FAILED:
+        """Raise the random fault drawn for this call's response, if any. It also replaces error responses."""
+        random_fault = self._struck.pop(call.request_id, None)
+        if random_fault is Trouble.DONE_AND_FAILED:
             raise AwsFault("InternalError", "An internal error has occurred", 500)
-        if trouble is Trouble.UNANSWERED:
+        if random_fault is Trouble.UNANSWERED:
             raise LostReply(call.operation)

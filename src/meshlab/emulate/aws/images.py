@@ -1,4 +1,4 @@
-"""The machine images there are: Talos' own, named as its vendor names them, and one that is not Talos."""
+"""The AMI catalog: Talos images under their official names, and one Amazon Linux image."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ TALOS_OWNER = "540036508848"
 """The account under which Sidero Labs publishes Talos images. Source: Talos release ``cloud-images.json``."""
 
 RELEASED = {"v1.12": 11, "v1.13": 9}
-"""The newest patch of each minor release that there are images of: siderolabs/talos, tags of September 2026."""
+"""The latest patch with an AMI, per minor release. Source: siderolabs/talos tags, September 2026."""
 ARCHITECTURES = {"amd64": "x86_64", "arm64": "arm64"}
 
 
@@ -20,17 +20,17 @@ def talos_image_name(version: str, region: str, arch: str) -> str:
 
 
 def talos_of(name: str) -> str:
-    """The version of Talos in an image of that name; nothing where it has none."""
+    """Return the Talos version in an image name, or an empty string for other images."""
     return name.split("-")[1] if name.startswith("talos-") else ""
 
 
 def image_id(name: str) -> str:
-    """An image id that is the same on every start, so that a plan made before a restart still fits."""
+    """Return a deterministic AMI ID, so that plans stay valid across emulator restarts."""
     return "ami-" + hashlib.sha256(name.encode()).hexdigest()[:17]
 
 
 def catalogue(region: str, versions: Sequence[str]) -> str:
-    """The images as JSON in the form that moto loads at its start: of every known release, and of these versions."""
+    """Return moto's AMI file, covering all known Talos releases and the additional `versions`."""
     released = [f"{minor}.{patch}" for minor, last in RELEASED.items() for patch in range(last + 1)]
     rows = [
         _row(talos_image_name(version, region, arch), TALOS_OWNER, "/dev/xvda", machine, f"Talos {version}")

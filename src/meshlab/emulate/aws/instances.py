@@ -1,8 +1,7 @@
-"""The life of instances: pending, running, stopping, stopped, shutting-down, terminated, each taking its
-time.
+"""The EC2 instance state machine, with a delay for each transition.
 
-moto goes from one state to the other at once. Here the state is kept by the layer, moto is told when a
-change is complete, and whoever asked is called back, so that an emulated machine can be powered on and off.
+moto changes state instantly. This module tracks the intermediate states and updates moto when a transition
+completes. It then runs the callbacks that power emulated machines on and off.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ CODES = {"pending": 0, "running": 16, "shutting-down": 32, "terminated": 48, "st
 
 @dataclass(frozen=True)
 class Instance:
-    """What a power callback is told about an instance."""
+    """The instance properties that are passed to power callbacks."""
 
     id: str
     zone: str
@@ -39,7 +38,7 @@ class Instance:
     profile: str | None = None
     disk_key: str | None = None
     talos: str = ""
-    """The version that its image has; nothing for an image of something else."""
+    """The Talos version of the AMI. Empty for other images."""
 
 
 CONSOLE_BYTES = 64 * 1024
@@ -49,10 +48,9 @@ Callback = Callable[[Instance], Awaitable[None]]
 
 @dataclass
 class PowerHooks:
-    """Whom to call when an instance's power changes.
+    """Callbacks for instance state changes.
 
-    ``on_rebooted`` is called at once when a reboot is asked for, ``on_addressed`` when one has got another public
-    address; ``console`` gives what an instance wrote there.
+    ``on_rebooted`` runs as soon as a reboot is requested. ``console`` returns an instance's console output.
     """
 
     on_running: Callback | None = None
@@ -77,9 +75,10 @@ class _Life:
 
 
 class Instances:
-    """All instances of one cloud and the state each is in; ``changed`` is called whenever that is another one.
+    """The instances of one account and their states.
 
-    ``hindrance`` gives the code of what keeps a pending instance from running, or nothing.
+    ``on_change`` is called after every state change. ``find_launch_error`` returns the error code that prevents
+    a pending instance from running, or an empty string.
     """
 
     def __init__(
@@ -107,27 +106,27 @@ class Instances:
         return instance_id in self._lives
 
     def state(self, instance_id: str) -> str | None:
-        """The state's name, None for an instance this cloud did not launch."""
-        life = self._lives.get(instance_id)
-        return life.state if life else None
+        """Return the state name, or None for an unknown instance."""
+        record = self._lives.get(instance_id)
+        return record.state if record else None
 
     def all(self) -> list[Instance]:
         """Every instance ever launched, in order of launch."""
-        return [life.instance for life in self._lives.values()]
+        return [record.instance for record in self._lives.values()]
 
     def vcpus_in_use(self) -> int:
         """vCPUs that count towards the quota: those of pending, running and stopping instances."""
         return sum(
-            life.instance.vcpus
-            for life in self._lives.values()
-            if life.state in ("pending", "running", "stopping")
+            record.instance.vcpus
+            for record in self._lives.values()
+            if record.state in ("pending", "running", "stopping")
         )
 
     def launched(self, instance: Instance) -> None:
-        """Takes over a new instance, which is pending now."""
-        life = _Life(instance, "pending", self._now())
-        self._lives[instance.id] = life
-        self._later(life, self._timings.pending_s, self._become_running)
+        """Track a newly launched instance, starting in the pending state."""
+        record = _Life(instance, "pending", self._now())
+        self._lives[instance.id] = record
+        self._later(record, self._timings.pending_s, self._become_running)
 
     def start(self, ids: list[str]) -> list[dict[str, Any]]:
         """StartInstances: only a stopped instance can be started. Starting a running one changes nothing."""
@@ -136,9 +135,9 @@ class Instances:
             self._change(i, "pending") if self._lives[i].state == "stopped" else self._same(i) for i in ids
         ]
         for instance_id in ids:
-            life = self._lives[instance_id]
-            if life.state == "pending" and life.task is None:
-                self._later(life, self._timings.pending_s, self._become_running)
+            record = self._lives[instance_id]
+            if record.state == "pending" and record.task is None:
+                self._later(record, self._timings.pending_s, self._become_running)
         return changes
 
     def stop(self, ids: list[str]) -> list[dict[str, Any]]:
@@ -148,10 +147,10 @@ class Instances:
             self._change(i, "stopping") if self._lives[i].state == "running" else self._same(i) for i in ids
         ]
         for instance_id in ids:
-            life = self._lives[instance_id]
-            if life.state == "stopping" and life.task is None:
-                _by_user(life)
-                self._later(life, self._timings.stopping_s, self._become_stopped)
+            record = self._lives[instance_id]
+            if record.state == "stopping" and record.task is None:
+                _by_user(record)
+                self._later(record, self._timings.stopping_s, self._become_stopped)
         return changes
 
     def terminate(self, ids: list[str]) -> list[dict[str, Any]]:
@@ -159,13 +158,13 @@ class Instances:
         self._require(ids, tuple(CODES), "terminated")
         changes = []
         for instance_id in ids:
-            life = self._lives[instance_id]
-            if life.state in ("shutting-down", "terminated"):
+            record = self._lives[instance_id]
+            if record.state in ("shutting-down", "terminated"):
                 changes.append(self._same(instance_id))
                 continue
             changes.append(self._change(instance_id, "shutting-down"))
-            _by_user(life)
-            self._later(life, self._timings.shutting_down_s, self._become_terminated)
+            _by_user(record)
+            self._later(record, self._timings.shutting_down_s, self._become_terminated)
         return changes
 
     async def reboot(self, ids: list[str]) -> None:
@@ -175,7 +174,7 @@ class Instances:
             await self._call(self._hooks.on_rebooted, self._lives[instance_id].instance)
 
     def impair(self, instance_id: str, impaired: bool = True) -> None:
-        """Makes the status checks of one instance fail, or pass again."""
+        """Set whether an instance fails its status checks."""
         self._require([instance_id], tuple(CODES), "impaired")
         self._lives[instance_id].impaired = impaired
 
@@ -187,7 +186,7 @@ class Instances:
         not_after: datetime | None = None,
         text: str = "",
     ) -> None:
-        """Announces an event of AWS's own: instance-reboot, system-maintenance, instance-retirement, …"""
+        """Add a scheduled event, such as instance-reboot, system-maintenance or instance-retirement."""
         self._require([instance_id], tuple(CODES), "scheduled")
         event: dict[str, Any] = {
             "InstanceEventId": f"instance-event-{len(self._lives[instance_id].events):017x}",
@@ -200,30 +199,31 @@ class Instances:
         self._lives[instance_id].events.append(event)
 
     def amend(self, row: dict[str, Any]) -> dict[str, Any]:
-        """Puts the state kept here into one instance of a DescribeInstances or RunInstances result."""
-        life = self._lives.get(row.get("InstanceId", ""))
-        if life is not None:
-            row["State"] = {"Code": CODES[life.state], "Name": life.state}
-            row["StateTransitionReason"] = life.reason
+        """Write the tracked state into an instance of a DescribeInstances or RunInstances result."""
+        record = self._lives.get(row.get("InstanceId", ""))
+        if record is not None:
+            row["State"] = {"Code": CODES[record.state], "Name": record.state}
+            row["StateTransitionReason"] = record.reason
             row.pop("StateReason", None)
-            if life.reason_code:
-                row["StateReason"] = {"Code": life.reason_code, "Message": life.reason}
+            if record.reason_code:
+                row["StateReason"] = {"Code": record.reason_code, "Message": record.reason}
             for interface in row.get("NetworkInterfaces", []):
-                if not interface.get("Association"):  # moto's empty one tells Terraform of a public address
+                # Terraform interprets moto's empty association as a public address.
+                if not interface.get("Association"):
                     interface.pop("Association", None)
-            if life.state == "terminated":
-                for gone in ("PrivateIpAddress", "PublicIpAddress", "SubnetId", "VpcId"):
-                    row.pop(gone, None)
+            if record.state == "terminated":
+                for key in ("PrivateIpAddress", "PublicIpAddress", "SubnetId", "VpcId"):
+                    row.pop(key, None)
                 row["NetworkInterfaces"] = []
                 row["SecurityGroups"] = []
                 row["BlockDeviceMappings"] = []
         return row
 
     def statuses(self, params: Mapping[str, Any]) -> dict[str, Any]:
-        """What DescribeInstanceStatus answers: running instances only, unless all are asked for."""
-        wanted: list[str] = params.get("InstanceIds") or list(self._lives)
-        self._require(wanted, tuple(CODES), "described")
-        rows = [self._status(self._lives[i]) for i in wanted]
+        """Implement DescribeInstanceStatus, which lists only running instances by default."""
+        instance_ids: list[str] = params.get("InstanceIds") or list(self._lives)
+        self._require(instance_ids, tuple(CODES), "described")
+        rows = [self._status(self._lives[i]) for i in instance_ids]
         if not params.get("IncludeAllInstances"):
             rows = [row for row in rows if row["InstanceState"]["Name"] == "running"]
         for condition in params.get("Filters") or []:
@@ -231,25 +231,28 @@ class Instances:
         return {"InstanceStatuses": rows}
 
     def console(self, params: Mapping[str, Any]) -> dict[str, Any]:
-        """What GetConsoleOutput answers: 64 KiB with ``Latest``; without, AWS posts it late, and here never."""
+        """Implement GetConsoleOutput, returning the last 64 KiB if ``Latest`` is set.
+
+        Without ``Latest``, AWS publishes the output late. The emulator never does.
+        """
         instance_id = str(params["InstanceId"])
         self._require([instance_id], tuple(CODES), "read")
         instance = self._lives[instance_id].instance
         text = self._hooks.console(instance) if self._hooks.console and params.get("Latest") else ""
-        last = base64.b64encode(text.encode()[-CONSOLE_BYTES:]).decode()
-        return {"InstanceId": instance_id, "Timestamp": datetime.now(UTC), "Output": last}
+        encoded_tail = base64.b64encode(text.encode()[-CONSOLE_BYTES:]).decode()
+        return {"InstanceId": instance_id, "Timestamp": datetime.now(UTC), "Output": encoded_tail}
 
     def _status(self, life: _Life) -> dict[str, Any]:
         if life.state != "running":
-            verdict = "not-applicable"
+            status = "not-applicable"
         elif life.impaired or life.instance.zone in self.impaired_zones:
-            verdict = "impaired"
+            status = "impaired"
         elif self._now() - life.since < self._timings.status_s:
-            verdict = "initializing"
+            status = "initializing"
         else:
-            verdict = "ok"
-        detail = {"impaired": "failed", "initializing": "initializing", "ok": "passed"}.get(verdict)
-        summary: dict[str, Any] = {"Status": verdict}
+            status = "ok"
+        detail = {"impaired": "failed", "initializing": "initializing", "ok": "passed"}.get(status)
+        summary: dict[str, Any] = {"Status": status}
         if detail:
             summary["Details"] = [{"Name": "reachability", "Status": detail}]
         return {
@@ -262,40 +265,40 @@ class Instances:
         }
 
     async def close(self) -> None:
-        """Stops every transition that is under way."""
-        tasks = [life.task for life in self._lives.values() if life.task is not None]
+        """Cancel all pending transitions."""
+        tasks = [record.task for record in self._lives.values() if record.task is not None]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _require(self, ids: list[str], states: tuple[str, ...], what: str) -> None:
         for instance_id in ids:
-            life = self._lives.get(instance_id)
-            if life is None:
+            record = self._lives.get(instance_id)
+            if record is None:
                 raise AwsFault(
                     "InvalidInstanceID.NotFound", f"The instance ID '{instance_id}' does not exist"
                 )
-            if life.state not in states:
+            if record.state not in states:
                 raise AwsFault(
                     "IncorrectInstanceState",
                     f"The instance '{instance_id}' is not in a state from which it can be {what}. "
-                    f"(current state: {life.state})",
+                    f"(current state: {record.state})",
                 )
 
     def _same(self, instance_id: str) -> dict[str, Any]:
         state = self._lives[instance_id].state
-        shown = {"Code": CODES[state], "Name": state}
-        return {"InstanceId": instance_id, "PreviousState": shown, "CurrentState": dict(shown)}
+        description = {"Code": CODES[state], "Name": state}
+        return {"InstanceId": instance_id, "PreviousState": description, "CurrentState": dict(description)}
 
     def _change(self, instance_id: str, state: str) -> dict[str, Any]:
-        life = self._lives[instance_id]
-        before = life.state
-        if life.task is not None:
-            life.task.cancel()
-            life.task = None
-        life.reason = ""
-        life.reason_code = ""
-        self._turn(life, state)
+        record = self._lives[instance_id]
+        before = record.state
+        if record.task is not None:
+            record.task.cancel()
+            record.task = None
+        record.reason = ""
+        record.reason_code = ""
+        self._turn(record, state)
         return {
             "InstanceId": instance_id,
             "PreviousState": {"Code": CODES[before], "Name": before},
@@ -309,7 +312,7 @@ class Instances:
     def _later(self, life: _Life, delay_s: float, change: Callable[[_Life], Awaitable[None]]) -> None:
         async def run() -> None:
             await self._sleep(delay_s)
-            life.task = None  # from here on the change is not taken back by another request
+            life.task = None  # Other requests can no longer cancel this transition.
             try:
                 await change(life)
             except AwsFault as fault:
@@ -329,14 +332,14 @@ class Instances:
         await self._call(self._hooks.on_running, life.instance)
 
     async def _fail(self, life: _Life, code: str) -> None:
-        """A launch that fails ends the instance, protected or not; a start that fails leaves it stopped."""
+        """Terminate the instance after a failed launch, even if protected. A failed start leaves it stopped."""
         life.reason_code = code
         life.reason = f"{code}: Client error on launch"
         if life.halted:
             self._turn(life, "stopped")
             return
-        free = {"InstanceId": life.instance.id, "DisableApiTermination": {"Value": False}}
-        await self._backend.ask("ec2", "ModifyInstanceAttribute", **free)
+        unprotect_params = {"InstanceId": life.instance.id, "DisableApiTermination": {"Value": False}}
+        await self._backend.ask("ec2", "ModifyInstanceAttribute", **unprotect_params)
         await self._become_terminated(life)
 
     async def _become_stopped(self, life: _Life) -> None:
@@ -346,7 +349,7 @@ class Instances:
         await self._call(self._hooks.on_stopped, life.instance)
 
     async def _become_terminated(self, life: _Life) -> None:
-        """The public address is let go (moto keeps it) and the interfaces go, as the launch asked moto to do."""
+        """Terminate the instance in moto, first disassociating its Elastic IP, which moto would leave attached."""
         ask = self._backend.ask
         addresses = await ask("ec2", "DescribeAddresses")
         for address in addresses.get("Addresses", []):
@@ -361,34 +364,38 @@ class Instances:
             return
         try:
             await callback(instance)
-        except Exception as error:  # a broken callback must not stop the cloud; it is shown, not hidden
+        except Exception as error:  # A failing callback is logged, but must not stop the emulator.
             self.hook_errors.append(f"{instance.id}: {type(error).__name__}: {error}")
             _LOG.exception("power callback of %s failed", instance.id)
 
     async def readdress(self) -> None:
-        """Notes the public addresses as they are now, and tells of each instance that has another."""
+        """Read the public addresses from moto and run the callback for each one that changed."""
         for reservation in (await self._backend.ask("ec2", "DescribeInstances"))["Reservations"]:
             for row in reservation["Instances"]:
-                life = self._lives.get(row["InstanceId"])
+                record = self._lives.get(row["InstanceId"])
                 address = row.get("PublicIpAddress")
-                if life is not None and life.state != "terminated" and life.instance.public_ip != address:
-                    life.instance = replace(life.instance, public_ip=address)
-                    await self._call(self._hooks.on_addressed, life.instance)
+                if (
+                    record is not None
+                    and record.state != "terminated"
+                    and record.instance.public_ip != address
+                ):
+                    record.instance = replace(record.instance, public_ip=address)
+                    await self._call(self._hooks.on_addressed, record.instance)
 
     def retag(self, instance_id: str, tags: Mapping[str, str]) -> None:
-        """Notes tags that were added after launch."""
-        life = self._lives[instance_id]
-        life.instance = replace(life.instance, tags={**life.instance.tags, **tags})
+        """Record tags that were added after launch."""
+        record = self._lives[instance_id]
+        record.instance = replace(record.instance, tags={**record.instance.tags, **tags})
 
 
 def _by_user(life: _Life) -> None:
-    stamp = datetime.now(UTC).strftime("%Y-%m-%d %H:%M:%S GMT")
+    timestamp = datetime.now(UTC).strftime("%Y-%m-%d %H:%M:%S GMT")
     life.reason_code = "Client.UserInitiatedShutdown"
-    life.reason = f"User initiated ({stamp})"
+    life.reason = f"User initiated ({timestamp})"
 
 
 def _has(row: Mapping[str, Any], name: str, values: list[str]) -> bool:
-    read: dict[str, Callable[[], list[str]]] = {
+    getters: dict[str, Callable[[], list[str]]] = {
         "availability-zone": lambda: [row["AvailabilityZone"]],
         "instance-state-name": lambda: [row["InstanceState"]["Name"]],
         "instance-state-code": lambda: [str(row["InstanceState"]["Code"])],
@@ -396,6 +403,6 @@ def _has(row: Mapping[str, Any], name: str, values: list[str]) -> bool:
         "system-status.status": lambda: [row["SystemStatus"]["Status"]],
         "event.code": lambda: [event["Code"] for event in row["Events"]],
     }
-    if name not in read:
+    if name not in getters:
         raise AwsFault("InvalidParameterValue", f"The filter '{name}' is invalid")
-    return any(value in values for value in read[name]())
+    return any(value in values for value in getters[name]())

@@ -1,4 +1,4 @@
-"""Carrying out RunInstances: the launch template merged in, what moto forgets set afterwards."""
+"""RunInstances and DescribeInstances, including launch templates and the settings that moto ignores."""
 
 from __future__ import annotations
 
@@ -18,11 +18,9 @@ from meshlab.emulate.aws.rules.launch import (
 )
 from meshlab.emulate.aws.wire import AwsFault, Call
 
-_NOT_OVERRIDDEN = ("LaunchTemplate", "ClientToken", "DryRun")
-
 
 async def merge_template(call: Call, world: World) -> None:
-    """Fills what the call leaves open from its launch template; tags of both are kept, the call's win.
+    """Fill unset parameters from the launch template. Tags are merged, and the call's tags take precedence.
 
     Source: RunInstances reference: "Any parameters that you specify in RunInstances override the same
     parameters in the launch template."
@@ -30,15 +28,17 @@ async def merge_template(call: Call, world: World) -> None:
     template = call.params.get("LaunchTemplate")
     if not template:
         return
-    named = {k: template[k] for k in ("LaunchTemplateId", "LaunchTemplateName") if template.get(k)}
+    template_ref = {k: template[k] for k in ("LaunchTemplateId", "LaunchTemplateName") if template.get(k)}
     version = template.get("Version") or "$Default"
     try:
-        found = await world.backend.ask("ec2", "DescribeLaunchTemplateVersions", Versions=[version], **named)
-        data = found["LaunchTemplateVersions"][0]["LaunchTemplateData"]
+        response = await world.backend.ask(
+            "ec2", "DescribeLaunchTemplateVersions", Versions=[version], **template_ref
+        )
+        data = response["LaunchTemplateVersions"][0]["LaunchTemplateData"]
     except (AwsFault, IndexError):
         raise AwsFault(
             "InvalidLaunchTemplateId.NotFound",
-            f"The specified launch template, with {' '.join(named.values())} version {version}, does not "
+            f"The specified launch template, with {' '.join(template_ref.values())} version {version}, does not "
             "exist.",
         ) from None
     merged = copy.deepcopy(data)
@@ -53,16 +53,16 @@ async def merge_template(call: Call, world: World) -> None:
 def _merged_tags(below: list[dict[str, Any]], above: list[dict[str, Any]]) -> list[dict[str, Any]]:
     tags: dict[str, dict[str, str]] = {}
     for specification in below + above:
-        mine = tags.setdefault(specification["ResourceType"], {})
-        mine.update({tag["Key"]: tag["Value"] for tag in specification.get("Tags", [])})
+        resource_tags = tags.setdefault(specification["ResourceType"], {})
+        resource_tags.update({tag["Key"]: tag["Value"] for tag in specification.get("Tags", [])})
     return [
-        {"ResourceType": kind, "Tags": [{"Key": k, "Value": v} for k, v in mine.items()]}
-        for kind, mine in tags.items()
+        {"ResourceType": kind, "Tags": [{"Key": k, "Value": v} for k, v in resource_tags.items()]}
+        for kind, resource_tags in tags.items()
     ]
 
 
 def _root_volume_goes_with_the_instance(call: Call) -> None:
-    """A root volume is deleted on termination unless the launch says otherwise; moto keeps it."""
+    """Apply EC2's default of deleting the root volume on termination. moto keeps it."""
     for mapping in call.params.get("BlockDeviceMappings") or []:
         if mapping.get("Ebs") is not None and "DeleteOnTermination" not in mapping["Ebs"]:
             mapping["Ebs"]["DeleteOnTermination"] = True
@@ -70,7 +70,7 @@ def _root_volume_goes_with_the_instance(call: Call) -> None:
 
 
 def _interface_goes_with_the_instance(call: Call) -> None:
-    """The primary interface is deleted on termination; moto keeps it unless the launch names it and says so."""
+    """Specify the primary interface explicitly, because moto otherwise keeps it after termination."""
     subnet = subnet_of(call.params)
     address = private_address_of(call.params)
     groups = groups_of(call.params)
@@ -91,31 +91,33 @@ def _interface_goes_with_the_instance(call: Call) -> None:
 
 
 async def launch(call: Call, world: World) -> wire.Reply:
-    """Launches by moto, then sets protection and interface tags, and starts the instance's life."""
+    """Launch instances in moto, apply protection flags and interface tags, and start tracking their state."""
     _root_volume_goes_with_the_instance(call)
     _interface_goes_with_the_instance(call)
     reply = await world.backend.send(call)
     if wire.error_of(call, reply) is not None:
         return reply
     result = wire.parse_reply(call, reply)
-    ask = world.backend.ask
-    kind = call.params.get("InstanceType", "m1.small")
-    described = await ask("ec2", "DescribeInstanceTypes", InstanceTypes=[kind])
+    call_moto = world.backend.ask
+    instance_type = call.params.get("InstanceType", "m1.small")
+    described = await call_moto("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
     vcpus = int(described["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"])
     profile = call.params.get("IamInstanceProfile") or {}
-    keys = [one.get("Ebs", {}).get("KmsKeyId") for one in call.params.get("BlockDeviceMappings") or []]
+    keys = [
+        mapping.get("Ebs", {}).get("KmsKeyId") for mapping in call.params.get("BlockDeviceMappings") or []
+    ]
     for row in result["Instances"]:
         instance_id = row["InstanceId"]
         for parameter in ("DisableApiTermination", "DisableApiStop"):
             if call.params.get(parameter):
-                await ask(
+                await call_moto(
                     "ec2", "ModifyInstanceAttribute", InstanceId=instance_id, **{parameter: {"Value": True}}
                 )
         interfaces = tuple(i["NetworkInterfaceId"] for i in row.get("NetworkInterfaces", []))
         for specification in call.params.get("TagSpecifications") or []:
             if specification["ResourceType"] == "network-interface" and interfaces:
-                await ask("ec2", "CreateTags", Resources=list(interfaces), Tags=specification["Tags"])
-        images = (await ask("ec2", "DescribeImages", ImageIds=[row["ImageId"]]))["Images"]
+                await call_moto("ec2", "CreateTags", Resources=list(interfaces), Tags=specification["Tags"])
+        images = (await call_moto("ec2", "DescribeImages", ImageIds=[row["ImageId"]]))["Images"]
         instance = Instance(
             id=instance_id,
             zone=row["Placement"]["AvailabilityZone"],
@@ -135,12 +137,12 @@ async def launch(call: Call, world: World) -> wire.Reply:
 
 
 async def describe(call: Call, world: World, hidden: Any) -> wire.Reply:
-    """DescribeInstances with the states kept here, the client-token filter, and new instances left out for a while."""
-    held = {"instance-state-name": "Name", "instance-state-code": "Code"}
+    """Implement DescribeInstances with tracked states, the client-token filter and read lag."""
+    state_fields = {"instance-state-name": "Name", "instance-state-code": "Code"}
     filters = call.params.get("Filters") or []
-    ours = [f for f in filters if f["Name"] in held or f["Name"] == "client-token"]
-    if ours:
-        call.params["Filters"] = [f for f in filters if f not in ours]
+    local_filters = [f for f in filters if f["Name"] in state_fields or f["Name"] == "client-token"]
+    if local_filters:
+        call.params["Filters"] = [f for f in filters if f not in local_filters]
         call.amended = True
     reply = await world.backend.send(call)
     if wire.error_of(call, reply) is not None:
@@ -151,12 +153,12 @@ async def describe(call: Call, world: World, hidden: Any) -> wire.Reply:
         rows = [
             world.instances.amend(row) for row in reservation["Instances"] if not hidden(row["InstanceId"])
         ]
-        for condition in ours:
+        for condition in local_filters:
             if condition["Name"] == "client-token":
                 rows = [row for row in rows if row.get("ClientToken") in condition["Values"]]
             else:
-                part = held[condition["Name"]]
-                rows = [row for row in rows if str(row["State"][part]) in condition["Values"]]
+                state_field = state_fields[condition["Name"]]
+                rows = [row for row in rows if str(row["State"][state_field]) in condition["Values"]]
         if rows:
             reservations.append({**reservation, "Instances": rows})
     result["Reservations"] = reservations

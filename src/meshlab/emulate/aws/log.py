@@ -1,4 +1,4 @@
-"""Which requests came in: for tests, for incidents, and as the trail that CloudTrail would hold."""
+"""The AWS request log, which backs CloudTrail lookups, incident collection and test assertions."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Entry:
 
 
 def without_secrets(value: Any) -> Any:
-    """The parameters as CloudTrail shows them: what carries secrets is replaced, what is large is cut."""
+    """Return parameters as CloudTrail shows them, with secrets and binary values redacted."""
     if isinstance(value, Mapping):
         return {k: _REMOVED if k in _SENSITIVE else without_secrets(v) for k, v in value.items()}
     if isinstance(value, list):
@@ -63,7 +63,7 @@ def without_secrets(value: Any) -> Any:
 
 
 class RequestLog:
-    """All requests of one cloud in order of completion; kept on disk too if a file is given (one JSON line each)."""
+    """All requests in order of completion, optionally also appended to a JSON Lines file."""
 
     def __init__(self, path: Path | None = None) -> None:
         self._entries: list[Entry] = []
@@ -72,7 +72,7 @@ class RequestLog:
     def add(
         self, call: Call, code: str, *, message: str = "", committed: bool, resources: tuple[str, ...] = ()
     ) -> None:
-        """Enters a finished request."""
+        """Record a completed request."""
         entry = Entry(
             time.time(),
             call.service,
@@ -93,11 +93,11 @@ class RequestLog:
         self._keep(entry)
 
     def ended_by_group(self, instance_id: str, region: str) -> None:
-        """Enters the call by which Auto Scaling ends an instance, and does not end it."""
+        """Record a TerminateInstances call by Auto Scaling, without terminating the instance."""
         call = ("ec2", "TerminateInstances", str(uuid.uuid4()), None, True, False, "ok", True)
         params = {"InstanceIds": [instance_id]}
-        by = "autoscaling.amazonaws.com"
-        self._keep(Entry(time.time(), *call, params, (instance_id,), region=region, invoked_by=by))
+        service = "autoscaling.amazonaws.com"
+        self._keep(Entry(time.time(), *call, params, (instance_id,), region=region, invoked_by=service))
 
     def _keep(self, entry: Entry) -> None:
         self._entries.append(entry)
@@ -112,20 +112,20 @@ class RequestLog:
         return iter(list(self._entries))
 
     def of(self, operation: str) -> list[Entry]:
-        """The requests of one operation."""
+        """Return the requests for an operation."""
         return [entry for entry in self._entries if entry.operation == operation]
 
     def committed(self, operation: str) -> list[Entry]:
-        """The requests of one operation that changed something (whatever the client was told)."""
+        """Return the requests for an operation that committed a change, regardless of the response."""
         return [entry for entry in self.of(operation) if entry.committed]
 
     def lookup_events(self, params: Mapping[str, Any], *, lag_s: float, region: str) -> dict[str, Any]:
-        """What CloudTrail's LookupEvents answers: newest first, at most 50, one attribute to select by.
+        """Implement CloudTrail LookupEvents: newest first, at most 50 per page, and at most one lookup attribute.
 
         Source: CloudTrail API reference, LookupEvents. Other regions and the last ``lag_s`` seconds are absent.
         """
-        wanted = params.get("LookupAttributes") or []
-        if len(wanted) > 1:
+        attributes = params.get("LookupAttributes") or []
+        if len(attributes) > 1:
             raise AwsFault("InvalidLookupAttributesException", "You can specify only one lookup attribute.")
         start = _seconds(params.get("StartTime"))
         end = _seconds(params.get("EndTime"))
@@ -133,12 +133,19 @@ class RequestLog:
             raise AwsFault("InvalidTimeRangeException", "The start time is after the end time.")
         horizon = time.time() - lag_s
         rows = []
-        for entry in (one for one in reversed(self._entries) if one.region == region):
-            at = int(entry.time)
-            if entry.time > horizon or (start is not None and at < start) or (end is not None and at > end):
+        for entry in (logged for logged in reversed(self._entries) if logged.region == region):
+            event_time = int(entry.time)
+            if (
+                entry.time > horizon
+                or (start is not None and event_time < start)
+                or (end is not None and event_time > end)
+            ):
                 continue
             row = _event(entry)
-            if all(_selected(entry, row, w["AttributeKey"], w["AttributeValue"]) for w in wanted):
+            if all(
+                _selected(entry, row, attribute["AttributeKey"], attribute["AttributeValue"])
+                for attribute in attributes
+            ):
                 rows.append(row)
         size = min(int(params.get("MaxResults") or _PAGE), _PAGE)
         offset = int(params.get("NextToken") or 0)
@@ -189,19 +196,19 @@ _TYPES = {
 
 def _event(entry: Entry) -> dict[str, Any]:
     source = f"{_ENDPOINT.get(entry.service, entry.service)}.amazonaws.com"
-    at = datetime.fromtimestamp(int(entry.time), UTC)
+    event_time = datetime.fromtimestamp(int(entry.time), UTC)
     failed = entry.code not in ("ok", "lost-reply")
     event_id = str(uuid.uuid5(uuid.NAMESPACE_OID, entry.request_id))
     created = (
         {"resources": list(entry.resources)} if entry.mutating and not failed and entry.resources else None
     )
-    who = {"type": "IAMUser", "accessKeyId": entry.access_key, "userName": "meshlab"}
+    identity = {"type": "IAMUser", "accessKeyId": entry.access_key, "userName": "meshlab"}
     if entry.invoked_by:
-        who = {"type": "AssumedRole", "invokedBy": entry.invoked_by}
+        identity = {"type": "AssumedRole", "invokedBy": entry.invoked_by}
     record = {
         "eventVersion": "1.11",
-        "userIdentity": {"accountId": ACCOUNT, **who},
-        "eventTime": at.strftime("%Y-%m-%dT%H:%M:%SZ"),
+        "userIdentity": {"accountId": ACCOUNT, **identity},
+        "eventTime": event_time.strftime("%Y-%m-%dT%H:%M:%SZ"),
         "eventSource": source,
         "eventName": entry.operation,
         "awsRegion": entry.region,
@@ -227,9 +234,9 @@ def _event(entry: Entry) -> dict[str, Any]:
         "EventName": entry.operation,
         "ReadOnly": str(not entry.mutating).lower(),
         "AccessKeyId": entry.access_key,
-        "EventTime": at,
+        "EventTime": event_time,
         "EventSource": source,
-        "Username": who.get("userName", "AutoScaling"),
+        "Username": identity.get("userName", "AutoScaling"),
         "Resources": resources,
         "CloudTrailEvent": json.dumps(record, default=str),
     }

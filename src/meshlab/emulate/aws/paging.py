@@ -1,7 +1,8 @@
-"""Long answers in pages, as AWS gives them: a client that reads one page only misses the rest.
+"""Pagination of list results, to expose clients that read only the first page.
 
-The layer alone makes pages, of whole listings: the backend has tokens of its own, and for some calls only a first page.
-Source: botocore's ``paginators-1``, which say what each call lists. AWS may end a page where it likes.
+The emulator fetches complete results and paginates them itself, because moto has its own tokens and returns
+only a first page for some calls. Field names come from botocore's ``paginators-1``. AWS may end a page at any
+point.
 """
 
 from __future__ import annotations
@@ -15,17 +16,17 @@ from typing import Any
 from meshlab.emulate.aws.wire import AwsFault, Call
 
 LEAST = 5
-"""The smallest ``MaxResults`` that EC2 takes."""
+"""The smallest ``MaxResults`` that EC2 accepts."""
 _ALL = 1_000_000
 _KEPT = 1000
-"""How many listings may be read at once; who goes on with an older one begins anew."""
+"""The number of pagination tokens that stay valid. Older tokens expire."""
 PAGED = ("ec2", "resourcegroupstaggingapi")
-"""The services whose pages are made here; the others' listings are short, or moto's with its own tokens."""
+"""Other services have short results or use moto's pagination."""
 
 
 @dataclass(frozen=True)
 class _How:
-    """How a call lists: the key of its rows, and its parameters for the size of a page and for going on."""
+    """The names of an operation's result list, page size parameter and token parameter."""
 
     rows: str
     size: str
@@ -33,22 +34,16 @@ class _How:
 
 
 def whole(call: Call) -> Call:
-    """Gives the call by which the backend lists everything at once; most calls as they are."""
-    how = _how(call)
-    if how is None or call.service != "ec2":
+    """Rewrite a paginated EC2 call to request all results. Return other calls unchanged."""
+    config = _how(call)
+    if config is None or call.service != "ec2":
         return call
-    asked = {key: value for key, value in call.params.items() if key != how.token}
-    return replace(call, params={**asked, how.size: _ALL}, amended=True)
+    params = {key: value for key, value in call.params.items() if key != config.token}
+    return replace(call, params={**params, config.size: _ALL}, amended=True)
 
 
 class Pages:
-    """The listings that somebody reads page after page; each stays as it was when its first page was given.
-
-    Parameters
-    ----------
-    most
-        How many things are on a page where the call does not say.
-    """
+    """Split results into pages. Later pages come from a snapshot taken with the first page."""
 
     def __init__(self, most: int) -> None:
         self._most = most
@@ -56,37 +51,37 @@ class Pages:
         self._number = itertools.count()
 
     def cut(self, call: Call, result: dict[str, Any]) -> dict[str, Any] | None:
-        """Gives the page of a result that a call asks for; None where the whole result is the answer.
+        """Return the requested page, or None if the complete result should be sent.
 
         Raises
         ------
         AwsFault
-            The size or the token is none that the service takes.
+            The page size or token is invalid.
         """
-        how = _how(call)
-        if how is None:
+        config = _how(call)
+        if config is None:
             return None
-        size = int(call.params.get(how.size) or self._most)
-        token = str(call.params.get(how.token) or "")
-        if call.service == "ec2" and size < LEAST and how.size in call.params:
+        size = int(call.params.get(config.size) or self._most)
+        token = str(call.params.get(config.token) or "")
+        if call.service == "ec2" and size < LEAST and config.size in call.params:
             raise AwsFault("InvalidParameterValue", f"Value ( {size} ) for parameter maxResults is invalid.")
         if token and token not in self._left:
-            refusal = "InvalidNextToken" if call.service == "ec2" else "PaginationTokenExpiredException"
-            raise AwsFault(refusal, "The token is not valid.")
-        rows = self._left[token] if token else result.get(how.rows) or []
+            error_code = "InvalidNextToken" if call.service == "ec2" else "PaginationTokenExpiredException"
+            raise AwsFault(error_code, "The token is not valid.")
+        rows = self._left[token] if token else result.get(config.rows) or []
         if not token and len(rows) <= size:
             return None
-        page = {**result, how.rows: rows[:size]}
+        page = {**result, config.rows: rows[:size]}
         if len(rows) > size:
-            page[how.token] = f"meshlab-page-{next(self._number)}"
-            self._left[page[how.token]] = rows[size:]
+            page[config.token] = f"meshlab-page-{next(self._number)}"
+            self._left[page[config.token]] = rows[size:]
             if len(self._left) > _KEPT:
                 del self._left[next(iter(self._left))]
         return page
 
 
 def _how(call: Call) -> _How | None:
-    """How a call lists in pages; None where the answer is whole, as it is for objects that are named."""
+    """Return a call's pagination config, or None if it is not paginated, as for lookups by ID."""
     if call.service not in PAGED or any(key.endswith("Ids") for key in call.params):
         return None
     return _calls(call.service).get(call.operation)
@@ -94,12 +89,12 @@ def _how(call: Call) -> _How | None:
 
 @cache
 def _calls(service: str) -> Mapping[str, _How]:
-    """How each call of a service that has pages lists, by the call's name."""
+    """Load a service's pagination configs, keyed by operation."""
     from botocore.loaders import Loader
 
-    known = Loader().load_service_model(service, "paginators-1")["pagination"]
+    paginators = Loader().load_service_model(service, "paginators-1")["pagination"]
     return {
-        name: _How(how["result_key"], how["limit_key"], how["input_token"])
-        for name, how in known.items()
-        if isinstance(how["result_key"], str) and "limit_key" in how
+        name: _How(config["result_key"], config["limit_key"], config["input_token"])
+        for name, config in paginators.items()
+        if isinstance(config["result_key"], str) and "limit_key" in config
     }

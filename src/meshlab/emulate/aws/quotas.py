@@ -41,13 +41,13 @@ def _quotas(service: str, settings: AwsSettings) -> list[dict[str, Any]]:
             "Adjustable": True,
             "GlobalQuota": False,
         }
-        for of, code, title, value in rows
-        if of == service
+        for quota_service, code, title, value in rows
+        if quota_service == service
     ]
 
 
 def get_service_quota(params: Mapping[str, Any], settings: AwsSettings) -> dict[str, Any] | None:
-    """One quota; None for a service that is left to moto. Source: Service Quotas API reference."""
+    """Implement GetServiceQuota, or return None to defer to moto. Source: Service Quotas API reference."""
     if params.get("ServiceCode") not in _SERVICES:
         return None
     for row in _quotas(params["ServiceCode"], settings):
@@ -59,6 +59,6 @@ def get_service_quota(params: Mapping[str, Any], settings: AwsSettings) -> dict[
 
 
 def list_service_quotas(params: Mapping[str, Any], settings: AwsSettings) -> dict[str, Any] | None:
-    """Every quota of a service that is kept here; None for another service."""
+    """Implement ListServiceQuotas, or return None to defer to moto."""
     service = params.get("ServiceCode", "")
     return {"Quotas": _quotas(service, settings)} if service in _SERVICES else None

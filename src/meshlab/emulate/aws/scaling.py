@@ -75,7 +75,9 @@ class ScalingGroups:
         """Carry out one of `OPERATIONS`."""
         now = self._world.clock()
         self._groups = {
-            name: one for name, one in self._groups.items() if one.deleted_at is None or one.deleted_at > now
+            name: group
+            for name, group in self._groups.items()
+            if group.deleted_at is None or group.deleted_at > now
         }
         if call.operation == "DescribeAutoScalingGroups":
             return wire.write_result(call, {"AutoScalingGroups": self._describe(call.params)})
@@ -92,18 +94,28 @@ class ScalingGroups:
         instances = self._world.instances
         for name, group in self._groups.items():
             desired = group.settings["DesiredCapacity"]
-            kept = group.members
+            retained = group.members
             if group.suspended.isdisjoint({"HealthCheck", "ReplaceUnhealthy", "Terminate"}):
-                kept = [one for one in kept if instances.state(one) in ("pending", "running")]
+                retained = [
+                    instance_id
+                    for instance_id in retained
+                    if instances.state(instance_id) in ("pending", "running")
+                ]
             if "Terminate" not in group.suspended and not group.settings.get(
                 "NewInstancesProtectedFromScaleIn"
             ):
-                kept = kept[:desired]
+                retained = retained[:desired]
             # Neither a suspended Terminate nor scale-in protection covers a Pending member.
-            kept = kept[:desired] + [one for one in kept[desired:] if self._state(group, one) != "Pending"]
-            await self._terminate([one for one in group.members if one not in kept])
-            group.members = kept
-            for _ in range(0 if "Launch" in group.suspended else desired - len(kept)):
+            retained = retained[:desired] + [
+                instance_id
+                for instance_id in retained[desired:]
+                if self._state(group, instance_id) != "Pending"
+            ]
+            await self._terminate(
+                [instance_id for instance_id in group.members if instance_id not in retained]
+            )
+            group.members = retained
+            for _ in range(0 if "Launch" in group.suspended else desired - len(retained)):
                 call = launch_call(group.settings, self._world.settings.region)
                 await launch.merge_template(call, self._world)
                 result = wire.parse_reply(call, await launch.launch(call, self._world))
@@ -126,10 +138,10 @@ class ScalingGroups:
         group = self._groups[name]
         ids = params.get("InstanceIds", [])
         processes = set(params.get("ScalingProcesses") or (*SUSPENDED, "AddToLoadBalancer"))
-        refused = (
+        error_prefix = (
             "Processes may not be suspended" if operation == "SuspendProcesses" else "No change is allowed"
         )
-        _require(group.deleted_at is None, f"{refused} while the AutoScaling group is pending delete")
+        _require(group.deleted_at is None, f"{error_prefix} while the AutoScaling group is pending delete")
         match operation:
             case "UpdateAutoScalingGroup":
                 group.configure(params)
@@ -141,21 +153,24 @@ class ScalingGroups:
                 _require(
                     "Launch" not in group.suspended, "Cannot attach instances while Launch is suspended."
                 )
-                for one in ids:
-                    _require(self._world.instances.state(one) == "running", f"Instance {one} is not running.")
-                    taken = any(one in other.members for other in self._groups.values())
-                    _require(not taken, f"The instance {one} is already part of a group.")
+                for instance_id in ids:
+                    _require(
+                        self._world.instances.state(instance_id) == "running",
+                        f"Instance {instance_id} is not running.",
+                    )
+                    is_attached = any(instance_id in other.members for other in self._groups.values())
+                    _require(not is_attached, f"The instance {instance_id} is already part of a group.")
                 group.resize(len(ids))
                 await self._add(name, ids)
             case "DetachInstances":
                 _require(set(ids) <= set(group.members), f"The instance is not part of the group {name}.")
-                for one in ids:
+                for instance_id in ids:
                     _require(
-                        self._state(group, one) == "InService",
-                        f"The instance {one} is not in InService or Standby.",
+                        self._state(group, instance_id) == "InService",
+                        f"The instance {instance_id} is not in InService or Standby.",
                     )
                 group.resize(-len(ids) if params["ShouldDecrementDesiredCapacity"] else 0)
-                group.members = [one for one in group.members if one not in ids]
+                group.members = [instance_id for instance_id in group.members if instance_id not in ids]
                 await self._world.backend.ask("ec2", "DeleteTags", Resources=ids, Tags=[{"Key": GROUP_TAG}])
             case "DeleteAutoScalingGroup":
                 if group.members and not params.get("ForceDelete"):
@@ -175,8 +190,8 @@ class ScalingGroups:
 
     async def _terminate(self, ids: list[str]) -> None:
         """Termination protection does not apply to Auto Scaling."""
-        for one in ids:
-            unprotected = {"InstanceId": one, "DisableApiTermination": {"Value": False}}
+        for instance_id in ids:
+            unprotected = {"InstanceId": instance_id, "DisableApiTermination": {"Value": False}}
             await self._world.backend.ask("ec2", "ModifyInstanceAttribute", **unprotected)
         self._world.instances.terminate(ids)
 
@@ -184,11 +199,15 @@ class ScalingGroups:
         rows = []
         for name, group in self._groups.items():
             tags = {f"tag:{tag['Key']}": tag.get("Value") for tag in group.settings.get("Tags", ())}
-            selected = all(tags.get(one["Name"]) in one["Values"] for one in params.get("Filters") or ())
+            selected = all(
+                tags.get(condition["Name"]) in condition["Values"]
+                for condition in params.get("Filters") or ()
+            )
             if selected and name in (params.get("AutoScalingGroupNames") or [name]):
                 members = [
-                    {"InstanceId": one, "LifecycleState": self._state(group, one)} for one in group.members
+                    {"InstanceId": instance_id, "LifecycleState": self._state(group, instance_id)}
+                    for instance_id in group.members
                 ]
-                suspended = [{"ProcessName": one} for one in sorted(group.suspended)]
+                suspended = [{"ProcessName": process} for process in sorted(group.suspended)]
                 rows.append(group.settings | {"Instances": members, "SuspendedProcesses": suspended})
         return rows

@@ -1,4 +1,4 @@
-"""How fast and how strict the emulated cloud is."""
+"""Timings, quotas and other settings of the emulated AWS account."""
 
 from __future__ import annotations
 
@@ -15,26 +15,24 @@ USER_DATA_LIMIT = 16 * 1024
 
 @dataclass(frozen=True)
 class AwsTimings:
-    """Durations in seconds. The real ones are in brackets; the defaults are short so that a bring-up takes
-    seconds.
+    """Durations in seconds, shortened so that a bring-up is fast. Values on real AWS are in parentheses.
 
     Parameters
     ----------
     pending_s
-        From launch or start to running (5-30).
+        Time from launch or start to running (5-30).
     status_s
-        From running to status checks "ok" (60-180).
+        Time from running until status checks pass (60-180).
     stopping_s, shutting_down_s
-        From the request to stopped (10-60) and terminated (20-60).
+        Time from the request to stopped (10-60) or terminated (20-60).
     read_lag_s
-        Each new resource, of any service, is invisible to other calls for a time drawn uniformly between these
-        two (usually under 1, at times many).
+        Bounds of the uniform delay before any new resource is visible (usually under 1, sometimes much more).
     profile_lag_s
-        Until EC2 knows a new instance profile or its role (2-120).
+        Delay before a new instance profile or its role propagates to EC2 (2-120).
     trail_lag_s
-        Until LookupEvents shows a call (up to 900).
+        Delay before a call appears in LookupEvents (up to 900).
     role_lag_s
-        Until the pods of a running instance reach a role that it was given (some seconds).
+        Delay before pods can use a role attached to a running instance (a few seconds).
     """
 
     pending_s: float = 0.4
@@ -48,22 +46,22 @@ class AwsTimings:
 
 
 INSTANT = AwsTimings(0.0, 0.0, 0.0, 0.0, (0.0, 0.0), 0.0, 0.0, 0.0)
-"""No waiting anywhere: for tests of what is not about time."""
+"""Zero delays, for tests that do not depend on timing."""
 
 
 @dataclass(frozen=True)
 class AwsSettings:
-    """The account and its limits.
+    """The account's configuration and quotas.
 
     Parameters
     ----------
     zone_ids
-        Id of each zone by its name; those that are not here have moto's. They differ from account to account.
+        Zone IDs by zone name, which differ between AWS accounts. Unlisted zones use moto's IDs.
     page
-        How many things a listing gives at once where the caller does not say; EC2's pages are longer.
+        The default number of results per page. Real EC2 pages are larger.
     refused_networks
-        Networks a VPC may not overlap, with the reason. The first four are AWS's; pods and services are
-        Talos' defaults, with which AWS would let you make a VPC that can never work.
+        Networks that a VPC must not overlap, with reasons. AWS enforces the first four.
+        AWS accepts an overlap with Talos' default pod and service networks, but the cluster cannot work.
     """
 
     region: str = "us-east-1"

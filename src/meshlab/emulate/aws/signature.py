@@ -1,7 +1,7 @@
-"""Who may call the emulated cloud: one access key per world, and requests signed with it (AWS signature, version 4).
+"""Verification of AWS Signature Version 4.
 
-What is refused is refused in the words of the service that was asked. Sources: "Create a signed AWS API request" (IAM
-user guide); "Common errors" of the EC2, IAM and KMS API references.
+Errors use the codes of the called service. Sources: "Create a signed AWS API request" (IAM user guide); "Common
+errors" of the EC2, IAM and KMS API references.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _HEADER = re.compile(
 
 
 def new_credentials() -> Credentials:
-    """Gives an access key that nobody else has, in the form of AWS's own."""
+    """Generate a random access key in AWS format."""
     letters = string.ascii_uppercase + "234567"
     key = "AKIA" + "".join(secrets.choice(letters) for _ in range(16))
     return Credentials(key, Secret(secrets.token_urlsafe(30), name="AWS secret key"))
@@ -36,7 +36,7 @@ def new_credentials() -> Credentials:
 
 @dataclass(frozen=True)
 class Refusal:
-    """What a service answers, per wire protocol: its code and the HTTP status."""
+    """An authentication error, with its code and HTTP status for each wire protocol."""
 
     ec2: tuple[str, int]
     query: tuple[str, int]
@@ -44,7 +44,7 @@ class Refusal:
     message: str
 
     def fault(self, call: Call) -> AwsFault:
-        """Gives it as the service that was called answers it."""
+        """Return the error in the form that the called service uses."""
         code, status = {"ec2": self.ec2, "json": self.json}.get(protocol(call.service), self.query)
         message = "AWS was not able to validate the provided access credentials"
         return AwsFault(code, message if code == "AuthFailure" else self.message, status)
@@ -78,39 +78,39 @@ EXPIRED = Refusal(
 
 
 def check(call: Call, query: str, credentials: Credentials, now: datetime) -> None:
-    """Lets a call pass that was signed with the account's key, as it is, within a quarter of an hour.
+    """Verify that a call is unmodified, signed with `credentials`, and dated within 15 minutes of `now`.
 
     Parameters
     ----------
     query
-        The raw query string of its URL.
+        The raw query string of the URL.
 
     Raises
     ------
     AwsFault
-        It was not; the code is that of the service.
+        Verification failed.
     """
     headers = {name.lower(): " ".join(value.split()) for name, value in call.headers.items()}
-    given = _HEADER.fullmatch(headers.get("authorization", ""))
-    stamp = headers.get("x-amz-date", "")
-    if given is None or not stamp:
+    authorization = _HEADER.fullmatch(headers.get("authorization", ""))
+    timestamp = headers.get("x-amz-date", "")
+    if authorization is None or not timestamp:
         raise UNSIGNED.fault(call)
-    if not hmac.compare_digest(given["key"].encode(), credentials.access_key.encode()):
+    if not hmac.compare_digest(authorization["key"].encode(), credentials.access_key.encode()):
         raise UNKNOWN_KEY.fault(call)
-    signed = given["headers"].split(";")
-    must = {"host", *(name for name in headers if name.startswith("x-amz-"))}
-    if not must <= set(signed) or not given["scope"].startswith(f"{stamp[:8]}/"):
+    signed = authorization["headers"].split(";")
+    required_headers = {"host", *(name for name in headers if name.startswith("x-amz-"))}
+    if not required_headers <= set(signed) or not authorization["scope"].startswith(f"{timestamp[:8]}/"):
         raise WRONG_SIGNATURE.fault(call)
     canonical = _canonical(call, query, headers, signed)
-    wanted = _signature(credentials.secret_key, stamp, given["scope"], canonical)
-    if not hmac.compare_digest(wanted, given["signature"]):
+    expected = _signature(credentials.secret_key, timestamp, authorization["scope"], canonical)
+    if not hmac.compare_digest(expected, authorization["signature"]):
         raise WRONG_SIGNATURE.fault(call)
-    if abs(now - _moment(stamp, call)) > _SKEW:
+    if abs(now - _moment(timestamp, call)) > _SKEW:
         raise EXPIRED.fault(call)
 
 
 def _canonical(call: Call, query: str, headers: Mapping[str, str], signed: list[str]) -> str:
-    """The request in the one form that both sides sign; the body counts by its real digest, whatever a header says."""
+    """Build the canonical request. The body hash is always computed, never taken from a header."""
     pairs = sorted(
         (quote(name, safe="-_.~"), quote(value, safe="-_.~"))
         for name, value in parse_qsl(query, keep_blank_values=True)

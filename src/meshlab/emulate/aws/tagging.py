@@ -1,4 +1,4 @@
-"""GetResources of the tagging API, for EC2 built from every tag there is (moto leaves most kinds out)."""
+"""GetResources of the tagging API. EC2 results come from DescribeTags, because moto omits most resource types."""
 
 from __future__ import annotations
 
@@ -12,42 +12,43 @@ from meshlab.emulate.aws.rules.context import World
 async def get_resources(
     params: Mapping[str, Any], world: World, hidden: Callable[[str], bool]
 ) -> dict[str, Any]:
-    """What GetResources answers: tagged resources of every kind but IAM's, selected by tags and by type.
+    """Return tagged resources, except IAM resources, filtered by tag and type.
 
-    Source: Resource Groups Tagging API reference, "all the tagged or previously tagged resources". What was deleted
-    stays listed: on AWS for a while, here for ever (EC2's; of the others, what was listed once).
+    Source: Resource Groups Tagging API reference, "all the tagged or previously tagged resources". AWS lists
+    deleted resources for a while. The emulator lists them forever: all EC2 resources, and others that were
+    listed at least once.
     """
-    found = world.once_tagged
+    tags_by_arn = world.once_tagged
     rows = (await world.backend.ask("ec2", "DescribeTags")).get("Tags", [])
-    for tags in (tags for arn, tags in found.items() if arn.startswith("arn:aws:ec2:")):
+    for tags in (tags for arn, tags in tags_by_arn.items() if arn.startswith("arn:aws:ec2:")):
         tags.clear()
     for row in rows:
         if not hidden(row["ResourceId"]):
             arn = f"arn:aws:ec2:{world.settings.region}:{ACCOUNT}:{row['ResourceType']}/{row['ResourceId']}"
-            found.setdefault(arn, {})[row["Key"]] = row["Value"]
+            tags_by_arn.setdefault(arn, {})[row["Key"]] = row["Value"]
     async for mapping in _of_other_services(world):
         arn = mapping["ResourceARN"]
         if not arn.startswith("arn:aws:ec2:"):
-            found[arn] = {tag["Key"]: tag["Value"] for tag in mapping["Tags"]}
-    listed = [
+            tags_by_arn[arn] = {tag["Key"]: tag["Value"] for tag in mapping["Tags"]}
+    mappings = [
         {"ResourceARN": arn, "Tags": [{"Key": k, "Value": v} for k, v in sorted(tags.items())]}
-        for arn, tags in sorted(found.items())
+        for arn, tags in sorted(tags_by_arn.items())
         if _chosen(tags, params.get("TagFilters") or [])
         and _of_type(arn, params.get("ResourceTypeFilters") or [])
     ]
-    return {"ResourceTagMappingList": listed}
+    return {"ResourceTagMappingList": mappings}
 
 
 async def _of_other_services(world: World) -> AsyncIterator[dict[str, Any]]:
-    """What moto's own GetResources lists, page after page."""
-    asked: dict[str, str] = {}
+    """Yield the results of moto's GetResources across all pages."""
+    params: dict[str, str] = {}
     while True:
-        answer = await world.backend.ask("resourcegroupstaggingapi", "GetResources", **asked)
-        for mapping in answer.get("ResourceTagMappingList", []):
+        response = await world.backend.ask("resourcegroupstaggingapi", "GetResources", **params)
+        for mapping in response.get("ResourceTagMappingList", []):
             yield mapping
-        if not answer.get("PaginationToken"):
+        if not response.get("PaginationToken"):
             return
-        asked = {"PaginationToken": answer["PaginationToken"]}
+        params = {"PaginationToken": response["PaginationToken"]}
 
 
 _LISTINGS = {
@@ -64,7 +65,7 @@ _LISTINGS = {
 
 
 async def existing(world: World, kinds: set[str]) -> dict[str, set[str]]:
-    """The ids of the objects that exist, for each kind: moto keeps the tags of deleted ones."""
+    """Return the IDs of existing resources by type. Tags cannot show this, because moto keeps them after deletion."""
     existing = {}
     for kind in sorted(kinds & set(_LISTINGS)):
         operation, key, id_key = _LISTINGS[kind]

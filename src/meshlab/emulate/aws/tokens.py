@@ -1,4 +1,4 @@
-"""Client tokens: a call sent again is not carried out again.
+"""Idempotency of retried calls, based on client tokens.
 
 Source: EC2 API reference, "Ensuring idempotency": same token and same parameters give the first result;
 other parameters give IdempotentParameterMismatch; the scope is the zone when RunInstances names one (or a
@@ -19,26 +19,26 @@ _LONGEST = 64
 
 @dataclass(frozen=True)
 class Bound:
-    """What a token is bound to: the parameters' digest and the result of the call."""
+    """The parameter digest and result of the first call with a token."""
 
     digest: str
     result: dict[str, Any]
 
 
 def digest(call: Call) -> str:
-    """A digest of the parameters that a repeat must share; nothing can be read back from it."""
-    kept = {k: v for k, v in call.params.items() if k not in ("ClientToken", "DryRun")}
-    return hashlib.sha256(json.dumps(kept, sort_keys=True, default=repr).encode()).hexdigest()
+    """Return a one-way hash of the parameters that must be identical in a retry."""
+    params = {k: v for k, v in call.params.items() if k not in ("ClientToken", "DryRun")}
+    return hashlib.sha256(json.dumps(params, sort_keys=True, default=repr).encode()).hexdigest()
 
 
 class TokenBook:
-    """The tokens that calls were carried out under. A failed call binds nothing."""
+    """The client tokens of successful calls. Failed calls do not consume their token."""
 
     def __init__(self) -> None:
         self._bound: dict[tuple[str, str, str, str], Bound] = {}
 
     def lookup(self, call: Call, scope: str, fingerprint: str) -> Bound | None:
-        """What the call's token is bound to, if it is.
+        """Return the binding of the call's token, or None if the token is absent or new.
 
         Raises
         ------
@@ -52,16 +52,16 @@ class TokenBook:
             raise AwsFault(
                 "InvalidParameterValue", f"Client token must be at most {_LONGEST} ASCII characters."
             )
-        bound = self._bound.get((call.service, call.operation, scope, token))
-        if bound is not None and bound.digest != fingerprint:
+        binding = self._bound.get((call.service, call.operation, scope, token))
+        if binding is not None and binding.digest != fingerprint:
             raise AwsFault(
                 "IdempotentParameterMismatch",
                 "The client token you have provided is associated with a previous request with different "
                 "parameters.",
             )
-        return bound
+        return binding
 
     def bind(self, call: Call, scope: str, fingerprint: str, result: dict[str, Any]) -> None:
-        """Binds the call's token, if it has one."""
+        """Store the result under the call's token, if it has one."""
         if call.token is not None:
             self._bound[(call.service, call.operation, scope, call.token)] = Bound(fingerprint, result)

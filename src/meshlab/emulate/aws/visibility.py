@@ -1,10 +1,10 @@
-"""Read lag: what a change made is not seen by every call at once.
+"""Eventual consistency of the AWS APIs.
 
-For a moment after its creation an object is not there for other calls. In bad weather, what was changed or deleted may
-for some seconds be shown as it was.
+A new resource is briefly invisible to other calls. With random fault injection, reads may also return the old
+state of a changed or deleted resource for a few seconds.
 
 Source: EC2 developer guide, "Eventual consistency in the Amazon EC2 API": the result of a command "might not be
-immediately visible to all subsequent commands". IAM and KMS say the same of themselves in their guides.
+immediately visible to all subsequent commands". The IAM and KMS guides document the same behaviour.
 """
 
 from __future__ import annotations
@@ -69,9 +69,10 @@ class _Kind:
 
     def names(self, value: dict[str, Any]) -> list[str]:
         """Return the resources of this kind that a request, a result or a row names, by id or ARN."""
-        found = (str(value[field]) for field in self.fields if field in value)
+        identifiers = (str(value[field]) for field in self.fields if field in value)
         return [
-            f"{self.fields[0]} {re.sub(r'^(?:arn:.*:(?:key/)?|/hostedzone/)', '', name)}" for name in found
+            f"{self.fields[0]} {re.sub(r'^(?:arn:.*:(?:key/)?|/hostedzone/)', '', name)}"
+            for name in identifiers
         ]
 
 
@@ -99,19 +100,19 @@ def texts(value: Any) -> Iterator[str]:
 
 def ids(value: Any) -> list[str]:
     """Every EC2 object id inside a nested value, each once, in order."""
-    found = (text for text in texts(value) if (m := _ID.match(text)) and m[1] in NOT_FOUND)
-    return list(dict.fromkeys(found))
+    resource_ids = (text for text in texts(value) if (m := _ID.match(text)) and m[1] in NOT_FOUND)
+    return list(dict.fromkeys(resource_ids))
 
 
 class Visibility:
-    """From when each new object can be seen.
+    """Track when each new resource becomes visible.
 
     Parameters
     ----------
     clock
-        Monotonic seconds.
+        A monotonic clock in seconds.
     lag_s
-        The least and the greatest lag; drawn from ``seed`` for each object.
+        The minimum and maximum lag. Each resource's lag is drawn using ``seed``.
     """
 
     def __init__(self, clock: Callable[[], float], lag_s: tuple[float, float], seed: int) -> None:
@@ -121,11 +122,15 @@ class Visibility:
         self._from: dict[str, float] = {}
 
     def note(self, call: Call, result: dict[str, Any]) -> None:
-        """Start the lag of whatever a successful call created."""
+        """Start the read lag for the resources that a successful call created."""
         new: list[str] = []
         if call.service == "ec2" and call.operation.startswith(("Create", "RunInstances", "Allocate")):
-            named = ids(call.params)
-            new = [one for one in ids(result) if one not in named and one not in self._from]
+            referenced_ids = ids(call.params)
+            new = [
+                candidate
+                for candidate in ids(result)
+                if candidate not in referenced_ids and candidate not in self._from
+            ]
         for kind in _KINDS:
             if call.operation in kind.creates and not call.params.get("Overwrite"):
                 new = kind.names(result.get("KeyMetadata") or result.get("HostedZone") or call.params)[-1:]
@@ -133,43 +138,45 @@ class Visibility:
             self._from[name] = self._clock() + self._random.uniform(*self._lag_s)
 
     def hidden(self, object_id: str) -> bool:
-        """Whether other calls do not see it yet."""
+        """Return whether a resource is not yet visible."""
         return self._from.get(object_id, 0.0) > self._clock()
 
     def settled(self) -> bool:
-        """Whether every object that was made can be seen."""
+        """Return whether all created resources are visible."""
         return not any(self.hidden(object_id) for object_id in self._from)
 
     def check(self, call: Call) -> None:
-        """Raises NotFound when the call names an object that cannot be seen yet; filters never raise."""
-        named = {key: value for key, value in call.params.items() if key != "Filters"}
-        for object_id in ids(named):
+        """Raise a NotFound error if the call refers to a hidden resource, except in a filter."""
+        params = {key: value for key, value in call.params.items() if key != "Filters"}
+        for object_id in ids(params):
             if self.hidden(object_id):
                 code, message = NOT_FOUND[object_id.partition("-")[0]]
                 code = {"route53": "InvalidVPCId", "autoscaling": "ValidationError"}.get(call.service, code)
                 raise AwsFault(code, message.format(object_id))
-        for kind in (one for one in _KINDS if one.service == call.service):
+        for kind in (candidate for candidate in _KINDS if candidate.service == call.service):
             # A create is checked against the real state, so its own name (the last) is never "not found".
-            for name in kind.names(named)[: -1 if call.operation in kind.creates else None]:
+            for name in kind.names(params)[: -1 if call.operation in kind.creates else None]:
                 if self.hidden(name):
                     raise AwsFault(kind.code, f"{name} not found", kind.status)
 
     def lists(self, operation: str) -> bool:
-        """Whether the operation lists objects that may have to be left out."""
+        """Return whether the operation's results can include hidden resources."""
         return operation in _LISTED
 
     def leave_out(self, operation: str, result: dict[str, Any]) -> bool:
-        """Takes objects that cannot be seen yet out of a listing; says whether any was taken out."""
+        """Remove hidden resources from a result in place. Return whether any were removed."""
         key, id_key = _LISTED[operation]
         rows = result.get(key, [])
-        kind = next((one for one in _KINDS if id_key in one.fields), None)
-        seen = [row for row in rows if not self.hidden(kind.names(row)[-1] if kind else row.get(id_key, ""))]
-        result[key] = seen
-        return len(seen) < len(rows)
+        kind = next((candidate for candidate in _KINDS if id_key in candidate.fields), None)
+        visible = [
+            row for row in rows if not self.hidden(kind.names(row)[-1] if kind else row.get(id_key, ""))
+        ]
+        result[key] = visible
+        return len(visible) < len(rows)
 
 
 PAST_S = 2.0
-"""For how long after a change a read may still show what was; on AWS mostly seconds, at times minutes."""
+"""How long a read can be stale after a change. On AWS this is usually seconds, but can be minutes."""
 _RECALLED = {
     "ec2": ("Describe",),
     "autoscaling": ("DescribeAutoScalingGroups",),
@@ -186,12 +193,12 @@ class _Shown:
 
 
 class Past:
-    """What reads showed before the latest changes.
+    """Earlier read results, which can be replayed as stale responses.
 
     Attributes
     ----------
     changes
-        How many there have been: an answer is of before them if it was asked for before them.
+        A change counter, used to detect reads that raced with a change.
     """
 
     def __init__(self, clock: Callable[[], float]) -> None:
@@ -201,32 +208,32 @@ class Past:
 
     @staticmethod
     def key(call: Call) -> str:
-        """Gives what a read asks for, in one text; empty where the answer is never outdated.
+        """Return the cache key of a read, or an empty string if it is never stale.
 
-        That is the case with what follows another page, and with what goes by the clock.
+        Continuation pages and time-dependent results are never stale.
         """
-        known = call.operation.startswith(_RECALLED.get(call.service, ("-",)))
-        if not known or "NextToken" in call.params or call.operation == "DescribeInstanceStatus":
+        can_be_stale = call.operation.startswith(_RECALLED.get(call.service, ("-",)))
+        if not can_be_stale or "NextToken" in call.params or call.operation == "DescribeInstanceStatus":
             return ""
         return json.dumps([call.service, call.operation, call.params], sort_keys=True, default=repr)
 
     def changed(self) -> None:
-        """Says that something has just changed: what was shown until now is the past."""
+        """Record a change, which makes all cached results stale."""
         self.changes += 1
         now = self._clock()
-        self._shown = {key: shown for key, shown in self._shown.items() if not self._is_over(shown)}
-        for shown in self._shown.values():
-            shown.until = now if shown.until is None else shown.until
+        self._shown = {key: cached for key, cached in self._shown.items() if not self._is_over(cached)}
+        for cached in self._shown.values():
+            cached.until = now if cached.until is None else cached.until
 
     def answer(self, key: str) -> dict[str, Any] | None:
-        """Gives what a read showed before the latest changes, where these are young enough."""
-        shown = self._shown.get(key)
-        return None if shown is None or shown.until is None or self._is_over(shown) else shown.answer
+        """Return a result that became stale within the last `MAX_STALENESS_S`, or None."""
+        cached = self._shown.get(key)
+        return None if cached is None or cached.until is None or self._is_over(cached) else cached.answer
 
     def keep(self, key: str, answer: dict[str, Any], changes: int) -> None:
-        """Remembers the answer of a read that was asked for after so many changes, unless there was another since."""
-        known = self._shown.get(key)
-        if changes == self.changes and (known is None or known.until is None or self._is_over(known)):
+        """Cache a result, unless the counter has advanced from `changes`, its value when the read began."""
+        cached = self._shown.get(key)
+        if changes == self.changes and (cached is None or cached.until is None or self._is_over(cached)):
             self._shown[key] = _Shown(answer)
 
     def _is_over(self, shown: _Shown) -> bool:

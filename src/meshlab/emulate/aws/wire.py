@@ -1,7 +1,7 @@
-"""The AWS wire protocols: an HTTP request read as a call, a result or an error written as a reply.
+"""Parsing and serialization for the AWS wire protocols: ec2, query, json and rest-xml.
 
-Names, nesting and types come from botocore's own service models, read and written by moto's request parsers
-and response serialisers (ec2, query, json, rest-xml). The account has the services of the table and no others.
+Names, nesting and types come from botocore's service models, through moto's parsers and serializers. Only the
+services in `_BY_SIGNING_NAME` are available.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _REQUEST_ID = re.compile(rb"<(requestId|RequestId|RequestID)>[^<]*</\1>")
 
 @dataclass
 class AwsFault(Exception):
-    """An error as AWS answers it: its code, its message, its HTTP status."""
+    """An AWS error response, with its code, message and HTTP status."""
 
     code: str
     message: str
@@ -49,10 +49,10 @@ class AwsFault(Exception):
 
 @dataclass
 class Call:
-    """One request: which operation of which service with which parameters.
+    """A call to an AWS operation.
 
-    ``params`` follow the service model (the names boto3 uses). ``amended`` says that a rule changed them, so
-    that the request has to be written anew before it is passed on.
+    ``params`` uses the same names as boto3. Set ``amended`` after changing them, so that the request is
+    serialized again before it is forwarded to moto.
     """
 
     service: str
@@ -69,7 +69,7 @@ class Call:
 
     @property
     def mutating(self) -> bool:
-        """Whether it changes something, judged by its name as CloudTrail's ``readOnly`` is."""
+        """Whether the operation changes state. Derived from its name, like CloudTrail's ``readOnly``."""
         return not self.operation.startswith(_READS)
 
     @property
@@ -80,13 +80,13 @@ class Call:
 
     @property
     def dry_run(self) -> bool:
-        """Whether only permission is asked for."""
+        """Whether the call only checks permissions."""
         return bool(self.params.get("DryRun"))
 
 
 @dataclass
 class Reply:
-    """What is sent back; ``result`` is the parsed form where the layer has it."""
+    """An HTTP response. ``result`` caches the parsed body."""
 
     status: int
     headers: dict[str, str]
@@ -103,7 +103,7 @@ def service_model(service: str) -> Any:
 
 
 def protocol(service: str) -> str:
-    """The wire protocol that ordinary boto3 speaks with that service."""
+    """Return the wire protocol that boto3 uses for a service."""
     return str(service_model(service).resolved_protocol)
 
 
@@ -128,12 +128,12 @@ def credential_scope(authorization: str) -> tuple[str, str, str]:
 
 
 def addressed(method: str, path: str, headers: Mapping[str, str], body: bytes) -> Call:
-    """Gives an HTTP request as a call of which only the service is known, and by whom it claims to be made.
+    """Build a call with its service, region and unverified access key. `parse_operation` fills in the rest.
 
     Raises
     ------
     AwsFault
-        It is not signed, or for a service that the account has not.
+        The request is unsigned, or the service is not emulated.
     """
     access_key, region, signing_name = credential_scope(headers.get("Authorization", ""))
     service = _BY_SIGNING_NAME.get(signing_name)
@@ -146,20 +146,22 @@ def addressed(method: str, path: str, headers: Mapping[str, str], body: bytes) -
 
 
 def read(call: Call, query: str) -> None:
-    """Reads which operation is called, and its parameters.
+    """Parse the operation name and parameters into `call`.
 
     Raises
     ------
     AwsFault
         Its service has no such operation.
     """
-    rest = protocol(call.service) == "rest-xml"
-    form = "" if rest else call.body.decode("utf-8", "replace")
+    is_rest = protocol(call.service) == "rest-xml"
+    form = "" if is_rest else call.body.decode("utf-8", "replace")
     values = dict(parse_qsl(form or query, keep_blank_values=True))
     target = call.headers.get("X-Amz-Target", "")
-    operation, in_path = (
-        _routed(call) if rest else (target.rpartition(".")[2] or values.get("Action", ""), {})
-    )
+    if is_rest:
+        operation, path_params = _routed(call)
+    else:
+        operation = target.rpartition(".")[2] or values.get("Action", "")
+        path_params = {}
     model = service_model(call.service)
     if operation not in model.operation_names:
         raise AwsFault("InvalidAction", f"The action {operation!r} is not valid for this endpoint.")
@@ -167,35 +169,35 @@ def read(call: Call, query: str) -> None:
 
     call.operation = operation
     parser = PROTOCOL_PARSERS[protocol(call.service)](model.operation_model(operation))
-    request: Any = {"values": values, "body": call.body, "headers": call.headers, "url_params": in_path}
+    request: Any = {"values": values, "body": call.body, "headers": call.headers, "url_params": path_params}
     call.params = dict(parser.parse(request))
 
 
 def _routed(call: Call) -> tuple[str, dict[str, str]]:
-    """Gives the operation that method and path mean, and the parameters that the path holds."""
+    """Return the operation and path parameters of a REST request."""
     path = call.path.partition("?")[0].rstrip("/")
     for name, method, pattern in _routes(call.service):
-        if method == call.method and (found := pattern.fullmatch(path)):
-            return name, {key: unquote(value) for key, value in found.groupdict().items()}
+        if method == call.method and (match := pattern.fullmatch(path)):
+            return name, {key: unquote(value) for key, value in match.groupdict().items()}
     return f"{call.method} {path}", {}
 
 
 @cache
 def _routes(service: str) -> list[tuple[str, str, re.Pattern[str]]]:
     model = service_model(service)
-    ways = ((name, model.operation_model(name).http) for name in model.operation_names)
+    http_bindings = ((name, model.operation_model(name).http) for name in model.operation_names)
     return [
         (
             name,
             http["method"],
             re.compile(re.sub(r"\{(\w+)\}", r"(?P<\1>[^/]+)", http["requestUri"].rstrip("/"))),
         )
-        for name, http in ways
+        for name, http in http_bindings
     ]
 
 
 def write_call(service: str, operation: str, params: Mapping[str, Any], region: str) -> Call:
-    """Writes a call as the HTTP request that boto3 would send (with a signature that nobody checks)."""
+    """Serialize a call as boto3 would, with a dummy signature that moto does not check."""
     from urllib.parse import urlencode
 
     from botocore.serialize import create_serializer
@@ -219,7 +221,7 @@ def write_call(service: str, operation: str, params: Mapping[str, Any], region: 
 
 
 def parse_reply(call: Call, reply: Reply) -> dict[str, Any]:
-    """The reply's content as boto3 would give it, without the metadata."""
+    """Parse a reply as boto3 would, omitting the response metadata."""
     if reply.result is None:
         from botocore.parsers import create_parser
 
@@ -232,12 +234,12 @@ def parse_reply(call: Call, reply: Reply) -> dict[str, Any]:
 
 
 def error_of(call: Call, reply: Reply) -> AwsFault | None:
-    """The error a reply carries, if it carries one."""
+    """Return the error in a reply, or None if it succeeded."""
     if reply.status < 300:
         return None
     try:
         error = parse_reply(call, reply).get("Error", {})
-    except Exception:  # a backend that broke answers HTML, which no parser takes
+    except Exception:  # If moto crashes, it responds with HTML, which cannot be parsed.
         error = {}
     code = str(error.get("Code") or "InternalError")
     message = str(error.get("Message") or "")
@@ -248,7 +250,7 @@ def error_of(call: Call, reply: Reply) -> AwsFault | None:
 
 
 def write_result(call: Call, result: Mapping[str, Any]) -> Reply:
-    """Writes a result of the operation, given with the names boto3 uses."""
+    """Serialize a result that uses boto3's field names."""
     from moto.core.serialize import SerializationContext, get_serializer_class
 
     serializer = get_serializer_class(call.service, protocol(call.service))
@@ -261,7 +263,7 @@ def write_result(call: Call, result: Mapping[str, Any]) -> Reply:
 
 
 def write_error(call: Call | None, fault: AwsFault) -> Reply:
-    """Writes an error in the form of the call's protocol."""
+    """Serialize an error in the call's wire protocol."""
     request_id = call.request_id if call else str(uuid.uuid4())
     headers = {"x-amzn-requestid": request_id}
     kind = protocol(call.service) if call else "query"
@@ -284,7 +286,7 @@ def write_error(call: Call | None, fault: AwsFault) -> Reply:
 
 
 def stamp(call: Call, reply: Reply) -> Reply:
-    """Puts the call's own request id on a reply of the backend, which uses the same one every time."""
+    """Return the reply with the call's request ID in place of moto's constant one."""
     tagged = rb"<\1>" + call.request_id.encode() + rb"</\1>"
     headers = {
         key: value

@@ -1,1 +1,1 @@
-"""Real etcd processes: a member started, its client, and the wire form of its calls."""
+"""Real etcd processes for the emulated cluster. Start with `member`, which runs one, and `client`, which calls it."""

@@ -1,4 +1,4 @@
-"""A client of real etcd over its JSON gateway, with the calls an API server and a machine need.
+"""An etcd client for the emulated API server and Talos machines, using etcd's JSON gateway.
 
 The gateway is part of every etcd since 3.0 (``/v3/...``, JSON over HTTP); its streams are lines of
 ``{"result": ...}``.
@@ -66,22 +66,22 @@ __all__ = [
 ]
 
 NEEDS_LEADER = {"Grpc-Metadata-hasleader": "true"}
-"""Makes a member that knows no leader refuse, rather than wait for one."""
+"""Headers that make a member without a leader fail immediately instead of waiting."""
 
 
 class EtcdClient:
-    """Calls one member of an etcd cluster.
+    """A client for one member of an etcd cluster.
 
     Parameters
     ----------
     base_url
         Client URL of the member, such as ``https://127.20.1.11:2379``.
     ssl_context
-        Trusts etcd's CA and holds a client certificate; None for plain HTTP.
+        A context with etcd's CA and a client certificate. None for plain HTTP.
     local_addr
-        Loopback address of the machine that calls, so that the fabric knows the source.
+        Loopback address of the calling machine, which identifies the source to the fabric.
     timeout_s
-        Longest wait for one answer. etcd itself gives up on a request after 5 s + 2 election time-outs (7 s).
+        Request timeout. etcd's own is 5 s plus two election timeouts (7 s).
     """
 
     def __init__(
@@ -112,7 +112,7 @@ class EtcdClient:
         return self._session
 
     async def close(self) -> None:
-        """Closes all connections; open watches end."""
+        """Close all connections, including open watches."""
         if self._session is not None:
             await self._session.close()
             self._session = None
@@ -137,9 +137,9 @@ class EtcdClient:
         try:
             async with self._http().post(
                 self.base_url + path, json=body, timeout=limit, headers=headers
-            ) as answer:
-                text = await answer.text()
-                status = answer.status
+            ) as response:
+                text = await response.text()
+                status = response.status
         except TimeoutError as error:
             raise EtcdUnavailable(f"{self.base_url}: no answer to {path} within {limit.total:g} s") from error
         except (aiohttp.ClientError, OSError) as error:
@@ -160,17 +160,17 @@ class EtcdClient:
     async def _stream(
         self, path: str, body: dict[str, Any], idle_s: float | None
     ) -> AsyncGenerator[dict[str, Any], None]:
-        """The results of a streaming call; ``idle_s`` seconds without a byte count as unavailable."""
+        """Yield the results of a streaming call. Raise `EtcdUnavailable` after ``idle_s`` seconds without data."""
         import aiohttp
 
         limit = aiohttp.ClientTimeout(total=None, sock_connect=self._timeout_s, sock_read=idle_s)
         try:  # a member that loses its leader ends the stream
             async with self._http().post(
                 self.base_url + path, json=body, timeout=limit, headers=NEEDS_LEADER
-            ) as answer:
-                if answer.status != 200:
-                    self._answer(answer.status, await answer.text(), path)
-                async for line in _lines(answer.content):
+            ) as response:
+                if response.status != 200:
+                    self._answer(response.status, await response.text(), path)
+                async for line in _lines(response.content):
                     message = json.loads(line)
                     if "error" in message:
                         error = message["error"]
@@ -193,17 +193,16 @@ class EtcdClient:
         keys_only: bool = False,
         count_only: bool = False,
     ) -> RangeResult:
-        """Reads a key, or the keys of [key, range_end) in key order.
+        """Read a key, or the keys in [key, range_end) in key order.
 
         Parameters
         ----------
         limit
-            At most so many keys; 0 for all.
+            The maximum number of keys, or 0 for all.
         revision
-            As of this revision; 0 for now.
+            The revision to read at, or 0 for the latest.
         serializable
-            Answered from this member's own copy without asking the quorum: may be stale, works without a
-            leader.
+            Read the member's local copy. This works without a leader, but may be stale.
 
         Raises
         ------
@@ -220,25 +219,25 @@ class EtcdClient:
         return range_result(await self._call("/v3/kv/range", body))
 
     async def put(self, key: bytes, value: bytes, *, lease: int = 0) -> int:
-        """Writes a key and gives the store's new revision."""
+        """Write a key and return the new revision."""
         return revision_of(await self._call("/v3/kv/put", put_json(key, value, lease)))
 
     async def delete(self, key: bytes, range_end: bytes | None = None) -> tuple[int, int]:
-        """Deletes a key, or the keys of [key, range_end); gives (how many, revision)."""
+        """Delete a key, or the keys in [key, range_end). Return (deleted count, revision)."""
         data = await self._call("/v3/kv/deleterange", span(key, range_end))
         return int(data.get("deleted", 0)), revision_of(data)
 
     async def txn(
         self, compare: Sequence[Compare], success: Sequence[Op], failure: Sequence[Op] = ()
     ) -> TxnResult:
-        """Runs ``success`` if all conditions hold, else ``failure``, atomically."""
+        """Atomically run ``success`` if all conditions hold, and ``failure`` otherwise."""
         body = {
             "compare": [condition.as_json() for condition in compare],
             "success": [{f"request_{op.kind}": op.request} for op in success],
             "failure": [{f"request_{op.kind}": op.request} for op in failure],
         }
         data = await self._call("/v3/kv/txn", body)
-        responses = [txn_response(answer) for answer in data.get("responses", [])]
+        responses = [txn_response(response) for response in data.get("responses", [])]
         return TxnResult(bool(data.get("succeeded", False)), revision_of(data), responses)
 
     async def watch(
@@ -251,23 +250,24 @@ class EtcdClient:
         progress: bool = False,
         idle_s: float | None = None,
     ) -> AsyncGenerator[WatchBatch, None]:
-        """Follows the changes of a key, or of [key, range_end), from ``start_revision`` (0: from now on).
+        """Yield changes to a key, or to [key, range_end), from ``start_revision`` (0 means now).
 
-        To miss nothing after a read, start at its revision + 1. With ``progress`` also batches without events
-        are given, at the server's progress interval.
+        To continue from a read without gaps, start at its revision + 1.
 
         Parameters
         ----------
+        progress
+            Also yield empty batches at the server's progress notification interval.
         idle_s
-            So many seconds without a byte count as a lost connection. A cut link is silent, so set this to a
-            few of the server's progress intervals, with ``progress``; None waits for ever.
+            Idle timeout, or None to wait forever. A partition raises no socket error, so enable ``progress``
+            and set this to a few progress intervals.
 
         Raises
         ------
         Compacted
             The start revision is older than the last compaction.
         EtcdUnavailable
-            The connection broke, went silent, or the member lost its leader; resume at the last revision + 1.
+            The connection broke or timed out, or the member lost its leader. Resume at the last revision + 1.
         """
         request = span(key, range_end) | {
             "start_revision": str(start_revision),
@@ -289,39 +289,39 @@ class EtcdClient:
         raise EtcdUnavailable(f"{self.base_url}: the watch stream ended")
 
     async def compact(self, revision: int) -> None:
-        """Forgets everything older than ``revision``; waits until it is done on disk."""
+        """Discard history before ``revision`` and wait for the physical compaction."""
         await self._call("/v3/kv/compaction", {"revision": str(revision), "physical": True})
 
     async def lease_grant(self, ttl_s: int) -> int:
-        """Makes a lease that ends ``ttl_s`` seconds after its last renewal, and gives its id."""
+        """Create a lease with the given TTL and return its ID."""
         return int((await self._call("/v3/lease/grant", {"TTL": str(ttl_s)}))["ID"])
 
     async def lease_revoke(self, lease: int) -> None:
-        """Ends a lease; the keys bound to it are deleted."""
+        """Revoke a lease and delete its keys."""
         await self._call("/v3/lease/revoke", {"ID": str(lease)})
 
     async def member_list(self) -> list[Member]:
-        """The members of the cluster, by id, as its quorum knows them; refused at once where there is no leader."""
+        """Return the members sorted by ID. The read is linearizable and fails immediately without a leader."""
         data = await self._call("/v3/cluster/member/list", {"linearizable": True}, headers=NEEDS_LEADER)
         return sorted((member_of(member) for member in data.get("members", [])), key=lambda member: member.id)
 
     async def member_add(self, peer_urls: Sequence[str], *, learner: bool = True) -> Member:
-        """Adds a member, as a learner without a vote unless told otherwise."""
+        """Add a member, by default as a non-voting learner."""
         body = {"peerURLs": list(peer_urls), "isLearner": learner}
         return member_of((await self._call("/v3/cluster/member/add", body))["member"])
 
     async def member_promote(self, member_id: int) -> list[Member]:
-        """Gives a learner its vote; refused (code 9) while it lags behind the leader."""
+        """Promote a learner to a voter. Fails with code 9 while it lags behind the leader."""
         data = await self._call("/v3/cluster/member/promote", {"ID": str(member_id)})
         return [member_of(member) for member in data.get("members", [])]
 
     async def member_remove(self, member_id: int) -> list[Member]:
-        """Removes a member."""
+        """Remove a member and return the remaining ones."""
         data = await self._call("/v3/cluster/member/remove", {"ID": str(member_id)})
         return [member_of(member) for member in data.get("members", [])]
 
     async def status(self) -> Status:
-        """What this member says about itself."""
+        """Return this member's status."""
         data = await self._call("/v3/maintenance/status", {})
         return Status(
             str(data.get("version", "")),
@@ -337,30 +337,30 @@ class EtcdClient:
         )
 
     async def move_leader(self, target_id: int) -> None:
-        """Hands leadership to another member; only the leader can be asked (else EtcdError)."""
+        """Transfer leadership to another member. Raise `EtcdError` if this member is not the leader."""
         await self._call("/v3/maintenance/transfer-leadership", {"targetID": str(target_id)})
 
     async def alarms(self) -> list[Alarm]:
-        """The alarms that are raised."""
+        """Return the active alarms."""
         data = await self._call("/v3/maintenance/alarm", {"action": "GET"})
         return [Alarm(int(a.get("memberID", 0)), str(a.get("alarm", ""))) for a in data.get("alarms", [])]
 
     async def arm(self, alarm: Alarm) -> None:
-        """Raises an alarm: with NOSPACE every member refuses writes, as if its database were at its quota."""
-        asked = {"action": "ACTIVATE", "memberID": str(alarm.member_id), "alarm": alarm.alarm}
-        await self._call("/v3/maintenance/alarm", asked)
+        """Activate an alarm. NOSPACE makes all members reject writes, as if the quota were exceeded."""
+        request = {"action": "ACTIVATE", "memberID": str(alarm.member_id), "alarm": alarm.alarm}
+        await self._call("/v3/maintenance/alarm", request)
 
     async def disarm(self, alarm: Alarm) -> None:
-        """Takes an alarm back."""
-        asked = {"action": "DEACTIVATE", "memberID": str(alarm.member_id), "alarm": alarm.alarm}
-        await self._call("/v3/maintenance/alarm", asked)
+        """Deactivate an alarm."""
+        request = {"action": "DEACTIVATE", "memberID": str(alarm.member_id), "alarm": alarm.alarm}
+        await self._call("/v3/maintenance/alarm", request)
 
     async def defragment(self) -> None:
-        """Gives free pages of this member's database back to the disk; the member stalls meanwhile."""
+        """Release this member's free database pages to the filesystem. The member blocks meanwhile."""
         await self._call("/v3/maintenance/defragment", {}, timeout_s=120.0)
 
     async def snapshot(self) -> AsyncGenerator[bytes, None]:
-        """The member's database as chunks of a file (with etcd's SHA-256 at its end)."""
+        """Yield the member's database in chunks, followed by etcd's SHA-256 checksum."""
         stream = self._stream("/v3/maintenance/snapshot", {}, self._timeout_s)
         async with contextlib.aclosing(stream):
             async for result in stream:
@@ -369,7 +369,7 @@ class EtcdClient:
                     yield blob
 
     async def reads(self, key: bytes) -> bool:
-        """Whether the member reads a key by its quorum; unlike its `health`, also under an alarm NOSPACE."""
+        """Return whether a quorum read succeeds. Unlike `health`, this passes during a NOSPACE alarm."""
         try:
             await self._call("/v3/kv/range", span(key, None), headers=NEEDS_LEADER)
         except (EtcdUnavailable, EtcdError):
@@ -377,24 +377,18 @@ class EtcdClient:
         return True
 
     async def health(self) -> bool:
-        """Whether the member answers that it is healthy: it has a leader and can commit."""
+        """Return whether the member reports that it has a leader and can commit."""
         import aiohttp
 
         limit = aiohttp.ClientTimeout(total=self._timeout_s)
         try:
-            async with self._http().get(self.base_url + "/health", timeout=limit) as answer:
-                return bool(json.loads(await answer.text()).get("health") == "true")
+            async with self._http().get(self.base_url + "/health", timeout=limit) as response:
+                return bool(json.loads(await response.text()).get("health") == "true")
         except (TimeoutError, aiohttp.ClientError, OSError, ValueError):
             return False
 
     async def wait_healthy(self, deadline_s: float = 30.0) -> None:
-        """Waits until the member is healthy.
-
-        Raises
-        ------
-        EtcdUnavailable
-            It is not within ``deadline_s`` seconds.
-        """
+        """Wait until the member is healthy. Raise `EtcdUnavailable` after ``deadline_s`` seconds."""
         loop = asyncio.get_running_loop()
         end = loop.time() + deadline_s
         while not await self.health():
@@ -404,11 +398,11 @@ class EtcdClient:
 
 
 async def _lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
-    """Lines of any length (a snapshot chunk is longer than aiohttp's own limit for a line)."""
+    """Yield lines of any length. Snapshot chunks exceed aiohttp's line limit."""
     parts: list[bytes] = []
     async for chunk in content.iter_any():
-        *ended, rest = chunk.split(b"\n")
-        for piece in ended:
+        *terminated, rest = chunk.split(b"\n")
+        for piece in terminated:
             parts.append(piece)
             line = b"".join(parts)
             parts = []

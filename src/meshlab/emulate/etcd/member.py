@@ -1,8 +1,7 @@
-"""A member of the cluster's etcd: a real etcd process with TLS, whose traffic crosses the links of its
-machine.
+"""Run an etcd member as a real process with TLS, routing its traffic through the emulated network.
 
-The process listens on hidden ports of 127.0.0.1; the fabric serves them at the machine's loopback address on
-etcd's well-known ports. What etcd advertises is the loopback address, because peers dial it.
+The process listens on internal ports of 127.0.0.1. The fabric relays etcd's standard ports at the machine's
+loopback address to them. etcd advertises that loopback address, so peers connect through the fabric.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ from meshlab.emulate.processes.processes import Child, ProcessTable
 CLIENT_PORT = 2379
 PEER_PORT = 2380
 METRICS_PORT = 2381
-"""Talos serves it only where ``listen-metrics-urls`` is among etcd's arguments; nothing of meshlab's asks there."""
+"""Talos serves this port only if ``listen-metrics-urls`` is set. meshlab itself does not use it."""
 
 
 class Exposure(Protocol):
-    """What serves a hidden port at a machine's own address (the fabric)."""
+    """The part of `Fabric` that exposes an internal port at a machine's address."""
 
     async def expose(
         self, machine: str, port: int, target: tuple[str, int], *, address: str | None = None
@@ -55,27 +54,27 @@ class TlsFiles:
 
 
 class EtcdMember:
-    """One etcd process of one machine; it can be stopped and started again on the same data.
+    """The etcd process of one machine. It can be restarted with the same data.
 
     Parameters
     ----------
     name
-        The machine's name; also the member's name.
+        The name of both the machine and the member.
     address
         The machine's cluster address (10.x).
     data_dir
-        Directory of the member on the machine's disk; it is made, and removed by :meth:`wipe`.
+        The data directory. It is created on start and removed by :meth:`wipe`.
     client_tls, peer_tls
-        Certificates; they need the machine's addresses as SAN and both server and client use.
+        Certificates for both server and client authentication, with the machine's addresses as SANs.
     fabric
-        Serves the hidden ports at the machine's loopback address. None: etcd listens there itself.
+        Relays traffic from the machine's loopback address. If None, etcd listens there directly.
     flags
-        More flags, by name without dashes (``heartbeat-interval``); etcd's defaults hold for all else.
+        Extra etcd flags without leading dashes, such as ``heartbeat-interval``.
 
     Attributes
     ----------
-    progress
-        How often a quiet watch gets a mark, as Go writes times; Talos has 5 s.
+    progress_interval
+        The watch progress notification interval, as a Go duration. Talos uses 5 s.
     """
 
     def __init__(
@@ -114,7 +113,7 @@ class EtcdMember:
 
     @property
     def running(self) -> bool:
-        """Whether the process runs (which says nothing about its health)."""
+        """Whether the process is running. It may still be unhealthy."""
         return self._child is not None and self._child.running
 
     @property
@@ -124,7 +123,7 @@ class EtcdMember:
 
     @property
     def has_data(self) -> bool:
-        """Whether the member has been part of a cluster: it then ignores how it is told to start."""
+        """Whether the member has existing data, in which case etcd ignores the initial cluster flags."""
         return (self.data_dir / "member").is_dir()
 
     def client(self, local_addr: str | None = None, *, tls: TlsFiles | None = None) -> EtcdClient:
@@ -138,14 +137,14 @@ class EtcdMember:
         state: Literal["new", "existing"] = "new",
         token: str = "etcd-cluster",
     ) -> None:
-        """Starts the process and serves its ports; returns at once, without waiting for health.
+        """Start the process and expose its ports, without waiting until it is healthy.
 
         Parameters
         ----------
         initial_cluster
-            Peer URL of every member by name, this one included; used only while there is no data.
+            Peer URLs by member name, including this member. Ignored if data exists.
         state
-            "new" to found a cluster, "existing" to join one that has added this member.
+            "new" to bootstrap a cluster, or "existing" to join one that has added this member.
 
         Raises
         ------
@@ -168,7 +167,7 @@ class EtcdMember:
         await self.offer_metrics(True)
 
     async def offer_metrics(self, offered: bool) -> None:
-        """Serves the metrics of a member that runs at its machine's address, or no longer."""
+        """Expose or withdraw the metrics port at the machine's address."""
         if self._fabric is None:
             return
         if offered and self.running:
@@ -220,20 +219,20 @@ class EtcdMember:
         return [str(program), *(f"--{flag}={value}" for flag, value in flags.items())]
 
     async def wait_healthy(self, deadline_s: float = 30.0) -> None:
-        """Waits until the member has a leader and can commit.
+        """Wait until the member has a leader and can commit.
 
         Raises
         ------
         EtcdUnavailable
-            It ended, or is not healthy in time; the message holds the last line of its log.
+            The process exited or the wait timed out. The message includes the last log line.
         """
         async with self.client() as client:
-            waiting = asyncio.create_task(client.wait_healthy(deadline_s))
-            ended = asyncio.create_task(self._child.wait()) if self._child is not None else None
-            tasks = {waiting} if ended is None else {waiting, ended}
+            health_task = asyncio.create_task(client.wait_healthy(deadline_s))
+            exit_task = asyncio.create_task(self._child.wait()) if self._child is not None else None
+            tasks = {health_task} if exit_task is None else {health_task, exit_task}
             try:
                 await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-                if waiting.done() and waiting.exception() is None:
+                if health_task.done() and health_task.exception() is None:
                     return
             finally:
                 for task in tasks:
@@ -246,12 +245,12 @@ class EtcdMember:
         return lines[-1] if lines else "(nothing)"
 
     async def stop(self, grace_s: float = 10.0) -> None:
-        """Stops the process in order (a leader hands over first) and withdraws its ports."""
+        """Stop the process gracefully, letting a leader transfer leadership, and withdraw its ports."""
         await self._processes.terminate(self.process_name, grace_s)
         await self._withdraw()
 
     async def kill(self) -> None:
-        """Ends the process at once, as a crash does; its ports then refuse connections."""
+        """Kill the process to simulate a crash. Its ports then refuse connections."""
         await self._processes.kill(self.process_name)
         await self._withdraw()
 
@@ -262,13 +261,7 @@ class EtcdMember:
         await self.offer_metrics(False)
 
     def wipe(self) -> None:
-        """Removes the member's data from the machine's disk.
-
-        Raises
-        ------
-        RuntimeError
-            The process still runs.
-        """
+        """Delete the member's data. Raise `RuntimeError` if the process is still running."""
         if self.running:
             raise RuntimeError(f"etcd {self.name} is still running: stop it before wiping its data")
         shutil.rmtree(self.data_dir, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""A member's data made anew of a snapshot, by etcd's own tool: the first member of a new cluster with the old keys."""
+"""Restore a snapshot with etcdutl, as the first member of a new etcd cluster."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from meshlab.model.errors import LiveError
 
 
 async def restore(snapshot: Path, data_dir: Path, name: str, peer_url: str, *, skip_hash_check: bool) -> None:
-    """Writes the data directory of the member `name`, which must not be there.
+    """Create the data directory of member `name` from a snapshot. The directory must not exist.
 
     Parameters
     ----------
     skip_hash_check
-        For a database that was copied from a member: only a snapshot that etcd gave has its hash at the end.
+        Required for a database file copied from a member, which has no trailing checksum.
 
     Raises
     ------
     LiveError
-        It is no snapshot, or its hash is wrong; in the tool's words.
+        The snapshot or its checksum is invalid. The message includes etcdutl's output.
     """
     argv = ["snapshot", "restore", str(snapshot), "--name", name, "--data-dir", str(data_dir)]
     argv += ["--initial-cluster", f"{name}={peer_url}", "--initial-advertise-peer-urls", peer_url]
@@ -28,6 +28,8 @@ async def restore(snapshot: Path, data_dir: Path, name: str, peer_url: str, *, s
     process = await asyncio.create_subprocess_exec(
         str(binaries.find("etcdutl")), *argv, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
     )
-    told, _ = await process.communicate()
+    output, _ = await process.communicate()
     if process.returncode != 0:
-        raise LiveError(f"error recovering from the snapshot: {told.decode(errors='replace').strip()[-400:]}")
+        raise LiveError(
+            f"error recovering from the snapshot: {output.decode(errors='replace').strip()[-400:]}"
+        )

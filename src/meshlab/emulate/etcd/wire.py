@@ -1,6 +1,6 @@
-"""What etcd's JSON gateway says and hears, as values: keys, conditions, answers, events and refusals.
+"""Request, response and error types of etcd's JSON gateway.
 
-Bytes travel in base64, 64-bit numbers as strings, and zero fields are left out.
+Bytes are encoded as base64 and 64-bit integers as strings. Fields with zero values are omitted.
 """
 
 from __future__ import annotations
@@ -10,23 +10,23 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 _UNAVAILABLE_CODES = frozenset({1, 4, 14})
-"""gRPC CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE: no leader, time-out, member stopping."""
+"""gRPC CANCELLED, DEADLINE_EXCEEDED and UNAVAILABLE: no leader, a timeout, or a stopping member."""
 _OUT_OF_RANGE = 11
 
 
 class EtcdUnavailable(RuntimeError):
-    """No answer, no leader or a time-out. Whether a write took effect is unknown."""
+    """etcd is unreachable, has no leader or timed out. A write may or may not have been applied."""
 
 
 class EtcdError(RuntimeError):
-    """etcd refused the request.
+    """etcd rejected the request.
 
     Attributes
     ----------
     code
         gRPC status code (3 invalid argument, 5 not found, 9 failed precondition, 11 out of range, ...).
     message
-        etcd's own words.
+        etcd's error message.
     """
 
     def __init__(self, code: int, message: str) -> None:
@@ -36,7 +36,7 @@ class EtcdError(RuntimeError):
 
 
 class Compacted(EtcdError):
-    """The revision has been compacted away; ``revision`` is the oldest one left, 0 if etcd did not say."""
+    """The requested revision was compacted. ``revision`` is the oldest available one, or 0 if unknown."""
 
     def __init__(self, revision: int, message: str = "mvcc: required revision has been compacted") -> None:
         super().__init__(_OUT_OF_RANGE, message)
@@ -57,7 +57,7 @@ class KeyValue:
 
 @dataclass(frozen=True, slots=True)
 class RangeResult:
-    """Keys found, the store's revision then, whether the limit left some out, and how many there are."""
+    """The result of a range read. ``more`` is true if the limit truncated it; ``count`` is the total."""
 
     kvs: list[KeyValue]
     revision: int
@@ -67,7 +67,7 @@ class RangeResult:
 
 @dataclass(frozen=True, slots=True)
 class Compare:
-    """A condition of a transaction: ``target`` of ``key`` stands in relation ``result`` to ``value``."""
+    """A transaction condition that compares ``target`` of ``key`` with ``value``, using the operator ``result``."""
 
     key: bytes
     target: Literal["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]
@@ -82,42 +82,42 @@ class Compare:
 
 @dataclass(frozen=True, slots=True)
 class Op:
-    """One operation of a transaction; made by :meth:`put`, :meth:`get` and :meth:`delete`."""
+    """A transaction operation. Create one with :meth:`put`, :meth:`get` or :meth:`delete`."""
 
     kind: Literal["put", "range", "delete_range"]
     request: dict[str, Any]
 
     @staticmethod
     def put(key: bytes, value: bytes, *, lease: int = 0) -> Op:
-        """Writes a key."""
+        """Write a key."""
         return Op("put", put_json(key, value, lease))
 
     @staticmethod
     def get(key: bytes, range_end: bytes | None = None, *, limit: int = 0, keys_only: bool = False) -> Op:
-        """Reads a key, or the keys of [key, range_end)."""
+        """Read a key, or the keys in [key, range_end)."""
         return Op("range", span(key, range_end) | {"limit": str(limit), "keys_only": keys_only})
 
     @staticmethod
     def delete(key: bytes, range_end: bytes | None = None) -> Op:
-        """Deletes a key, or the keys of [key, range_end)."""
+        """Delete a key, or the keys in [key, range_end)."""
         return Op("delete_range", span(key, range_end))
 
 
 @dataclass(frozen=True, slots=True)
 class PutResponse:
-    """A put inside a transaction took effect."""
+    """The result of a put in a transaction."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeleteResponse:
-    """How many keys a delete inside a transaction removed."""
+    """The number of keys that a delete in a transaction removed."""
 
     deleted: int
 
 
 @dataclass(frozen=True, slots=True)
 class TxnResult:
-    """Which branch ran (``succeeded``: all conditions held), the revision, and an answer per operation."""
+    """The result of a transaction, with one response per operation. ``succeeded`` means all conditions held."""
 
     succeeded: bool
     revision: int
@@ -135,7 +135,7 @@ class WatchEvent:
 
 @dataclass(frozen=True, slots=True)
 class WatchBatch:
-    """Changes up to ``revision``; without events it is a progress mark: nothing else happened up to there."""
+    """Changes up to ``revision``. A batch without events is a progress notification."""
 
     revision: int
     events: list[WatchEvent]
@@ -143,7 +143,7 @@ class WatchBatch:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One member of the etcd cluster as the cluster knows it; a member that never started has no name."""
+    """An entry of the member list. The name is empty if the member has never started."""
 
     id: int
     name: str
@@ -154,7 +154,7 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """What one member says about itself; ``leader`` is a member id, 0 for none; sizes in bytes."""
+    """A member's status. ``leader`` is a member ID, or 0 without a leader. Sizes are in bytes."""
 
     version: str
     db_size: int

@@ -1,1 +1,1 @@
-"""Faults that the embedded world can be given, and their healing."""
+"""Injection and healing of faults in the emulated cluster. Start reading at `injector`."""

@@ -1,4 +1,4 @@
-"""A data disk that falls off its bus: the machine lives, and its pods have nowhere to write."""
+"""Data disk failure: the machine keeps running, but its pods lose their local volumes."""
 
 from __future__ import annotations
 
@@ -17,32 +17,34 @@ from meshlab.model import MeshlabError
 
 
 async def pulled(world: World, asked: Asked) -> Struck:
-    """Takes the data disks of a machine away; when that is healed, empty ones are in their place."""
+    """Remove a machine's data disks. Healing replaces them with empty ones."""
     name = named(asked, "component")
     machine = powered(world, name)
-    whole = machine.hardware
-    if len(whole.disks) < 2:
+    original_hardware = machine.hardware
+    if len(original_hardware.disks) < 2:
         raise MeshlabError(
             f"{name} has no data disk; `meshlab emulate lose-disk {name}` wipes the data of its pods"
         )
-    users = [one.name for one in world.topology.workloads if one.volume == "local" and name in one.machines]
+    affected_workloads = [
+        spec.name for spec in world.topology.workloads if spec.volume == "local" and name in spec.machines
+    ]
 
     async def kill() -> None:
-        for workload in users:
-            with suppress(MeshlabError):  # none runs just now
+        for workload in affected_workloads:
+            with suppress(MeshlabError):  # The workload may not be running.
                 await world.processes.kill(child_of(world, workload, name).name)
 
-    machine.hardware = replace(whole, disks=whole.disks[:1])
-    for disk in whole.disks[1:]:
+    machine.hardware = replace(original_hardware, disks=original_hardware.disks[:1])
+    for disk in original_hardware.disks[1:]:
         machine.store.remove(resources.DISK, disk.name)
     await kill()
-    ending = asyncio.create_task(again_and_again(kill), name=f"no data disk in {name}")
+    kill_task = asyncio.create_task(again_and_again(kill), name=f"no data disk in {name}")
 
     async def undo() -> None:
-        await end(ending)
+        await end(kill_task)
         await kill()
         wipe_volumes(machine)
-        machine.hardware = whole
+        machine.hardware = original_hardware
         if machine.powered:
             publish_disks(machine)
 

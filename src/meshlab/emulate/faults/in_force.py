@@ -1,4 +1,7 @@
-"""The faults that are in force in the embedded world. Those of power and of ways overlap, and are reckoned here."""
+"""Dispatch fault requests, track active faults and heal them.
+
+Power and link faults can overlap, so their combined effect is computed here.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ OF_PROCESSES: dict[str, Strike] = {
     "pause": processes.hangs,
     "throttle": processes.throttled,
 }
-"""What a fault is where a `machine` is named beside its component."""
+"""Handlers for requests that name a `machine` as well as a component."""
 OTHERS: dict[str, Strike] = {
     "restart": machines.restarts,
     "lose-disk": machines.loses_disk,
@@ -61,16 +64,16 @@ OTHERS: dict[str, Strike] = {
 _OF_PROGRAMS = (RaftGroup, Service, Workload)
 OF_WAYS = ("partition", "degrade", "narrow")
 NARROW_BYTES = 1200
-"""What a packet still carries on a way that loses large ones: less than the tunnel's MTU of 1420 lets TCP send."""
+"""The largest payload that passes an MTU black hole. TCP sends larger ones at the tunnel's MTU of 1420."""
 AGAIN = ("skew", "say", "fill", "no-capacity")
-"""Faults that can be given to what has them already."""
+"""Faults that may be injected again while already active."""
 UNDONE_S = 5.0
-"""What takes longer to undo waits for something else that is being healed, and goes on by itself."""
+"""How long healing waits for each undo. A slower one may depend on another, so it continues in the background."""
 
 
 @dataclass(frozen=True)
 class InForce:
-    """One fault that is in force: what it was asked to be, and since when (Unix time)."""
+    """An active fault and its parameters. `since` is the Unix time of injection."""
 
     fault: str
     components: tuple[str, ...]
@@ -83,7 +86,7 @@ class InForce:
 
 
 class Faults:
-    """The faults of one world. What was injected and when is written to ``truth.jsonl``, for whoever checks."""
+    """Inject and heal faults in an emulated cluster, recording the ground truth in ``truth.jsonl``."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -92,12 +95,12 @@ class Faults:
         self._undoing: dict[tuple[str, tuple[str, ...]], asyncio.Task[Any]] = {}
 
     async def inject(self, body: Asked) -> str:
-        """Does what was asked; gives it in words.
+        """Execute a fault or heal request and return a description of the result.
 
         Raises
         ------
         MeshlabError
-            There is no such component or fault, or it cannot fail in this way.
+            The component or fault is unknown, or the fault does not apply to the component.
         """
         match body.get("fault"):
             case str(fault) if fault in OF_PROCESSES and body.get("machine") is not None:
@@ -109,9 +112,9 @@ class Faults:
             case "fail":
                 return await self._fail(named(body, "component"))
             case "pause":
-                said = await self._strike(_hangs, body)
+                description = await self._strike(_hangs, body)
                 self._apply_links(self.in_force)
-                return said
+                return description
             case str(fault) if fault in OF_WAYS:
                 return self._link_fault(fault, body)
             case "heal":
@@ -122,18 +125,21 @@ class Faults:
 
     async def _strike(self, strike: Strike, body: Asked) -> str:
         fault = body["fault"]
-        on = tuple(str(body[key]) for key in ("component", "machine") if body.get(key))
-        for entry in self.in_force if fault not in AGAIN else ():
-            if entry.components == on and (entry.fault == fault or entry.machine):
-                raise MeshlabError(f"fault already active: {entry.text}; run `meshlab emulate heal`")
-        await end(self._undoing.pop((fault, on), None))
-        done = await strike(self.world, body)
-        entry = InForce(fault, done.components, done.text, time.time(), machine=body.get("machine") or "")
-        if done.undo is not None:
+        targets = tuple(str(body[key]) for key in ("component", "machine") if body.get(key))
+        if fault not in AGAIN:
+            for entry in self.in_force:
+                if entry.components == targets and (entry.fault == fault or entry.machine):
+                    raise MeshlabError(f"fault already active: {entry.text}; run `meshlab emulate heal`")
+        await end(self._undoing.pop((fault, targets), None))
+        injected = await strike(self.world, body)
+        entry = InForce(
+            fault, injected.components, injected.text, time.time(), machine=body.get("machine") or ""
+        )
+        if injected.undo is not None:
             self.in_force.append(entry)
-            self._undo[entry] = done.undo
+            self._undo[entry] = injected.undo
         self._note(entry)
-        return done.text
+        return injected.text
 
     async def _fail(self, name: str) -> str:
         component = self.world.topology[name]
@@ -143,17 +149,17 @@ class Faults:
         if isinstance(component, Discovery):
             self.world.discovery.stop()
             return self._enter(name, f"{name} is unreachable")
-        within = [m.name for m in self.world.topology.machines_in(name)]
-        if not within:
+        affected = [m.name for m in self.world.topology.machines_in(name)]
+        if not affected:
             raise MeshlabError(
                 f"cannot fail {name}, a {component.kind}; name a machine, zone, site, process, omni or discovery"
             )
-        said = self._enter(
-            name, f"{name} lost power" + (f": {', '.join(within)}" if within != [name] else "")
+        description = self._enter(
+            name, f"{name} lost power" + (f": {', '.join(affected)}" if affected != [name] else "")
         )
-        for machine in within:
+        for machine in affected:
             await machines.power(self.world, machine, on=False)
-        return said
+        return description
 
     def _link_fault(self, fault: str, body: Asked) -> str:
         a = named(body, "a")
@@ -165,10 +171,12 @@ class Faults:
             raise MeshlabError(f"{a} and {b} must cover at least two different machines")
         latency = _latency(body.get("latency", 0.0))
         loss = _probability(body.get("loss", 0.0))
-        way = f"between {a} and {b}" if direction == "both" else f"from {a} to {b}"
+        endpoints = f"between {a} and {b}" if direction == "both" else f"from {a} to {b}"
         slower = f"slower by {latency * 1000:g} ms with {loss:.1%} loss"
-        what = {"partition": "cut", "narrow": "losing large packets"}.get(fault, slower)
-        entry = InForce(fault, (a, b), f"the link {way} is {what}", time.time(), direction, latency, loss)
+        effect = {"partition": "cut", "narrow": "losing large packets"}.get(fault, slower)
+        entry = InForce(
+            fault, (a, b), f"the link {endpoints} is {effect}", time.time(), direction, latency, loss
+        )
         self._apply_links([*self.in_force, entry])
         self.in_force.append(entry)
         self._note(entry)
@@ -184,7 +192,7 @@ class Faults:
         return forward | ({(y, x) for x, y in forward} if direction == "both" else set())
 
     def _apply_links(self, in_force: list[InForce]) -> None:
-        """Gives every directed pair its policy anew: the spec's link, and all that is in force upon it."""
+        """Recompute every directed link's policy from the spec and the active faults."""
         changes: dict[tuple[str, str], LinkPolicy] = {}
         for a in self.world.topology.machines:
             for b in self.world.topology.machines:
@@ -212,41 +220,48 @@ class Faults:
     async def _heal(self, name: str | None) -> str:
         if name is not None:
             self.world.topology[name]
-        healed = [f for f in self.in_force if name is None or name in f.components]
-        self.in_force = [f for f in self.in_force if f not in healed]
+        healed = [
+            active_fault for active_fault in self.in_force if name is None or name in active_fault.components
+        ]
+        self.in_force = [active_fault for active_fault in self.in_force if active_fault not in healed]
         self._apply_links(self.in_force)
-        lost = [f for f in self.in_force if f.fault == "fail" and not f.machine]
-        still_off = {m.name for f in lost for m in self._powered_by(f.components[0])}
+        outages = [
+            active_fault
+            for active_fault in self.in_force
+            if active_fault.fault == "fail" and not active_fault.machine
+        ]
+        still_off = {m.name for active_fault in outages for m in self._powered_by(active_fault.components[0])}
         for entry in healed:
             if entry in self._undo:
-                undoing = asyncio.ensure_future(self._undo.pop(entry)())
-                self._undoing[entry.fault, entry.components] = undoing
-                if (await asyncio.wait([undoing], timeout=UNDONE_S))[0]:
-                    undoing.result()
+                undo_task = asyncio.ensure_future(self._undo.pop(entry)())
+                self._undoing[entry.fault, entry.components] = undo_task
+                finished, _ = await asyncio.wait([undo_task], timeout=UNDONE_S)
+                if finished:
+                    undo_task.result()
             elif entry.fault == "fail":
                 await self._bring_back(entry.components[0], still_off)
-        mended = [f.text for f in healed] + await self._switch_on(name, still_off)
-        said = "healed: " + ("; ".join(mended) or "no active faults")
-        self._note(InForce("heal", (name,) if name else (), said, time.time()))
-        return said
+        descriptions = [active_fault.text for active_fault in healed] + await self._switch_on(name, still_off)
+        description = "healed: " + ("; ".join(descriptions) or "no active faults")
+        self._note(InForce("heal", (name,) if name else (), description, time.time()))
+        return description
 
     async def _switch_on(self, name: str | None, still_off: set[str]) -> list[str]:
-        """Gives power to machines that switched themselves off, as `talosctl shutdown` has them do."""
-        mended = []
-        within = self.world.topology.machines if name is None else self._powered_by(name)
-        for planned in within:
-            machine = self.world.site.machines.get(planned.name)
-            if machine is None or machine.powered or planned.name in still_off:
+        """Power on machines that shut themselves down, for example after `talosctl shutdown`."""
+        descriptions = []
+        affected = self.world.topology.machines if name is None else self._powered_by(name)
+        for machine_spec in affected:
+            machine = self.world.site.machines.get(machine_spec.name)
+            if machine is None or machine.powered or machine_spec.name in still_off:
                 continue
             instance = machine.hardware.instance_id
             if not instance:
-                await machines.power(self.world, planned.name, on=True)
-            elif name == planned.name and self.world.cloud.instances.state(instance) == "stopped":
+                await machines.power(self.world, machine_spec.name, on=True)
+            elif name == machine_spec.name and self.world.cloud.instances.state(instance) == "stopped":
                 self.world.cloud.instances.start([instance])
             else:
-                continue  # whoever stopped an instance may want it so
-            mended.append(f"{planned.name} was powered off")
-        return mended
+                continue  # The instance may have been stopped on purpose.
+            descriptions.append(f"{machine_spec.name} was powered off")
+        return descriptions
 
     async def _bring_back(self, name: str, still_off: set[str]) -> None:
         component = self.world.topology[name]
@@ -266,7 +281,10 @@ class Faults:
 
     def _enter(self, name: str, text: str) -> str:
         entry = InForce("fail", (name,), text, time.time())
-        if not any((f.fault, f.components) == ("fail", (name,)) for f in self.in_force):
+        if not any(
+            (active_fault.fault, active_fault.components) == ("fail", (name,))
+            for active_fault in self.in_force
+        ):
             self.in_force.append(entry)
         self._note(entry)
         return text
@@ -276,12 +294,12 @@ class Faults:
             file.write(json.dumps(asdict(entry)) + "\n")
 
     def status(self) -> list[dict[str, Any]]:
-        """Gives the faults in force."""
+        """Return the active faults as dictionaries."""
         return [asdict(entry) for entry in self.in_force]
 
 
 async def _hangs(world: World, asked: Asked) -> Struck:
-    """Stops the processes of a machine; what else it has is silent, for its links are cut while this is in force."""
+    """Suspend a machine's processes. The injector also cuts its links, which silences its in-process services."""
     name = named(asked, "component")
     powered(world, name)
     children = world.processes.running(name)
@@ -293,33 +311,21 @@ _LONGEST_S = 3600.0
 
 
 def _latency(value: Any) -> float:
-    """Gives the latency of a fault.
-
-    Raises
-    ------
-    MeshlabError
-        It is none that a link can have.
-    """
-    found = _number(value, "latency")
-    if not 0 <= found <= _LONGEST_S:
-        raise MeshlabError(f"latency must be from 0 to 1 h, got {found * 1000:g} ms")
-    return found
+    """Return a latency in seconds. Raise `MeshlabError` unless it is between 0 and one hour."""
+    number = _number(value, "latency")
+    if not 0 <= number <= _LONGEST_S:
+        raise MeshlabError(f"latency must be from 0 to 1 h, got {number * 1000:g} ms")
+    return number
 
 
 def _probability(value: Any) -> float:
-    """Gives the loss of a fault.
-
-    Raises
-    ------
-    MeshlabError
-        It is no probability below 1.
-    """
-    found = _number(value, "loss")
-    if not 0 <= found < 1:
+    """Return a loss probability. Raise `MeshlabError` unless it is in [0, 1)."""
+    number = _number(value, "loss")
+    if not 0 <= number < 1:
         raise MeshlabError(
-            f"packet loss must be from 0% to below 100%, got {found:.0%}; use partition to drop all packets"
+            f"packet loss must be from 0% to below 100%, got {number:.0%}; use partition to drop all packets"
         )
-    return found
+    return number
 
 
 def _number(value: Any, name: str) -> float:

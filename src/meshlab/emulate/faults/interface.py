@@ -1,4 +1,4 @@
-"""What a fault of the embedded world is: a function from what was asked to what was done, and how that is undone."""
+"""The signature of fault handlers, and validation helpers that they share."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Asked = Mapping[str, Any]
 
 @dataclass(frozen=True)
 class Struck:
-    """A fault that was made: on what, and in words. One without an `undo` is over at once, or cannot be healed."""
+    """The targets and description of an injected fault. `undo` is None if it is momentary or irreversible."""
 
     components: tuple[str, ...]
     text: str
@@ -22,19 +22,19 @@ class Struck:
 
 
 Strike = Callable[[World, Asked], Awaitable[Struck]]
-"""Makes a fault; raises `MeshlabError` where there is no such component, or it cannot fail in this way."""
+"""A function that injects a fault, or raises `MeshlabError` if the component is unknown or unsuitable."""
 
 
 def named(asked: Asked, key: str) -> str:
-    """Gives a name that a fault needs."""
-    found = asked.get(key)
-    if not isinstance(found, str):
+    """Return a required string field of the request."""
+    name = asked.get(key)
+    if not isinstance(name, str):
         raise MeshlabError(f"fault {asked.get('fault')} requires a name in '{key}'")
-    return found
+    return name
 
 
 def powered(world: World, name: str) -> Any:
-    """Gives a machine that has power."""
+    """Return a machine, or raise `MeshlabError` if it is powered off."""
     world.topology.machine(name)
     machine = world.site.machines.get(name)
     if machine is None or not machine.powered:
@@ -43,6 +43,6 @@ def powered(world: World, name: str) -> Any:
 
 
 def refuse(objection: tuple[str, str] | None) -> None:
-    """Raises what a kind of the simulator's faults has against a component, if anything."""
+    """Raise the (message, hint) problem that a simulator fault kind reported for a component, if any."""
     if objection:
         raise MeshlabError("; ".join(filter(None, objection)))

@@ -1,4 +1,4 @@
-"""Faults of machines, of their Node objects and of their cloud that leave power and ways alone."""
+"""Faults of machines, their Node objects and their cloud. `injector` handles outages and link faults."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from meshlab.model import MeshlabError, Zone
 
 
 async def restarts(world: World, asked: Asked) -> Struck:
-    """Reboots a machine in order."""
+    """Reboot a machine gracefully."""
     name = named(asked, "component")
     powered(world, name).request(Request("reboot"))
     return Struck((name,), f"{name} is rebooting")
 
 
 async def loses_disk(world: World, asked: Asked) -> Struck:
-    """Starts a machine anew with empty data disks."""
+    """Power-cycle a machine and erase its data disks."""
     name = named(asked, "component")
     machine = powered(world, name)
     await power(world, name, on=False)
@@ -31,43 +31,43 @@ async def loses_disk(world: World, asked: Asked) -> Struck:
 
 
 def wipe_volumes(machine: Any) -> None:
-    """Empties the volumes of a machine's pods."""
+    """Erase the volumes of a machine's pods."""
     for volume in machine.directory.glob("u-*"):
         shutil.rmtree(volume, ignore_errors=True)
         volume.mkdir(mode=0o700)
 
 
 async def skewed(world: World, asked: Asked) -> Struck:
-    """Lets a machine say that its clock is off; its processes go by the true one."""
+    """Make a machine report a clock offset. Its processes still use the host's clock."""
     name = named(asked, "component")
     seconds = asked.get("seconds")
     if not isinstance(seconds, int | float) or not abs(seconds) < 1e9:
         raise MeshlabError(f"the clock offset must be a number of seconds, got {seconds!r}")
     machine = powered(world, name)
 
-    async def ahead(by: float) -> None:
+    async def set_offset(by: float) -> None:
         machine.clock_ahead_s = by
 
-    await ahead(float(seconds))
-    return Struck((name,), f"{name} reports clock skew until its next boot", partial(ahead, 0.0))
+    await set_offset(float(seconds))
+    return Struck((name,), f"{name} reports clock skew until its next boot", partial(set_offset, 0.0))
 
 
 async def loses_omni(world: World, asked: Asked) -> Struck:
-    """Loses the packets of a machine's tunnel to Omni (SideroLink); all else of it goes on."""
+    """Drop only the traffic of a machine's SideroLink tunnel to Omni."""
     name = named(asked, "component")
     machine = powered(world, name)
     if machine.hardware.uuid not in world.omni.machines:
         raise MeshlabError(f"{name} has not joined Omni; this fault needs `meshlab emulate up --omni`")
 
-    async def cut(now: bool) -> None:
+    async def set_cut(now: bool) -> None:
         machine.tunnel_cut = now
 
-    await cut(True)
-    return Struck((name,), f"{name} has no tunnel to Omni", partial(cut, False))
+    await set_cut(True)
+    return Struck((name,), f"{name} has no tunnel to Omni", partial(set_cut, False))
 
 
 async def loses_node(world: World, asked: Asked) -> Struck:
-    """Deletes the Node object of a machine that lives; its kubelet makes another when it starts."""
+    """Delete a running machine's Node object. The kubelet recreates it on restart."""
     name = named(asked, "component")
     machine = powered(world, name)
     try:
@@ -83,7 +83,7 @@ async def loses_node(world: World, asked: Asked) -> Struck:
 
 
 async def no_capacity(world: World, asked: Asked) -> Struck:
-    """Lets a zone launch and start no instance."""
+    """Make instance launches and starts fail in a zone."""
     name = named(asked, "component")
     if not isinstance(world.topology[name], Zone):
         raise MeshlabError(f"{name} is not an availability zone; only a zone can run out of capacity")
@@ -96,7 +96,7 @@ async def no_capacity(world: World, asked: Asked) -> Struck:
 
 
 async def weather(world: World, asked: Asked) -> Struck:
-    """Lets calls fail by a seed from now on, or none; healing leaves the weather as it is."""
+    """Enable random API faults with a seed, or disable them with None. Healing does not affect this setting."""
     seed = asked.get("seed")
     if seed is not None and type(seed) is not int:
         raise MeshlabError(f"the seed must be an integer, got {seed!r}")
@@ -105,7 +105,7 @@ async def weather(world: World, asked: Asked) -> Struck:
 
 
 async def power(world: World, name: str, *, on: bool) -> None:
-    """Gives a machine power, or takes it away."""
+    """Power a machine and its network links on or off."""
     world.fabric.power(name, on)
     machine = world.site.machines.get(name)
     if machine is not None:

@@ -1,4 +1,4 @@
-"""Faults of etcd's members, their data and their certificates: the real etcd says what it makes of each."""
+"""Faults in etcd membership, data and certificates. The real etcd processes produce the symptoms."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NOWHERE = "https://127.255.255.254:2380"
 
 
 async def fills(world: World, asked: Asked) -> Struck:
-    """Raises the alarm that a database at its quota raises: etcd then refuses writes for real."""
+    """Activate the NOSPACE alarm, so that etcd rejects writes as if it had reached its quota."""
     name = named(asked, "component")
     refuse(KINDS["fill"].objection(world.topology[name], world.topology))
     try:
@@ -38,13 +38,13 @@ async def fills(world: World, asked: Asked) -> Struck:
 
 
 async def removed(world: World, asked: Asked) -> Struck:
-    """Takes a member that runs out of the members, as a controller or a person does by mistake."""
+    """Remove a running member from the cluster, as a controller or operator might by mistake."""
     machine = await _taken_out(world, asked)
     return Struck((machine.name,), f"{machine.name} was removed from etcd", partial(_join_anew, machine))
 
 
 async def stays_a_learner(world: World, asked: Asked) -> Struck:
-    """Lets a member join anew, and nobody promote it."""
+    """Rejoin a member as a learner and block its promotion."""
     machine = await _taken_out(world, asked)
     await _join_anew(machine)
     service = machine.etcd
@@ -57,15 +57,15 @@ async def stays_a_learner(world: World, asked: Asked) -> Struck:
 
 
 async def unmeasured(world: World, asked: Asked) -> Struck:
-    """Refuses whoever asks a member for its metrics; the member is well."""
+    """Refuse connections to the metrics port of a healthy member."""
     machine = _runs(world, asked)
-    offer = partial(world.hooks.offer_etcd_metrics, machine)
-    await offer(False)
-    return Struck((machine.name,), f"etcd on {machine.name} exposes no metrics", partial(offer, True))
+    set_exposed = partial(world.hooks.offer_etcd_metrics, machine)
+    await set_exposed(False)
+    return Struck((machine.name,), f"etcd on {machine.name} exposes no metrics", partial(set_exposed, True))
 
 
 async def spoilt(world: World, asked: Asked) -> Struck:
-    """Overwrites a piece of a member's log, and ends it."""
+    """Kill a member and overwrite part of its write-ahead log."""
     machine = _runs(world, asked)
     await world.processes.kill(f"etcd-{machine.name}")
     with min(machine.etcd.data_dir.glob("member/wal/*.wal")).open("r+b") as log:
@@ -75,39 +75,39 @@ async def spoilt(world: World, asked: Asked) -> Struck:
 
 
 async def forgets(world: World, asked: Asked) -> Struck:
-    """Ends a member, and gives it the data that it had a moment before: as a disk does that lied about a sync."""
+    """Kill a member and roll back its data by two seconds, like a disk that ignores fsync."""
     machine = _runs(world, asked)
     process = f"etcd-{machine.name}"
-    data = machine.etcd.data_dir
-    before = data.with_name("etcd.before")
+    data_dir = machine.etcd.data_dir
+    backup_dir = data_dir.with_name("etcd.before")
     await world.processes.pause(process)
-    await asyncio.to_thread(shutil.copytree, data, before)
+    await asyncio.to_thread(shutil.copytree, data_dir, backup_dir)
     await world.processes.resume(process)
-    await asyncio.sleep(2.0)  # leases are renewed meanwhile
+    await asyncio.sleep(2.0)  # Lease renewals produce writes during this time.
     await world.processes.kill(process)
-    shutil.rmtree(data)
-    before.rename(data)
+    shutil.rmtree(data_dir)
+    backup_dir.rename(data_dir)
     text = f"etcd on {machine.name} lost its last acknowledged writes"
     return Struck((machine.name,), text, partial(_join_anew, machine))
 
 
 async def expires(world: World, asked: Asked) -> Struck:
-    """Starts a member anew with a certificate whose time is over."""
+    """Restart a member with an expired certificate."""
     return await _certified(world, asked, Flaw(ahead=-YEAR - timedelta(seconds=1)), "has expired")
 
 
 async def too_early(world: World, asked: Asked) -> Struck:
-    """Starts a member anew with a certificate whose time has not come, as a signer whose clock is ahead makes it."""
+    """Restart a member with a certificate that is not yet valid, as if the issuer's clock were ahead."""
     return await _certified(world, asked, Flaw(ahead=timedelta(days=1)), "is not valid yet")
 
 
 async def misnamed(world: World, asked: Asked) -> Struck:
-    """Starts a member anew with a certificate that is made for another address."""
+    """Restart a member with a certificate issued for another address."""
     return await _certified(world, asked, Flaw(misnamed=True), "was issued for another address")
 
 
 async def disowned(world: World, asked: Asked) -> Struck:
-    """Starts a member anew with a certificate of an authority that nobody knows."""
+    """Restart a member with a certificate from an unknown CA."""
     return await _certified(world, asked, Flaw(foreign=True), "is signed by another CA")
 
 
@@ -115,25 +115,24 @@ async def _certified(world: World, asked: Asked, flaw: Flaw, how: str) -> Struck
     machine = _runs(world, asked)
     service = machine.etcd
 
-    async def certify(flaw: Flaw) -> None:
+    async def restart_with(flaw: Flaw) -> None:
         service.flaw = flaw
         await world.processes.kill(f"etcd-{machine.name}")
 
-    await certify(flaw)
+    await restart_with(flaw)
     text = f"the certificate of etcd on {machine.name} {how}"
-    return Struck((machine.name,), text, partial(certify, Flaw()))
+    return Struck((machine.name,), text, partial(restart_with, Flaw()))
 
 
 async def misjoins(world: World, asked: Asked) -> Struck:
-    """Starts a member anew without its data, and with a list of members that has one too many."""
+    """Restart a member without data and with an extra entry in its initial cluster."""
     machine = _runs(world, asked)
     try:
-        listed = await machine.etcd.client().member_list()
+        members = await machine.etcd.client().member_list()
     except (EtcdUnavailable, EtcdError) as error:
         raise MeshlabError(f"could not list the etcd members: {error}") from None
-    machine.etcd.initial_cluster = {one.name: one.peer_urls[0] for one in listed if one.name} | {
-        "gone": NOWHERE
-    }
+    peer_urls = {member.name: member.peer_urls[0] for member in members if member.name}
+    machine.etcd.initial_cluster = peer_urls | {"gone": NOWHERE}
     await world.processes.kill(f"etcd-{machine.name}")
     shutil.rmtree(machine.etcd.data_dir, ignore_errors=True)
     text = f"etcd on {machine.name} starts with a mismatched member list"
@@ -141,10 +140,11 @@ async def misjoins(world: World, asked: Asked) -> Struck:
 
 
 async def founds_another(world: World, asked: Asked) -> Struck:
-    """Wipes a member and bootstraps it, while the others still list it.
+    """Wipe a member and bootstrap it while the other members still list it.
 
-    Its API server is stopped meanwhile: kubelets that asked it would take their pods for deleted. The machine that
-    founded the cluster gets the same id of a cluster again, and is then a member that has lost its log.
+    Its API server is stopped, because kubelets that query it would treat their pods as deleted. The machine
+    that originally bootstrapped the cluster derives the same cluster ID again, so it appears as a member that
+    has lost its log.
     """
     machine = _runs(world, asked)
     await end_api_server(world, machine)
@@ -158,7 +158,7 @@ async def founds_another(world: World, asked: Asked) -> Struck:
 
 
 async def comes_back_empty(world: World, asked: Asked) -> Struck:
-    """Starts a master anew with an empty EPHEMERAL, and without having left etcd; it joins anew by itself."""
+    """Reboot a control-plane node with EPHEMERAL wiped, without leaving etcd first. It rejoins automatically."""
     machine = _runs(world, asked)
     await power(world, machine.name, on=False)
     machine.disk.wipe(frozenset({"EPHEMERAL"}))
@@ -167,7 +167,7 @@ async def comes_back_empty(world: World, asked: Asked) -> Struck:
 
 
 async def gets_a_dead_voter(world: World, asked: Asked) -> Struck:
-    """Has a member add a voter that nobody starts."""
+    """Add a voting member that never starts."""
     machine = _runs(world, asked)
     try:
         added = await machine.etcd.client().member_add([NOWHERE], learner=False)
@@ -178,7 +178,7 @@ async def gets_a_dead_voter(world: World, asked: Asked) -> Struck:
         while True:
             with suppress(EtcdUnavailable, EtcdError):
                 client = _member(world)
-                if any(one.id == added.id for one in await client.member_list()):
+                if any(member.id == added.id for member in await client.member_list()):
                     await client.member_remove(added.id)
                 return
             await asyncio.sleep(AGAIN_S)
@@ -195,8 +195,8 @@ def _runs(world: World, asked: Asked) -> Any:
 async def _taken_out(world: World, asked: Asked) -> Any:
     machine = _runs(world, asked)
     try:
-        own = (await machine.etcd.client().status()).member_id
-        await _member(world, but=machine.name).member_remove(own)
+        member_id = (await machine.etcd.client().status()).member_id
+        await _member(world, but=machine.name).member_remove(member_id)
     except (EtcdUnavailable, EtcdError) as error:
         raise MeshlabError(f"could not remove {machine.name} from etcd: {error}") from None
     return machine
@@ -213,7 +213,7 @@ async def _join_anew(machine: Any, *, bootstrap: bool = False) -> None:
 
 
 async def _disarm(world: World) -> None:
-    """Takes the alarms back as soon as a quorum can: machines may still boot."""
+    """Clear all alarms, retrying until there is a quorum, because machines may still be booting."""
     while True:
         try:
             client = _member(world)
@@ -225,7 +225,7 @@ async def _disarm(world: World) -> None:
 
 
 def _member(world: World, but: str = "") -> EtcdClient:
-    """Gives a client of a member that runs."""
+    """Return a client for a running member."""
     for name, machine in sorted(world.site.machines.items()):
         if name != but and (client := world.hooks.etcd(machine)) is not None:
             return client

@@ -1,4 +1,4 @@
-"""Faults that an administrator makes by the API of Kubernetes: scheduler and admission refuse for real."""
+"""Faults injected through the Kubernetes API. The scheduler and admission control produce the symptoms."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PODS = resource_named("pods")
 
 
 async def cordoned(world: World, asked: Asked) -> Struck:
-    """Closes a node and deletes the pods that are bound to its disks: the scheduler finds no place for them."""
+    """Cordon a node and delete the pods bound to its disks, leaving their replacements unschedulable."""
     machine = powered(world, named(asked, "component"))
     async with administrator(world, machine) as client:
         pods = await pods_of_sets(client, machine)
@@ -32,34 +32,36 @@ async def cordoned(world: World, asked: Asked) -> Struck:
 
 
 async def restricted(world: World, asked: Asked) -> Struck:
-    """Raises the level of Pod Security for the namespace of a machine's pod, and deletes it: it is not made anew."""
+    """Enforce the restricted Pod Security level and delete a violating pod, so that it cannot be recreated."""
     machine = powered(world, named(asked, "component"))
     async with administrator(world, machine) as client:
-        refused = [
-            one for one in await pods_of_sets(client, machine) if violations(one["spec"], "restricted")
+        violating_pods = [
+            pod for pod in await pods_of_sets(client, machine) if violations(pod["spec"], "restricted")
         ]
-        if not refused:
+        if not violating_pods:
             raise MeshlabError(
                 f"the pods on {machine.name} already pass PodSecurity 'restricted': choose another machine"
             )
-        name = refused[0]["metadata"]["namespace"]
-        before = level_of(await client.get(resource_named("namespaces"), "", name), name)
-        if before == "restricted":
+        namespace = violating_pods[0]["metadata"]["namespace"]
+        original_level = level_of(await client.get(resource_named("namespaces"), "", namespace), namespace)
+        if original_level == "restricted":
             raise MeshlabError(
-                f"cannot inject this fault: namespace {name} already enforces PodSecurity 'restricted'; "
+                f"cannot inject this fault: namespace {namespace} already enforces PodSecurity 'restricted'; "
                 "undo earlier faults with `meshlab emulate heal`"
             )
-        await client.patch(resource_named("namespaces"), "", name, _enforced("restricted"))
-        await _delete(client, refused[:1])
-    text = f"PodSecurity 'restricted' in namespace {name} rejects the pod on {machine.name}"
+        await client.patch(resource_named("namespaces"), "", namespace, _enforced("restricted"))
+        await _delete(client, violating_pods[:1])
+    text = f"PodSecurity 'restricted' in namespace {namespace} rejects the pod on {machine.name}"
     return Struck(
-        (machine.name,), text, partial(_patch, world, machine, "namespaces", name, _enforced(before))
+        (machine.name,),
+        text,
+        partial(_patch, world, machine, "namespaces", namespace, _enforced(original_level)),
     )
 
 
 @asynccontextmanager
 async def administrator(world: World, machine: Any) -> AsyncIterator[KubeClient]:
-    """Gives a client that may do everything, on a machine; what the API refuses is a `MeshlabError`."""
+    """Yield a cluster-admin client on a machine, converting API errors to `MeshlabError`."""
     if machine.config is None or not world.hooks.api_servers():
         raise MeshlabError(f"{machine.name} has no Kubernetes API connection")
     client = world.hooks.admin(machine)
@@ -72,11 +74,11 @@ async def administrator(world: World, machine: Any) -> AsyncIterator[KubeClient]
 
 
 async def pods_of_sets(client: KubeClient, machine: Any) -> list[Object]:
-    """Gives the pods of StatefulSets on a machine, at least one."""
-    listed = await client.list(PODS, query={"fieldSelector": f"spec.nodeName={machine.hostname}"})
+    """Return the StatefulSet pods on a machine. Raise `MeshlabError` if none exist."""
+    pod_list = await client.list(PODS, query={"fieldSelector": f"spec.nodeName={machine.hostname}"})
     pods = [
         pod
-        for pod in listed["items"]
+        for pod in pod_list["items"]
         if any(owner["kind"] == "StatefulSet" for owner in pod["metadata"].get("ownerReferences") or ())
     ]
     if not pods:
@@ -94,7 +96,7 @@ async def _delete(client: KubeClient, pods: list[Object]) -> None:
 
 
 async def _patch(world: World, machine: Any, plural: str, name: str, change: Object) -> None:
-    """Changes an object as soon as the API answers: that may be healed at the same time."""
+    """Patch an object, retrying because the API may still be recovering from another fault."""
     while True:
         with suppress(MeshlabError):
             async with administrator(world, machine) as client:

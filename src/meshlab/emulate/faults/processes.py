@@ -1,4 +1,4 @@
-"""Faults of single processes on machines that live: they end, hang, or meet a bad disk."""
+"""Faults of individual processes on running machines: crashes, hangs, CPU throttling and disk errors."""
 
 from __future__ import annotations
 
@@ -22,16 +22,18 @@ from meshlab.simulate.scenario.kinds.table import KINDS
 
 NO_ROOM = "error=ENOSPC"
 ATTACHED_S = 0.5
-"""A tracer that may not attach has ended by then."""
+"""strace exits within this time if it is not permitted to attach."""
 PERIOD_S, QUOTA_S = 0.1, 0.002
-"""The period of Linux' ``cpu.max``, and how long a throttled process runs in each: a limit of 20m."""
+"""The period and quota of Linux's ``cpu.max`` for a CPU limit of 20m."""
 
 
 async def ends(world: World, asked: Asked) -> Struck:
-    """Ends one process; one that fails is ended again whenever it is started."""
-    key = component, machine = named(asked, "component"), named(asked, "machine")
+    """Kill a process once for ``restart``, or after every restart for ``fail``."""
+    component = named(asked, "component")
+    machine = named(asked, "machine")
+    key = (component, machine)
     text = f"{process_name(*key)} was killed"
-    for_good = asked["fault"] == "fail"
+    crash_loop = asked["fault"] == "fail"
     if component == KUBELET:
         host = powered(world, machine)
         if host.services.get(KUBELET) is None:
@@ -46,52 +48,52 @@ async def ends(world: World, asked: Asked) -> Struck:
         kill = partial(world.processes.kill, child_of(world, *key).name)
         start = partial(asyncio.sleep, 0)
     await kill()
-    if not for_good:
+    if not crash_loop:
         await start()
         return Struck(key, text)
     text += " and is crash-looping"
-    ending = asyncio.create_task(again_and_again(kill), name=text)
+    kill_task = asyncio.create_task(again_and_again(kill), name=text)
 
     async def undo() -> None:
-        await end(ending)
+        await end(kill_task)
         await start()
 
     return Struck(key, text, undo)
 
 
 async def all_end(world: World, asked: Asked) -> Struck:
-    """Ends the processes of a component wherever they run, and again whenever they are started."""
+    """Keep killing a component's processes on all machines."""
     name = named(asked, "component")
-    struck = []
-    refusals = []
+    injected = []
+    errors = []
     for machine in world.topology.machines:
         if no_process(name, machine.name, world.topology) is None:
             try:
-                struck.append(await ends(world, {**asked, "machine": machine.name}))
+                injected.append(await ends(world, {**asked, "machine": machine.name}))
             except MeshlabError as error:
-                refusals.append(str(error))
-    if not struck:
-        raise MeshlabError("; ".join(refusals) or f"{name} has no process to kill")
+                errors.append(str(error))
+    if not injected:
+        raise MeshlabError("; ".join(errors) or f"{name} has no process to kill")
 
     async def undo() -> None:
-        await asyncio.gather(*(one.undo() for one in struck if one.undo))
+        await asyncio.gather(*(fault.undo() for fault in injected if fault.undo))
 
-    where = ", ".join(one.components[1] for one in struck)
-    return Struck((name,), f"{name} was killed on {where} and is crash-looping", undo)
+    machine_names = ", ".join(fault.components[1] for fault in injected)
+    return Struck((name,), f"{name} was killed on {machine_names} and is crash-looping", undo)
 
 
 async def throttled(world: World, asked: Asked) -> Struck:
-    """Lets one process stand still for most of each period, as the kernel does to one at its limit of processor."""
+    """Suspend a process for most of each period, as the kernel does to enforce a CPU limit."""
     key = named(asked, "component"), named(asked, "machine")
     child = child_of(world, *key)
 
-    async def one_period() -> None:
+    async def throttle_one_period() -> None:
         await tell(world, [child], signal.SIGSTOP)
         await asyncio.sleep(PERIOD_S - QUOTA_S)
         await tell(world, [child], signal.SIGCONT)
 
     text = f"{process_name(*key)} is CPU-throttled"
-    throttling = asyncio.create_task(again_and_again(one_period, QUOTA_S), name=text)
+    throttling = asyncio.create_task(again_and_again(throttle_one_period, QUOTA_S), name=text)
 
     async def undo() -> None:
         await end(throttling)
@@ -101,7 +103,7 @@ async def throttled(world: World, asked: Asked) -> Struck:
 
 
 async def hangs(world: World, asked: Asked) -> Struck:
-    """Stops one process where it stands: its connections stay open, and silent."""
+    """Suspend a process. Its connections stay open but unresponsive."""
     key = named(asked, "component"), named(asked, "machine")
     child = child_of(world, *key)
     await world.processes.pause(child.name)
@@ -109,39 +111,41 @@ async def hangs(world: World, asked: Asked) -> Struck:
 
 
 async def is_no_peer(world: World, asked: Asked) -> Struck:
-    """Notes a Vault that was taken out of its group. Healed, it starts without its data: it joins, and is sealed."""
+    """Record that a Vault server was removed from Raft. Healing wipes its data, so that it rejoins sealed."""
     name = named(asked, "component")
-    server = next((one for _, one in world.pods.containers(name) if one.kind is Kind.VAULT), None)
+    server = next(
+        (container for _, container in world.pods.containers(name) if container.kind is Kind.VAULT), None
+    )
     if server is None:
         raise MeshlabError(f"no Vault runs on {name}")
 
     async def undo() -> None:
-        for _, place in server.mounted():
-            if (place / "vault.db").exists():
-                shutil.rmtree(place / "raft", ignore_errors=True)
-                (place / "vault.db").unlink()
+        for _, volume_dir in server.mounted():
+            if (volume_dir / "vault.db").exists():
+                shutil.rmtree(volume_dir / "raft", ignore_errors=True)
+                (volume_dir / "vault.db").unlink()
         await world.processes.kill(server.process_name)
 
     return Struck((name,), f"Vault on {name} was removed from its Raft peers", undo)
 
 
 async def stalls(world: World, asked: Asked) -> Struck:
-    """Lets every sync of a machine's etcd wait, and all else of it go on."""
+    """Block the fsync calls of a machine's etcd, leaving the rest of the process running."""
     name = named(asked, "component")
     await _trace(world, name, "delay_enter=1000s")
     return Struck((name,), f"the etcd disk on {name} is stalled", partial(_untrace, world, name))
 
 
 async def has_no_room(world: World, asked: Asked) -> Struck:
-    """Lets every sync of a machine's etcd fail as on a full disk: it ends, and does whenever it is started."""
+    """Fail etcd's fsync calls with ENOSPC, so that it crashes after every restart."""
     name = named(asked, "component")
     await _trace(world, name, NO_ROOM)
 
-    async def trace_anew() -> None:
-        with contextlib.suppress(MeshlabError):  # it is traced still, or none runs just now
+    async def reattach() -> None:
+        with contextlib.suppress(MeshlabError):  # strace is still attached, or etcd is not running.
             await _trace(world, name, NO_ROOM)
 
-    tracing = asyncio.create_task(again_and_again(trace_anew), name=f"full disk of {name}")
+    tracing = asyncio.create_task(again_and_again(reattach), name=f"full disk of {name}")
 
     async def undo() -> None:
         await end(tracing)
@@ -151,16 +155,16 @@ async def has_no_room(world: World, asked: Asked) -> Struck:
 
 
 async def _trace(world: World, name: str, how: str) -> None:
-    """Lets strace do something to every sync of a machine's etcd."""
+    """Apply an strace ``--inject`` action to every fsync and fdatasync of a machine's etcd."""
     child = etcd_of(world, name)
     strace = shutil.which("strace")
     if strace is None:
         raise MeshlabError("disk faults need strace, which is not on PATH: install it")
     if (tracer := world.processes.get(f"disk-{name}")) is not None and tracer.running:
         raise MeshlabError(f"{name} already has a disk fault; clear it with `meshlab emulate heal`")
-    calls = "fsync,fdatasync"
+    syscalls = "fsync,fdatasync"
     log = world.state / f"disk-{name}.log"
-    argv = [strace, "-f", "-qq", "-o", "/dev/null", f"--trace={calls}", f"--inject={calls}:{how}"]
+    argv = [strace, "-f", "-qq", "-o", "/dev/null", f"--trace={syscalls}", f"--inject={syscalls}:{how}"]
     started = await world.processes.spawn(f"disk-{name}", [*argv, "-p", str(child.pid)], log=log)
     with contextlib.suppress(TimeoutError):
         if await asyncio.wait_for(started.wait(), ATTACHED_S):
@@ -174,7 +178,7 @@ async def _untrace(world: World, name: str) -> None:
 
 
 async def halts(world: World, asked: Asked) -> Struck:
-    """Lets the network of a chain make no blocks; its nodes are well."""
+    """Stop block production on a blockchain while its nodes stay healthy."""
     name = named(asked, "component")
     refuse(KINDS["halt"].objection(world.topology[name], world.topology))
     chain = world.topology.workload(name)
@@ -184,7 +188,7 @@ async def halts(world: World, asked: Asked) -> Struck:
 
 
 async def tell(world: World, children: list[Child], signum: int) -> None:
-    """Sends a signal to those of some processes that still run."""
+    """Send a signal to each child that is still running."""
     for child in children:
         if child.running:
             world.processes.send(child.name, signum)
@@ -197,37 +201,43 @@ def etcd_of(world: World, machine: str) -> Child:
 
 
 def child_of(world: World, component: str, machine: str) -> Child:
-    """Gives what runs of a component on a machine."""
+    """Return a component's running process on a machine, or raise `MeshlabError`."""
     topology = world.topology
-    found = topology[component]
+    spec = topology[component]
     _ = topology.machine(machine)
     refuse(no_process(component, machine, topology))
-    if isinstance(found, RaftGroup) and found.engine == "etcd":
+    if isinstance(spec, RaftGroup) and spec.engine == "etcd":
         name = f"etcd-{machine}"
-    elif isinstance(found, Service):
+    elif isinstance(spec, Service):
         name = f"kube-apiserver-{machine}"
     else:
-        kind = found.role if isinstance(found, Workload) else "vault"
-        own = (one for _, one in world.pods.containers(machine) if one.kind.value == kind)
-        name = next((one.process_name for one in own), "")
+        kind = spec.role if isinstance(spec, Workload) else "vault"
+        containers = (
+            container for _, container in world.pods.containers(machine) if container.kind.value == kind
+        )
+        name = next((container.process_name for container in containers), "")
     child = world.processes.get(name)
     if child is None or not child.running:
-        within = _within_the_supervisor(world, component, machine)
-        why = f": it is emulated ({world.hooks.api_server}) inside the supervisor process" if within else ""
-        raise MeshlabError(f"no process of {component} runs on {machine}{why}")
+        in_supervisor = _within_the_supervisor(world, component, machine)
+        detail = (
+            f": it is emulated ({world.hooks.api_server}) inside the supervisor process"
+            if in_supervisor
+            else ""
+        )
+        raise MeshlabError(f"no process of {component} runs on {machine}{detail}")
     return child
 
 
 def _within_the_supervisor(world: World, component: str, machine: str) -> bool:
-    found = world.topology[component]
-    serves = isinstance(found, Service) and found.role == "api" and machine in world.hooks.api_servers()
+    spec = world.topology[component]
+    serves = isinstance(spec, Service) and spec.role == "api" and machine in world.hooks.api_servers()
     return serves and world.processes.get(f"kube-apiserver-{machine}") is None
 
 
 async def _end_kubelet(world: World, machine: Any) -> None:
     await world.hooks.end_kubelet(machine)
-    said = 'Error running Containerd(kubelet), going to restart forever: task "kubelet" failed'
-    machine.services.set(KUBELET, "Waiting", said, healthy=False)
+    message = 'Error running Containerd(kubelet), going to restart forever: task "kubelet" failed'
+    machine.services.set(KUBELET, "Waiting", message, healthy=False)
 
 
 async def _start_kubelet(machine: Any) -> None:
@@ -236,12 +246,12 @@ async def _start_kubelet(machine: Any) -> None:
 
 
 async def end_api_server(world: World, machine: Any) -> None:
-    """Stops the control plane of a machine."""
+    """Stop a machine's control plane."""
     machine.control_plane_is(ready=False)
     await world.hooks.stop_control_plane(machine)
 
 
 async def start_api_server(world: World, machine: Any) -> None:
-    """Starts the control plane of a machine, as soon as its etcd votes."""
+    """Start a machine's control plane once its etcd member is a voter."""
     if machine.powered and machine.etcd is not None and machine.name not in world.hooks.api_servers():
         machine.start_control_plane(machine.etcd)

@@ -1,4 +1,4 @@
-"""How the emulator reproduces each fault of the catalogue."""
+"""Map faults of the incident catalogue to the emulator commands that reproduce them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def recipe(fault: str, machine: str | None = None) -> tuple[list[list[str]], str
     injection = FAULTS[fault].injection
     steps = [command.split() for command in (injection.symptoms, injection.effect) if command]
     if machine is not None:
-        examples = {one.name for one in reference().machines}
+        examples = {spec.name for spec in reference().machines}
         example = next((word for step in steps for word in step if word in examples), None)
         if example is None:
             hint = f"omit it, or adapt `meshlab emulate {injection.effect}`"

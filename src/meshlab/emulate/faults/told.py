@@ -1,7 +1,7 @@
-"""Faults that no process here can be given: what would be said of them is put where evidence is collected.
+"""Inject the logs and events of faults that the emulator cannot cause.
 
-They need root, or a program that is a stand-in here (a kubelet, a chain node, Auto Scaling). Only the words are made.
-What such a fault does (a process ends, a machine loses power) is another fault beside it.
+These faults need root or a program that is only emulated (kubelet, blockchain node, Auto Scaling). Only their
+symptoms are written. Inject the effect, such as a crash or power loss, as a separate fault.
 """
 
 from __future__ import annotations
@@ -24,69 +24,71 @@ from meshlab.incident.catalogue.interface import InjectedLog
 from meshlab.model import MeshlabError
 
 IMPAIRED, ENDED = "instance-impaired", "terminated-by-asg"
-"""What AWS says, which has no lines."""
+"""Symptoms that appear in AWS APIs instead of logs."""
 
 
 def words() -> list[str]:
-    """Gives the faults that can be said."""
+    """Return the IDs of all injectable symptoms."""
     return sorted((*sayings(), IMPAIRED, ENDED))
 
 
 async def says(world: World, asked: Asked) -> Struck:
-    """Lets a machine, one of its programs or its cloud say that it has a fault."""
+    """Make a machine, one of its programs or AWS report a fault."""
     name = named(asked, "component")
-    word = named(asked, "word")
-    if word not in words():
-        raise MeshlabError(f"unknown log symptom {word!r}; available: {', '.join(words())}")
+    symptom = named(asked, "word")
+    if symptom not in words():
+        raise MeshlabError(f"unknown log symptom {symptom!r}; available: {', '.join(words())}")
     machine = powered(world, name)
-    text = f"{name} reports symptoms of {word}"
-    if word not in sayings():
-        return _by_the_cloud(world, machine, word, text)
-    saying = sayings()[word]
-    await _say(world, name, saying)
-    if not saying.every:
+    text = f"{name} reports symptoms of {symptom}"
+    if symptom not in sayings():
+        return _by_the_cloud(world, machine, symptom, text)
+    template = sayings()[symptom]
+    await _say(world, name, template)
+    if not template.every:
         return Struck((name,), text)
 
-    async def go_on() -> None:
+    async def repeat() -> None:
         while True:
-            await asyncio.sleep(saying.every)
-            with suppress(MeshlabError):  # its machine is away just now
-                await _say(world, name, saying)
+            await asyncio.sleep(template.every)
+            with suppress(MeshlabError):  # The machine may be down.
+                await _say(world, name, template)
 
-    text += f", every {saying.every:g} s"
-    return Struck((name,), text, partial(end, asyncio.create_task(go_on(), name=text)))
+    text += f", every {template.every:g} s"
+    return Struck((name,), text, partial(end, asyncio.create_task(repeat(), name=text)))
 
 
 async def _say(world: World, name: str, saying: InjectedLog) -> None:
     machine = powered(world, name)
-    lines = partial(render, saying, datetime.now(UTC), machine=name)
+    render_lines = partial(render, saying, datetime.now(UTC), machine=name)
     match saying.by:
         case "kernel":
-            for line in lines():
+            for line in render_lines():
                 machine.kernel.put(line, "user" if line.startswith("[talos]") else "kern", "err")
         case "kubelet":
             if "kubelet" not in machine.services.logs:
                 raise MeshlabError(f"no kubelet runs on {name}: Talos has no configuration yet")
-            machine.services.logs["kubelet"].extend(lines())
+            machine.services.logs["kubelet"].extend(render_lines())
         case "etcd":
             if machine.etcd is None or not world.hooks.etcd_log(machine).exists():
                 raise MeshlabError(f"this log message comes from etcd, which does not run on {name}")
-            _append(world.hooks.etcd_log(machine), lines())
+            _append(world.hooks.etcd_log(machine), render_lines())
         case "events":
             await _record(world, machine, saying)
         case program:
-            others = [one.name for one in world.topology.machines if one.name != name]
+            others = [spec.name for spec in world.topology.machines if spec.name != name]
             pod, log = _container(world, program, [name, *others] if saying.anywhere else [name])
-            peer, log = _container(world, program, others) if saying.by_peer else (pod, log)
-            _append(log, lines(pod=pod, peer=peer))
+            peer = pod
+            if saying.by_peer:
+                peer, log = _container(world, program, others)
+            _append(log, render_lines(pod=pod, peer=peer))
 
 
 def _container(world: World, program: str, machines: list[str]) -> tuple[str, Path]:
-    """Gives the pod and the log of the first container of a program on some machines."""
+    """Return the pod name and log path of the first container that runs `program` on the given machines."""
     for machine in machines:
-        for key, one in world.pods.containers(machine):
-            if program in (one.name, one.kind.value):
-                return key.partition("/")[2], one.log
+        for key, container in world.pods.containers(machine):
+            if program in (container.name, container.kind.value):
+                return key.partition("/")[2], container.log
     raise MeshlabError(f"this message comes from {program}, which does not run on {' or '.join(machines)}")
 
 
@@ -98,13 +100,15 @@ def _append(log: Path, lines: list[str]) -> None:
 async def _record(world: World, machine: Any, saying: InjectedLog) -> None:
     async with administrator(world, machine) as client:
         if saying.about == "Node":
-            about = await client.get(resource_named("nodes"), "", machine.hostname)
+            involved_object = await client.get(resource_named("nodes"), "", machine.hostname)
         else:
-            about, *_ = await pods_of_sets(client, machine)
+            involved_object, *_ = await pods_of_sets(client, machine)
         recorder = Recorder(client, "kubelet", machine.hostname)
-        for line in render(saying, datetime.now(UTC), machine=machine.name, pod=about["metadata"]["name"]):
+        for line in render(
+            saying, datetime.now(UTC), machine=machine.name, pod=involved_object["metadata"]["name"]
+        ):
             reason, _, message = line.partition(": ")
-            await recorder.event(about, "Warning", reason, message)
+            await recorder.event(involved_object, "Warning", reason, message)
 
 
 def _by_the_cloud(world: World, machine: Any, word: str, text: str) -> Struck:

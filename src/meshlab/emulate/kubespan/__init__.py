@@ -1,1 +1,1 @@
-"""KubeSpan: identities, peers, their handshakes, and the discovery service that introduces them."""
+"""Emulation of KubeSpan, the WireGuard mesh of Talos, and of the discovery service. Start reading at `service`."""

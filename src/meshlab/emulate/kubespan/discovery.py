@@ -1,7 +1,7 @@
-"""The discovery service: where machines of a cluster find each other (facts: talos-omni-kubespan §3.5).
+"""The Talos discovery service, through which the machines of a cluster find each other.
 
-It knows entries only as sealed data in the real world; here the records are passed as they are. What matters is kept:
-entries die after their time to live, and a service that is down takes and gives nothing.
+The real service (siderolabs/discovery-service v1.1.0) stores encrypted records; this one stores them in plain
+form. It reproduces TTL expiry and outages, during which all reads and writes fail.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Affiliate:
-    """What a machine tells the others about itself.
+    """The record that a machine publishes about itself.
 
     Attributes
     ----------
     addresses
-        Addresses by which peers reach it inside the mesh, its mesh address among them.
+        Its addresses inside the mesh, including its KubeSpan address.
     endpoints
-        ``ip:port`` at which its mesh port may be reached from outside, in the order they are tried.
+        Candidate WireGuard endpoints as ``ip:port``, in the order that peers try them.
     excluded_networks
-        Networks that peers must not send through the mesh.
+        Networks that peers must not route through the mesh.
     """
 
     node_id: str
@@ -40,18 +40,18 @@ class Affiliate:
 
 
 class DiscoveryUnavailable(Exception):
-    """The discovery service does not answer."""
+    """The discovery service is down."""
 
 
 class DiscoveryService:
-    """Affiliates by cluster id.
+    """A registry of affiliates by cluster ID.
 
     Parameters
     ----------
     ttl_s
-        Life of an entry that is not renewed.
+        The lifetime of an entry that is not renewed.
     clock
-        Seconds that only go forward.
+        A monotonic clock in seconds.
     """
 
     def __init__(self, ttl_s: float = 1800.0, clock: Callable[[], float] | None = None) -> None:
@@ -63,11 +63,11 @@ class DiscoveryService:
         self.up = True
 
     def stop(self) -> None:
-        """Take the service away: every call fails until :meth:`start`."""
+        """Begin an outage. Calls fail until :meth:`start`."""
         self.up = False
 
     def start(self, *, forget: bool = False) -> None:
-        """Bring it back; with ``forget`` without its entries, as after a long outage."""
+        """End the outage. With ``forget``, drop all entries, as after a long outage."""
         if forget:
             self._entries.clear()
         self.up = True
@@ -84,9 +84,9 @@ class DiscoveryService:
         """
         self._must_be_up()
         entries = self._entries.setdefault(cluster_id, {})
-        known = entries.get(affiliate.node_id)
+        previous = entries.get(affiliate.node_id)
         entries[affiliate.node_id] = (affiliate, self._clock() + self._ttl_s)
-        if known is None or known[0] != affiliate:
+        if previous is None or previous[0] != affiliate:
             self._tell(cluster_id)
 
     def withdraw(self, cluster_id: str, node_id: str) -> None:
@@ -96,7 +96,7 @@ class DiscoveryService:
             self._tell(cluster_id)
 
     def affiliates(self, cluster_id: str) -> dict[str, Affiliate]:
-        """Give the living entries of a cluster by node id.
+        """Return a cluster's unexpired entries by node ID.
 
         Raises
         ------
@@ -106,18 +106,18 @@ class DiscoveryService:
         self._must_be_up()
         now = self._clock()
         entries = self._entries.get(cluster_id, {})
-        for node_id in [node_id for node_id, (_, ends) in entries.items() if ends <= now]:
+        for node_id in [node_id for node_id, (_, expires_at) in entries.items() if expires_at <= now]:
             del entries[node_id]
         return {node_id: affiliate for node_id, (affiliate, _) in sorted(entries.items())}
 
     def listen(self, cluster_id: str, changed: Callable[[], None]) -> Callable[[], None]:
-        """Call ``changed`` after each change of a cluster's entries; gives the call that ends it."""
-        number = self._next
+        """Call ``on_change`` whenever a cluster's entries change. Return a function that unsubscribes."""
+        listener_id = self._next
         self._next += 1
-        self._listeners[number] = (cluster_id, changed)
+        self._listeners[listener_id] = (cluster_id, changed)
 
         def stop() -> None:
-            self._listeners.pop(number, None)
+            self._listeners.pop(listener_id, None)
 
         return stop
 
@@ -126,6 +126,6 @@ class DiscoveryService:
             raise DiscoveryUnavailable("the discovery service does not answer")
 
     def _tell(self, cluster_id: str) -> None:
-        for wanted, changed in list(self._listeners.values()):
-            if wanted == cluster_id:
-                changed()
+        for subscribed_id, on_change in list(self._listeners.values()):
+            if subscribed_id == cluster_id:
+                on_change()

@@ -1,4 +1,7 @@
-"""KubeSpan's addresses and keys (facts: talos-omni-kubespan §3.1)."""
+"""KubeSpan addresses and keys.
+
+Source: Talos, pkg/machinery/resources/network/ula.go and adapters/kubespan/identity.go.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ PORT = 51820
 
 
 def ula_prefix(cluster_id: str, purpose: int = PURPOSE_KUBESPAN) -> ipaddress.IPv6Network:
-    """Give the /64 of a cluster: of the SHA-256 of the id's *text*, the last 16 bytes, with fixed bytes 0 and 7."""
+    """Return a cluster's ULA /64 prefix.
+
+    It comes from the last 16 bytes of the SHA-256 of the cluster ID's *text*, with bytes 0 and 7 overwritten.
+    """
     prefix = bytearray(hashlib.sha256(cluster_id.encode("ascii")).digest()[-16:])
     prefix[0] = 0xFD
     prefix[7] = purpose
@@ -24,7 +30,7 @@ def ula_prefix(cluster_id: str, purpose: int = PURPOSE_KUBESPAN) -> ipaddress.IP
 
 
 def node_address(prefix: ipaddress.IPv6Network, mac: str) -> ipaddress.IPv6Address:
-    """Give a machine's address in the prefix: the EUI-64 of the MAC of its first physical link."""
+    """Return a machine's address: the prefix plus the EUI-64 of its first physical link's MAC address."""
     octets = bytes(int(part, 16) for part in mac.split(":"))
     if len(octets) != 6:
         raise ValueError(f"{mac!r} is not a MAC address")
@@ -34,7 +40,7 @@ def node_address(prefix: ipaddress.IPv6Network, mac: str) -> ipaddress.IPv6Addre
 
 @dataclass(frozen=True)
 class KubeSpanIdentity:
-    """Address and WireGuard keys of a machine; the key lives in STATE, the address is computed at each start."""
+    """A machine's KubeSpan address and WireGuard keys. The key persists in STATE; the address is derived on boot."""
 
     address: ipaddress.IPv6Address
     subnet: ipaddress.IPv6Network

@@ -1,4 +1,4 @@
-"""The state machine of one KubeSpan peer, without I/O or clock (facts: talos-omni-kubespan §3.4)."""
+"""The state machine of a KubeSpan peer, as pure functions. Source: Talos, adapters/kubespan/peer_status.go."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ State = Literal["unknown", "up", "down"]
 
 @dataclass(frozen=True)
 class Peer:
-    """What a machine knows about its tunnel to a peer; times in seconds of one clock, None: never.
+    """The state of a tunnel to a peer. Times are monotonic seconds, or None if the event never happened.
 
     Attributes
     ----------
     endpoint
-        Where WireGuard sends now; follows the peer when that roams.
+        WireGuard's current endpoint, which follows a roaming peer.
     last_used_endpoint
-        The last one that was chosen here.
+        The endpoint that this machine last selected.
     """
 
     state: State = "unknown"
@@ -33,7 +33,7 @@ class Peer:
 
 
 def calculated(peer: Peer, now: float, timings: KubeSpanTimings) -> Peer:
-    """Give the peer with its state as it follows from the times."""
+    """Return the peer with its state derived from the last handshake and endpoint change."""
     if peer.endpoint_changed_at is None:
         since_change = float("inf")
     else:
@@ -52,7 +52,7 @@ def calculated(peer: Peer, now: float, timings: KubeSpanTimings) -> Peer:
 
 
 def next_endpoint(peer: Peer, endpoints: Sequence[str]) -> str | None:
-    """Give the endpoint to try next, None to stay."""
+    """Return the next endpoint to try, or None to keep the current one."""
     if not endpoints or (peer.state != "down" and peer.last_used_endpoint):
         return None
     if peer.last_used_endpoint not in endpoints:
@@ -63,7 +63,7 @@ def next_endpoint(peer: Peer, endpoints: Sequence[str]) -> str | None:
 
 
 def with_endpoint(peer: Peer, endpoint: str, now: float) -> Peer:
-    """Give the peer just after an endpoint was chosen."""
+    """Return the peer after switching to a new endpoint."""
     return replace(
         peer, endpoint=endpoint, last_used_endpoint=endpoint, endpoint_changed_at=now, state="unknown"
     )

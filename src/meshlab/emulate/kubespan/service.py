@@ -1,7 +1,7 @@
-"""KubeSpan on one emulated machine: it publishes itself, learns peers, shakes hands, and watches its tunnels.
+"""The KubeSpan controller of an emulated machine: peer discovery, handshakes and tunnel status.
 
-No packet is encrypted here. A handshake happens when both machines know each other, the endpoint in use leads to the
-peer, and the underlay carries packets both ways; states, endpoint rotation and timing are those of Talos
+No traffic is encrypted. A handshake succeeds if both machines know each other, the current endpoint leads to
+the peer, and the underlay works in both directions. States, endpoint rotation and timing follow Talos
 (:mod:`meshlab.emulate.kubespan.peer`).
 """
 
@@ -33,16 +33,16 @@ HANDSHAKE_BYTES = (92, 148)
 
 
 class Underlay(Protocol):
-    """The network below: who owns an address, and whether packets get through."""
+    """Address ownership and reachability in the network that carries the tunnels."""
 
     def endpoint_owner(self, source: str, endpoint: str) -> MeshNode | None:
-        """Give the node whose mesh port a packet from ``source`` to ``endpoint`` reaches, if the link lets it pass."""
+        """Return the node that ``source`` reaches at ``endpoint``, or None if it is unreachable."""
 
     def reachable(self, source: str, target: str) -> bool:
-        """Whether packets of a machine reach another one."""
+        """Return whether packets from ``source`` reach ``target``."""
 
     def observed_endpoint(self, source: str, target: str) -> str:
-        """Give the ``ip:port`` from which ``target`` sees packets of ``source``'s mesh port."""
+        """Return the ``ip:port`` that ``target`` sees on WireGuard packets from ``source``."""
 
 
 class MeshNode:
@@ -53,9 +53,9 @@ class MeshNode:
     name
         The machine's name in the underlay.
     affiliate
-        What it publishes about itself, mesh parts included when the mesh is on.
+        The record to publish, including KubeSpan fields if KubeSpan is enabled.
     identity
-        None when the mesh is off: then only members are learnt.
+        None if KubeSpan is disabled, in which case only cluster members are discovered.
     """
 
     def __init__(
@@ -84,20 +84,19 @@ class MeshNode:
         self._task: asyncio.Task[None] | None = None
         self._attempts: dict[str, float] = {}
         self._told: dict[str, Affiliate] = {}
-        """Who stands in the machine's resources."""
+        """The affiliates last written to the resource store."""
 
     def start(self) -> None:
-        """Begin, with nothing learnt yet: what was known before a reboot is gone."""
+        """Start the controllers. Discovered state does not survive a reboot."""
         self._told = {}
         self._task = asyncio.create_task(self._run(), name=f"mesh-{self.name}")
 
     async def stop(self) -> None:
-        """End; peers hear nothing of it."""
+        """Stop the controllers without notifying peers."""
         await end(self._task)
         self._task = None
 
     def knows(self, public_key: str) -> bool:
-        """Whether a peer is configured here."""
         return public_key in self.peers
 
     async def _run(self) -> None:
@@ -130,19 +129,21 @@ class MeshNode:
         return True
 
     def _learn(self) -> None:
-        """Take over what the discovery service says; without it, what was learnt stays."""
+        """Update resources from the discovery service. During an outage, keep the known affiliates."""
         try:
             self.affiliates = self._discovery.affiliates(self._cluster_id)
         except DiscoveryUnavailable:
             if not self.affiliates:
                 self.affiliates = {self.affiliate.node_id: self.affiliate}
-        everyone = self.affiliates | {self.affiliate.node_id: self.affiliate}
-        if everyone == self._told:
+        all_affiliates = self.affiliates | {self.affiliate.node_id: self.affiliate}
+        if all_affiliates == self._told:
             return
-        self._told = everyone
-        self._store.replace(types.AFFILIATE, {node_id: affiliate_spec(a) for node_id, a in everyone.items()})
+        self._told = all_affiliates
         self._store.replace(
-            types.MEMBER, {a.nodename: member_spec(a) for a in everyone.values() if a.nodename}
+            types.AFFILIATE, {node_id: affiliate_spec(a) for node_id, a in all_affiliates.items()}
+        )
+        self._store.replace(
+            types.MEMBER, {a.nodename: member_spec(a) for a in all_affiliates.values() if a.nodename}
         )
         if self.identity is None:
             return
@@ -151,15 +152,15 @@ class MeshNode:
         self._store.replace(types.KUBESPAN_PEER_SPEC, {key: peer_spec(a) for key, a in others.items()})
 
     def _others(self) -> dict[str, Affiliate]:
-        me = self.affiliate.node_id
+        local_id = self.affiliate.node_id
         return {
             affiliate.kubespan_public_key: affiliate
             for node_id, affiliate in self.affiliates.items()
-            if node_id != me and affiliate.kubespan_public_key
+            if node_id != local_id and affiliate.kubespan_public_key
         }
 
     def _look(self, now: float) -> None:
-        """The 30 s tick: calculate states, try another endpoint where needed, publish statuses."""
+        """Recalculate peer states, rotate endpoints and publish statuses. Talos does this every 30 s."""
         statuses = {}
         for key, affiliate in self._others().items():
             if key not in self.peers:
@@ -176,12 +177,12 @@ class MeshNode:
     def _shake_hands(self, now: float) -> None:
         kubespan = self._timings.kubespan
         for key, peer in list(self.peers.items()):
-            last = float("-inf") if peer.handshake_at is None else peer.handshake_at
-            due = now - last >= kubespan.rekey_s or (
-                peer.endpoint_changed_at is not None and last < peer.endpoint_changed_at
+            last_handshake = float("-inf") if peer.handshake_at is None else peer.handshake_at
+            due = now - last_handshake >= kubespan.rekey_s or (
+                peer.endpoint_changed_at is not None and last_handshake < peer.endpoint_changed_at
             )
-            tried = self._attempts.get(key, float("-inf"))
-            if not peer.endpoint or not due or now - tried < kubespan.handshake_retry_s:
+            last_attempt = self._attempts.get(key, float("-inf"))
+            if not peer.endpoint or not due or now - last_attempt < kubespan.handshake_retry_s:
                 continue
             self._attempts[key] = now
             self._handshake(key, peer)
@@ -194,12 +195,11 @@ class MeshNode:
             return
         if not self._underlay.reachable(target.name, self.name):
             return
-        now = (
-            time.monotonic()
-        )  # later than the choice of the endpoint, which must be older to count as answered
+        # Read the clock again: a handshake counts only if it is strictly later than the endpoint change.
+        now = time.monotonic()
         self._established(key, peer.endpoint, now, HANDSHAKE_BYTES)
-        seen = self._underlay.observed_endpoint(self.name, target.name)
-        target._established(self.identity.public_key, seen, now, HANDSHAKE_BYTES[::-1])
+        observed_endpoint = self._underlay.observed_endpoint(self.name, target.name)
+        target._established(self.identity.public_key, observed_endpoint, now, HANDSHAKE_BYTES[::-1])
 
     def _established(self, key: str, endpoint: str, now: float, traffic: tuple[int, int]) -> None:
         peer = self.peers[key]
@@ -213,7 +213,7 @@ class MeshNode:
 
 
 def affiliate_spec(affiliate: Affiliate) -> Any:
-    """Give ``AffiliateSpec`` of an affiliate."""
+    """Build the ``AffiliateSpec`` message."""
     spec = cluster_pb.AffiliateSpec(
         node_id=affiliate.node_id,
         addresses=[ip_message(address) for address in affiliate.addresses],
@@ -235,7 +235,7 @@ def affiliate_spec(affiliate: Affiliate) -> Any:
 
 
 def member_spec(affiliate: Affiliate) -> Any:
-    """Give ``MemberSpec`` of an affiliate."""
+    """Build the ``MemberSpec`` message."""
     spec = cluster_pb.MemberSpec(
         node_id=affiliate.node_id,
         addresses=[ip_message(address) for address in affiliate.addresses],
@@ -249,12 +249,12 @@ def member_spec(affiliate: Affiliate) -> Any:
 
 
 def peer_spec(affiliate: Affiliate) -> Any:
-    """Give ``PeerSpecSpec``: what of this peer goes into the tunnel, and where the tunnel may end."""
+    """Build the ``PeerSpecSpec`` message, with the peer's allowed IPs and candidate endpoints."""
     excluded = [ipaddress.ip_network(net) for net in affiliate.excluded_networks]
     addresses = [ipaddress.ip_address(address) for address in affiliate.addresses]
-    kept = [a for a in addresses if not any(a.version == net.version and a in net for net in excluded)]
-    own = ipaddress.ip_address(affiliate.kubespan_address)
-    allowed = [f"{address}/{address.max_prefixlen}" for address in dict.fromkeys([*kept, own])]
+    routed = [a for a in addresses if not any(a.version == net.version and a in net for net in excluded)]
+    kubespan_address = ipaddress.ip_address(affiliate.kubespan_address)
+    allowed = [f"{address}/{address.max_prefixlen}" for address in dict.fromkeys([*routed, kubespan_address])]
     return kubespan_pb.PeerSpecSpec(
         address=ip_message(affiliate.kubespan_address),
         allowed_ips=[prefix_message(net) for net in [*allowed, *affiliate.additional_addresses]],
@@ -264,7 +264,7 @@ def peer_spec(affiliate: Affiliate) -> Any:
 
 
 def peer_status(peer: Peer, label: str, now: float) -> Any:
-    """Give ``PeerStatusSpec``; times of the clock are turned into the wall's."""
+    """Build the ``PeerStatusSpec`` message, converting monotonic times to wall-clock times."""
     status = kubespan_pb.PeerStatusSpec(
         label=label, state=STATES[peer.state], receive_bytes=peer.received, transmit_bytes=peer.sent
     )
@@ -272,27 +272,29 @@ def peer_status(peer: Peer, label: str, now: float) -> Any:
         status.endpoint.CopyFrom(endpoint_message(peer.endpoint))
     if peer.last_used_endpoint:
         status.last_used_endpoint.CopyFrom(endpoint_message(peer.last_used_endpoint))
-    wall = time.time() - now
+    wall_offset_s = time.time() - now
     if peer.handshake_at is not None:
-        status.last_handshake_time.FromNanoseconds(round((wall + peer.handshake_at) * 1e6) * 1000)
+        status.last_handshake_time.FromNanoseconds(round((wall_offset_s + peer.handshake_at) * 1e6) * 1000)
     if peer.endpoint_changed_at is not None:
-        status.last_endpoint_change.FromNanoseconds(round((wall + peer.endpoint_changed_at) * 1e6) * 1000)
+        status.last_endpoint_change.FromNanoseconds(
+            round((wall_offset_s + peer.endpoint_changed_at) * 1e6) * 1000
+        )
     return status
 
 
 def ip_message(address: str) -> Any:
-    """Give ``common.NetIP``."""
+    """Return the ``common.NetIP`` fields for an address."""
     return {"ip": ipaddress.ip_address(address).packed}
 
 
 def prefix_message(network: str) -> Any:
-    """Give ``common.NetIPPrefix`` of an address with its length."""
+    """Return the ``common.NetIPPrefix`` fields for an address in CIDR notation."""
     interface = ipaddress.ip_interface(network)
     return {"ip": interface.ip.packed, "prefix_length": interface.network.prefixlen}
 
 
 def endpoint_message(endpoint: str) -> Any:
-    """Give ``common.NetIPPort`` of ``ip:port``."""
+    """Return the ``common.NetIPPort`` message for ``ip:port``."""
     from meshlab.live._generated import common_pb2
 
     common: Any = common_pb2
@@ -301,5 +303,5 @@ def endpoint_message(endpoint: str) -> Any:
 
 
 def mesh_endpoint(address: str) -> str:
-    """Give the mesh endpoint at an address."""
+    """Return the KubeSpan ``ip:port`` endpoint for an address."""
     return f"[{address}]:{PORT}" if ":" in address else f"{address}:{PORT}"

@@ -1,1 +1,4 @@
-"""The network between the machines: relays over loopback addresses that delay, lose, limit and cut."""
+"""The emulated network: loopback TCP relays with latency, loss, rate limits and partitions.
+
+Start reading at `fabric`.
+"""

@@ -16,7 +16,7 @@ _NETWORKS = tuple(ipaddress.IPv4Network(cidr) for cidr in RANGES)
 
 
 def range_of(address: str) -> str | None:
-    """The one of `RANGES` that contains an address or a CIDR block; None if there is none."""
+    """Return the entry of `RANGES` that contains an address or CIDR block, or None."""
     try:
         block = ipaddress.IPv4Network(address, strict=False)
     except ValueError:
@@ -57,4 +57,7 @@ def cluster_address(address: str, known: Iterable[str] = ()) -> str:
     """
     if not ipaddress.IPv4Address(address).is_loopback:
         raise ValueError(f"{address} is not a loopback address (127.0.0.0/8)")
-    return next((one for one in known if loopback(one) == address), "10." + address.partition(".")[2])
+    return next(
+        (candidate for candidate in known if loopback(candidate) == address),
+        "10." + address.partition(".")[2],
+    )

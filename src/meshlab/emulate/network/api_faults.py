@@ -1,8 +1,9 @@
-"""Bad weather: a small share of a user's calls to every system is throttled, fails, or is done and never answered.
+"""Random API faults: a small fraction of user calls is throttled, fails or loses its reply.
 
-Some troubles befall only calls that they fit: a read soon after a change may show what was, a watch may end.
+Conditional faults apply only to some calls, such as stale reads after a change and interrupted watches.
 
-What strikes is drawn from a seed, system by system, so that a run can be had again; who calls whom when still differs.
+Each system has its own seeded random stream. The fault sequence is reproducible, but the order of calls can
+vary between runs.
 """
 
 from __future__ import annotations
@@ -13,22 +14,22 @@ from random import Random
 
 
 class Trouble(Enum):
-    """What becomes of a call."""
+    """A kind of random fault in an API call."""
 
     THROTTLED = "throttled"
-    """Refused for its rate; nothing was done."""
+    """Rejected by rate limiting, without being executed."""
     FAILED = "failed"
-    """An error of the server's; nothing was done."""
+    """A server error, without being executed."""
     DONE_AND_FAILED = "done and failed"
-    """It was carried out, and the answer is an error all the same."""
+    """Executed, but answered with an error."""
     UNANSWERED = "unanswered"
-    """It was carried out, and the connection broke before the answer."""
+    """Executed, but the connection broke before the reply."""
     OUTDATED = "outdated"
-    """A read shows what was so before the latest change."""
+    """A read returns the state from before the latest change."""
     CUT = "cut"
-    """A stream breaks off before it tells the next thing."""
+    """A stream closes before its next event."""
     FORGOTTEN = "forgotten"
-    """A stream ends, and nobody knows any more what it has not told: who listened must look at everything again."""
+    """A watch closes and cannot be resumed, so the client must list again."""
 
 
 SHARES = {
@@ -37,55 +38,49 @@ SHARES = {
     Trouble.DONE_AND_FAILED: 0.015,
     Trouble.UNANSWERED: 0.015,
 }
-"""What may become of any call, and how often."""
+"""Probabilities of the faults that can affect any call."""
 OF_SOME = {Trouble.OUTDATED: 0.5, Trouble.CUT: 0.05, Trouble.FORGOTTEN: 0.05}
-"""What may become of calls that it fits, and how often."""
+"""Probabilities of conditional faults, per eligible call."""
 
 
 @dataclass
 class Weather:
-    """Strikes calls by chance; None as a seed is fair weather.
-
-    Parameters
-    ----------
-    struck
-        How often each trouble struck so far, by system.
-    """
+    """Decide at random which calls fail. A seed of None disables all faults."""
 
     seed: int | None = None
     struck: dict[str, int] = field(default_factory=dict)
+    """The number of faults injected so far, by system."""
     _chance: dict[str, Random] = field(default_factory=dict)
 
     @property
     def fair(self) -> bool:
-        """Whether nothing will go wrong."""
         return self.seed is None
 
     def change(self, seed: int | None) -> None:
-        """Draws from another seed from now on, as a world does that began with it."""
+        """Restart all random streams from a new seed."""
         self.seed = seed
         self._chance.clear()
 
     def strikes(self, system: str) -> Trouble | None:
-        """Gives what becomes of the next call to a system; mostly nothing."""
+        """Return the fault for the next call to a system, or usually None."""
         if self.seed is None:
             return None
-        chance = self._chance.setdefault(system, Random(f"{self.seed}/{system}"))
-        drawn = chance.random()
-        for trouble, share in SHARES.items():
-            drawn -= share
-            if drawn < 0:
+        rng = self._chance.setdefault(system, Random(f"{self.seed}/{system}"))
+        sample = rng.random()
+        for fault, probability in SHARES.items():
+            sample -= probability
+            if sample < 0:
                 self.struck[system] = self.struck.get(system, 0) + 1
-                return trouble
+                return fault
         return None
 
     def befalls(self, system: str, trouble: Trouble) -> bool:
-        """Whether a trouble that fits this call strikes it."""
+        """Return whether a conditional fault affects this eligible call."""
         if self.seed is None:
             return False
-        chance = self._chance.setdefault(
+        rng = self._chance.setdefault(
             f"{system}/{trouble.value}", Random(f"{self.seed}/{system}/{trouble.value}")
         )
-        struck = chance.random() < OF_SOME[trouble]
-        self.struck[system] = self.struck.get(system, 0) + struck
-        return struck
+        injected = rng.random() < OF_SOME[trouble]
+        self.struck[system] = self.struck.get(system, 0) + injected
+        return injected

@@ -1,8 +1,8 @@
-"""The network of the embedded cluster: TCP relays between loopback addresses that delay, lose, limit and cut.
+"""The emulated network: TCP relays between loopback addresses, with latency, loss, rate limits and partitions.
 
-Every port of a machine that somebody else reaches is *exposed* here: the real server listens on a hidden port
-of 127.0.0.1, and the fabric at the machine's own loopback address. Each connection is attributed to the
-machine that opened it, and each of its directions crosses the link between the two machines.
+Each server listens on an internal port of 127.0.0.1. The fabric *exposes* it by listening at the machine's
+loopback address and relaying. Every connection is attributed to its source machine, so that each direction
+follows the policy of the link between the two machines.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from meshlab.model.errors import LiveError
 __all__ = ["OUTSIDE", "Fabric", "Flow", "LinkPolicy", "Opening", "PortTaken", "Traffic"]
 
 OUTSIDE = "outside"
-"""The source of whatever is no machine: the user's own programs."""
+"""The source name for connections from the user's programs, as opposed to emulated machines."""
 
 
 class PortTaken(LiveError):
-    """The address and port that a machine needs are used by another program."""
+    """Another program is using an address and port that a machine needs."""
 
 
 @dataclass
 class Traffic:
-    """Connections opened and bytes carried in all, from one machine to one port of another."""
+    """Total connections and bytes from one machine to one port of another."""
 
     connections: int = 0
     sent: int = 0
@@ -43,7 +43,7 @@ class Traffic:
 
 @dataclass(frozen=True)
 class Opening:
-    """A connection that is being opened: on which machine, by which process if that is known, and to what.
+    """A new connection, with its source machine, process ID if known, and destination.
 
     `host` is a loopback address of the machine `target`.
     """
@@ -63,19 +63,19 @@ class _Port:
 
 
 class Fabric:
-    """All links and exposed ports of one embedded cluster. Used from one event loop.
+    """All links and exposed ports of an emulated cluster. Use it from a single event loop.
 
     Parameters
     ----------
     machines
-        Cluster address of each machine by name.
+        Cluster addresses by machine name.
     seed
-        Of the draws for jitter and loss.
+        Random seed for jitter and loss.
 
     Attributes
     ----------
     filters
-        By machine, who says whether a connection from or to it may be opened; the packets of others are dropped.
+        Per-machine predicates for inbound and outbound connections. Rejected ones are dropped silently.
     """
 
     def __init__(self, machines: Mapping[str, str], *, seed: int = 0) -> None:
@@ -98,7 +98,7 @@ class Fabric:
             self.add_machine(name, address)
 
     def add_machine(self, name: str, address: str) -> None:
-        """Makes a machine known by name and cluster address.
+        """Register a machine and its cluster address.
 
         Raises
         ------
@@ -106,19 +106,19 @@ class Fabric:
             The name or the address belongs to another machine, or the address is not private.
         """
         host = loopback(address)
-        taken = self._places.get(host, name)
-        if name == OUTSIDE or taken != name or self._hosts.get(name, host) != host:
+        owner = self._places.get(host, name)
+        if name == OUTSIDE or owner != name or self._hosts.get(name, host) != host:
             raise ValueError(f"machine {name} at {address}: the name or address is already in use")
         self._hosts[name] = host
         self._places[host] = name
 
     def own(self, pid: int, machine: str) -> None:
-        """Says that a process runs on a machine, so that what it opens comes from there."""
+        """Attribute a process's connections to a machine."""
         self._known(machine)
         self._owners[pid] = machine
 
     def disown(self, pid: int) -> None:
-        """Says that a process has ended."""
+        """Forget a process that has exited."""
         self._owners.pop(pid, None)
 
     def _known(self, name: str) -> str:
@@ -129,16 +129,16 @@ class Fabric:
     async def expose(
         self, machine: str, port: int, target: tuple[str, int], *, address: str | None = None
     ) -> None:
-        """Serves a hidden server at a port of a machine; exposing it again changes the hidden server.
+        """Relay a machine's port to an internal server, replacing any previous target.
 
-        Once the fabric is closed nothing is served any more, also for a machine that is just starting something.
+        After `close`, no listener is opened, even for a machine that is still starting a service.
 
         Parameters
         ----------
         target
-            Host and port where the real server listens.
+            The host and port of the internal server.
         address
-            Another loopback address of that machine (a pod's); None is the machine's own.
+            The loopback address of a pod on the machine. Defaults to the machine's address.
 
         Raises
         ------
@@ -146,20 +146,20 @@ class Fabric:
             Another program listens at that address and port.
         """
         host = self._host(machine, address)
-        known = self._ports.get((host, port))
-        if known is None:
-            known = self._ports[(host, port)] = _Port(machine, None, None)
-        if known.machine != machine and known.target is not None:
-            raise ValueError(f"{host}:{port} belongs to {known.machine}, not to {machine}")
-        known.machine, known.target = machine, target  # a pod's address moves with the pod
-        self._listen(host, port, known)
+        entry = self._ports.get((host, port))
+        if entry is None:
+            entry = self._ports[(host, port)] = _Port(machine, None, None)
+        if entry.machine != machine and entry.target is not None:
+            raise ValueError(f"{host}:{port} belongs to {entry.machine}, not to {machine}")
+        entry.machine, entry.target = machine, target  # a pod's address moves with the pod
+        self._listen(host, port, entry)
         if address is None and machine in self._hidden:
             self._also(machine, port, target)
 
     def hide(self, machine: str, *, behind: str | None) -> None:
-        """Lets callers from outside reach a machine at another loopback address only; at its own it is silent to them.
+        """Drop external connections to a machine's private address, and expose its ports at `public_address`.
 
-        Its ports are exposed there too, those of now and later ones. None: nobody outside reaches it anywhere.
+        This covers current and future ports. With None, the machine is unreachable from outside.
         """
         self._known(machine)
         before = self._hidden.get(machine)
@@ -173,27 +173,29 @@ class Fabric:
                 self._also(machine, port, entry.target)
 
     def _also(self, machine: str, port: int, target: tuple[str, int]) -> None:
-        """Serves a port of a hidden machine where callers from outside come in."""
-        behind = self._hidden[machine]
-        if behind is None:
+        """Also expose a port at the machine's public address, if it has one."""
+        public_address = self._hidden[machine]
+        if public_address is None:
             return
-        entry = self._ports.setdefault((behind, port), _Port(machine, None, None))
+        entry = self._ports.setdefault((public_address, port), _Port(machine, None, None))
         entry.machine = machine
         entry.target = target
-        self._listen(behind, port, entry)
+        self._listen(public_address, port, entry)
 
     def _give_up(self, address: str) -> None:
-        """Serves nothing any more at an address that a machine no longer has."""
+        """Close all ports at an address that a machine no longer has."""
         self._places.pop(address, None)
         for host, port in [key for key in self._ports if key[0] == address]:
             self._unlisten(self._ports.pop((host, port)))
 
     def _crossed(self, opening: Opening) -> tuple[Link, Link]:
-        """Gives the links there and back; nothing leads past a filter, nor from outside to a hidden address."""
+        """Return the forward and reverse links, or black holes if the target is filtered or private."""
         source = opening.source
         target = opening.target
-        hidden = source == OUTSIDE and target in self._hidden and opening.host == self._hosts[target]
-        if hidden or not all(self.filters[one](opening) for one in (source, target) if one in self.filters):
+        is_private = source == OUTSIDE and target in self._hidden and opening.host == self._hosts[target]
+        if is_private or not all(
+            self.filters[machine](opening) for machine in (source, target) if machine in self.filters
+        ):
             return self._nowhere, self._nowhere
         return self._link(source, target), self._link(target, source)
 
@@ -225,9 +227,9 @@ class Fabric:
         self._listeners.append(entry.listener)
 
     async def withdraw(self, machine: str, port: int, *, address: str | None = None) -> None:
-        """Stops serving a port: new connections are refused, open ones go on until an end closes them.
+        """Refuse new connections to a port, leaving established ones open.
 
-        A machine without power refuses nothing: its ports stay silent until power is back.
+        A powered-off machine cannot refuse connections, so its ports stay unresponsive until it is powered on.
         """
         host = self._host(machine, address)
         entry = self._ports.get((host, port))
@@ -236,12 +238,14 @@ class Fabric:
         entry.target = None
         if machine not in self._off:
             self._unlisten(entry)
-        if address is None and (behind := self._hidden.get(machine)) is not None:
-            await self.withdraw(machine, port, address=behind)
+        if address is None and (public_address := self._hidden.get(machine)) is not None:
+            await self.withdraw(machine, port, address=public_address)
 
     def hang_up(self, machine: str, port: int) -> None:
-        """Resets the connections that are open to a port of a machine."""
-        for relay in [one for one in self._relays if (one.target, one.port) == (machine, port)]:
+        """Reset all open connections to a machine's port."""
+        for relay in [
+            candidate for candidate in self._relays if (candidate.target, candidate.port) == (machine, port)
+        ]:
             relay.reset()
 
     @staticmethod
@@ -301,22 +305,24 @@ class Fabric:
         return self._link(self._known(source), self._known(target)).policy
 
     def set_link(self, source: str, target: str, policy: LinkPolicy) -> None:
-        """Sets how one direction between two machines (or "outside") treats what crosses it, from now on."""
+        """Set the policy of one direction between two machines (or "outside")."""
         if source == target:
             raise ValueError(f"{source} has no link to itself")
         self._link(self._known(source), self._known(target)).change(policy)
 
     def power(self, machine: str, on: bool) -> None:
-        """Takes a machine's power away, or gives it back; its processes are killed by whoever runs them.
+        """Set a machine's power state on the network. The caller is responsible for killing its processes.
 
-        Without power every connection to it is silent, also new ones. With power again, the connections from
-        before are reset. Take the power away *before* killing the machine's processes, else their sockets say
-        goodbye.
+        While it is off, existing and new connections hang. Powering on resets the old connections. Power off
+        *before* killing the processes, or peers will see their sockets close.
         """
         self._known(machine)
         if on == (machine not in self._off):
             return
-        (self._off.discard if on else self._off.add)(machine)
+        if on:
+            self._off.discard(machine)
+        else:
+            self._off.add(machine)
         for (source, target), link in list(self._links.items()):
             if machine in (source, target):
                 link.change(down=bool({source, target} & self._off))
@@ -329,14 +335,14 @@ class Fabric:
         self._settle(machine)
 
     def _settle(self, machine: str) -> None:
-        """Opens or closes the listeners of ports without a server: silent while off, refusing while on."""
+        """Make withdrawn ports hang while the machine is off, and refuse connections while it is on."""
         for (host, port), entry in self._ports.items():
             if entry.machine != machine or entry.target is not None:
                 continue
             if machine not in self._off:
                 self._unlisten(entry)
                 continue
-            with contextlib.suppress(PortTaken):  # withdrawn long ago, and somebody else's since
+            with contextlib.suppress(PortTaken):  # Another program may have taken the port since.
                 self._listen(host, port, entry)
 
     def powered(self, machine: str) -> bool:
@@ -357,7 +363,7 @@ class Fabric:
         return totals
 
     async def close(self) -> None:
-        """Closes every port and connection; returns when no socket is left."""
+        """Close all ports and connections, and wait until their sockets are closed."""
         self._closed = True
         for entry in self._ports.values():
             self._unlisten(entry)

@@ -1,7 +1,7 @@
-"""Timers that are good to some ten microseconds: an event loop's own are late by up to a millisecond.
+"""Timers accurate to tens of microseconds. asyncio's timers can be up to a millisecond late.
 
-The loop waits in epoll, whose time-outs are whole milliseconds. On Linux one timerfd per loop (timerfd_create(2)) wakes
-it at the nanosecond; elsewhere the loop's own timers serve.
+The event loop waits in epoll, which has millisecond timeouts. On Linux, one timerfd per loop
+(timerfd_create(2)) provides nanosecond resolution. Other platforms fall back to asyncio's timers.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ _ABSOLUTE = 1
 _SWEEP_FROM = 128
 FINE_S = 2e-5
 COARSE_S = 5e-4
-"""How early what is due may be taken as due: the half of a timer's granularity."""
+"""How early a deadline may count as reached: half the timer's granularity."""
 
 
 class Handle(Protocol):
-    """A timer that can be taken back."""
+    """A cancellable timer."""
 
     def cancel(self) -> None: ...
 
@@ -38,7 +38,7 @@ class _Spec(ctypes.Structure):
 
 
 class _Timer:
-    """One callback, until it is run or cancelled."""
+    """A scheduled callback."""
 
     def __init__(self, callback: Callable[[], None]) -> None:
         self.callback: Callable[[], None] | None = callback
@@ -47,13 +47,13 @@ class _Timer:
         self.callback = None
 
     def run(self) -> None:
-        """Calls it, unless it was taken back since it fell due."""
+        """Run the callback, unless it was cancelled after becoming due."""
         if self.callback is not None:
             self.callback()
 
 
 class FineTimers:
-    """The fine timers of one event loop, all on one descriptor, which is closed when the loop is gone."""
+    """The timers of one event loop. They share a timerfd, which is closed when the loop is garbage collected."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, libc: ctypes.CDLL) -> None:
         self._loop = weakref.ref(loop)
@@ -69,11 +69,11 @@ class FineTimers:
         loop.add_reader(self._descriptor, self._run)
 
     def call_at(self, when: float, callback: Callable[[], None]) -> Handle:
-        """Calls it at that time of the loop's clock, which is the system's monotonic one."""
+        """Schedule a callback at `when` on the loop's clock, which is the system's monotonic clock."""
         timer = _Timer(callback)
         self._count += 1
         heapq.heappush(self._due, (when, self._count, timer))
-        if len(self._due) > self._sweep_at:  # those taken back long before they fall due would pile up
+        if len(self._due) > self._sweep_at:  # Purge cancelled timers so that they do not accumulate.
             self._due = [entry for entry in self._due if entry[2].callback is not None]
             heapq.heapify(self._due)
             self._sweep_at = max(_SWEEP_FROM, 2 * len(self._due))
@@ -108,7 +108,7 @@ _of_loops: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, FineTimers] = we
 
 @cache
 def _libc() -> ctypes.CDLL | None:
-    """The C library, where it has timerfd."""
+    """Return the C library if it supports timerfd, else None."""
     if not sys.platform.startswith("linux"):
         return None
     libc = ctypes.CDLL(None, use_errno=True)
@@ -116,7 +116,7 @@ def _libc() -> ctypes.CDLL | None:
 
 
 def call_at(loop: asyncio.AbstractEventLoop, when: float, callback: Callable[[], None]) -> Handle:
-    """Calls it at that time of the loop's clock, as exactly as the system can."""
+    """Schedule a callback at `when` on the loop's clock, using the most precise timer available."""
     libc = _libc()
     if libc is None:
         return loop.call_at(when, callback)
@@ -126,5 +126,5 @@ def call_at(loop: asyncio.AbstractEventLoop, when: float, callback: Callable[[],
 
 
 def early_s() -> float:
-    """Gives by how much what is due may be early, seconds."""
+    """Return how early a deadline may count as reached on this platform."""
     return COARSE_S if _libc() is None else FINE_S

@@ -1,8 +1,8 @@
-"""One direction of a network link, and the bytes of one connection that cross it.
+"""Traffic shaping for one direction of a network link and the connections that cross it.
 
-A link shapes what TCP carries, so its faults look to a program as they would through TCP: loss is a stall
-while a segment is sent again, a cut is silence, and bytes held by a cut arrive at the first retransmission
-after it heals. A cut is at the sender's end: what was on its way arrives.
+Faults appear as they would through TCP. Packet loss stalls a stream until retransmission. A partition holds
+data until the first retransmission after it heals. Partitions apply at the sender, so data already in flight
+still arrives.
 """
 
 from __future__ import annotations
@@ -19,35 +19,35 @@ from typing import Literal
 from meshlab.emulate.network.fine_timers import Handle, call_at, early_s
 
 RTO_MIN_S = 0.2
-"""Linux: the smallest retransmission time-out; the round trip is added to it."""
+"""Linux's minimum retransmission timeout, to which the round-trip time is added."""
 RTO_MAX_S = 120.0
 GIVE_UP_S = 924.6
 """Linux: a connection whose bytes stay unacknowledged is dropped after 15 retransmissions (tcp_retries2)."""
 SEGMENT_BYTES = 1448
 _HIGH_BYTES = 4 << 20
 _LOW_BYTES = 1 << 20
-"""A sender is paused when so much of one connection is under way, about what a kernel would buffer."""
+"""In-flight bytes at which a sender is paused and resumed. These approximate kernel socket buffers."""
 
 
 @dataclass(frozen=True)
 class LinkPolicy:
-    """How one direction of a link treats what crosses it.
+    """The impairments of one direction of a link.
 
     Parameters
     ----------
     delay_s
-        One-way delay, seconds.
+        One-way delay.
     jitter_s
-        The delay varies uniformly within ± this; the order within a connection is kept.
+        The delay varies uniformly by ± this amount. Order within a connection is preserved.
     loss
-        Probability that a segment (1448 bytes) is lost; it then arrives after a retransmission time-out
+        Probability that a segment (1448 bytes) is lost. It then arrives after a retransmission timeout
         (200 ms + round trip), doubled for each further loss of the same segment.
     rate_bps
-        Bits per second, shared by all connections of the link; None is unlimited.
+        Bits per second, shared by all connections of the link. None is unlimited.
     cut
-        Nothing more leaves, silently.
+        Whether all traffic is silently dropped.
     largest_bytes
-        What is sent at once and is larger never arrives, nor anything behind it: a black hole of the path's MTU.
+        A larger chunk never arrives and blocks all later data, like a path MTU black hole.
 
     Raises
     ------
@@ -72,7 +72,7 @@ class LinkPolicy:
 
     @property
     def neutral(self) -> bool:
-        """Whether it changes nothing."""
+        """Whether the policy has no impairments."""
         return self == _NEUTRAL
 
 
@@ -80,7 +80,7 @@ _NEUTRAL = LinkPolicy()
 
 
 class Link:
-    """One direction between two machines, with the pipes that cross it now."""
+    """One direction between two machines, and the pipes that currently use it."""
 
     def __init__(self, source: str, target: str, random: Random) -> None:
         self.source = source
@@ -95,15 +95,15 @@ class Link:
 
     @property
     def passable(self) -> bool:
-        """Whether what is sent now gets through."""
+        """Whether data sent now can get through."""
         return not (self.policy.cut or self._down)
 
     def arrives(self, left: float) -> bool:
-        """Whether a piece arrives that left at some time (monotonic); a cut takes nothing back."""
+        """Return whether data sent at a monotonic time arrives. Data sent before a partition does."""
         return not self._down and left <= self._cut_at
 
     def change(self, policy: LinkPolicy | None = None, *, down: bool | None = None) -> None:
-        """Sets the policy, or whether an end is without power; held bytes move on when it became passable."""
+        """Update the policy or power state, and notify the pipes if deliverability changed."""
         before = self.passable, self.policy.largest_bytes
         self.policy = self.policy if policy is None else policy
         self._down = self._down if down is None else down
@@ -117,14 +117,14 @@ class Link:
                 pipe.link_changed()
 
     def transit_s(self) -> float:
-        """A drawn one-way delay, seconds."""
+        """Draw a one-way delay."""
         policy = self.policy
         if not policy.jitter_s:
             return policy.delay_s
         return max(0.0, policy.delay_s + self._random.uniform(-policy.jitter_s, policy.jitter_s))
 
     def stall_s(self, size: int, round_trip_s: float) -> float:
-        """How long a piece of ``size`` bytes waits for retransmissions, seconds; mostly 0."""
+        """Draw the retransmission delay for ``size`` bytes. It is 0 if no segment is lost."""
         loss = self.policy.loss
         if not loss:
             return 0.0
@@ -139,11 +139,11 @@ class Link:
         return stall
 
     def lost(self) -> bool:
-        """Whether one small packet (a handshake's) is lost on this link."""
+        """Draw whether a single packet, such as a SYN, is lost."""
         return self.policy.loss > 0 and self._random.random() < self.policy.loss
 
     def sent_at(self, now: float, size: int) -> float:
-        """When the last bit of a piece has been put on the wire; the wire is then busy until that time."""
+        """Occupy the link for ``size`` bytes and return the time at which transmission finishes."""
         rate = self.policy.rate_bps
         if rate is None:
             return now
@@ -151,7 +151,7 @@ class Link:
         return self._busy_until
 
     def piece_bytes(self) -> int:
-        """Into what pieces a burst is cut, so that a slow link trickles instead of lumping: 10 ms worth."""
+        """Return the chunk size for splitting bursts: 10 ms of bandwidth, so that slow links deliver smoothly."""
         rate = self.policy.rate_bps
         return 1 << 18 if rate is None else int(min(1 << 16, max(SEGMENT_BYTES, rate / 8 * 0.01)))
 
@@ -161,7 +161,7 @@ Mark = Literal["eof", "reset"]
 
 @dataclass(slots=True)
 class _Item:
-    """A piece under way: when it arrives, when it was first sent, when what arrives of it left, and what it is."""
+    """Data in flight, with the times of its arrival, first transmission and successful transmission."""
 
     due: float
     sent: float
@@ -170,16 +170,16 @@ class _Item:
 
 
 class Pipe:
-    """One direction of one connection: takes bytes in, gives them out in order when the link lets them.
+    """One direction of a connection. It delivers bytes in order, as the link's policy permits.
 
     Parameters
     ----------
-    link, back
-        The link it crosses, and the opposite direction (for the round trip).
+    link, reverse
+        The link to cross, and its opposite direction for computing the round-trip time.
     pause
-        Called with True when the sender should stop sending, with False when it may go on.
-    give_up
-        Called when bytes have been held for longer than TCP would keep trying.
+        Called with True to pause the sender and False to resume it.
+    on_timeout
+        Called when data has been held for longer than TCP would retransmit it.
     """
 
     def __init__(
@@ -203,7 +203,7 @@ class Pipe:
         link.pipes.add(self)
 
     def connect(self, output: asyncio.Transport, on_mark: Callable[[Mark], None]) -> None:
-        """Gives it the far end; what was taken in so far begins its way now."""
+        """Attach the receiver and start transmitting any buffered data."""
         self._output = output
         self._on_mark = on_mark
         now = self._loop.time()
@@ -214,26 +214,26 @@ class Pipe:
         self._arm()
 
     def feed(self, data: bytes) -> None:
-        """Takes in bytes from the sender."""
+        """Accept bytes from the sender."""
         if self._closed:
             return
         if self.link.clear and not self._items and self._output is not None:
             self._put_out(self._output, data)
             return
-        piece = self.link.piece_bytes()
-        for i in range(0, len(data), piece):
-            self._enqueue(data[i : i + piece])
+        chunk_bytes = self.link.piece_bytes()
+        for i in range(0, len(data), chunk_bytes):
+            self._enqueue(data[i : i + chunk_bytes])
         self._arm()
         self._throttle()
 
     def _put_out(self, output: asyncio.Transport, data: bytes) -> None:
-        """Gives bytes to the far end; one that is gone takes no more."""
+        """Write to the receiver, unless it is closing."""
         if not output.is_closing():
             output.write(data)
             self.carried += len(data)
 
     def feed_mark(self, mark: Mark) -> None:
-        """Takes in the end of the stream, or a reset; it arrives after the bytes before it."""
+        """Queue an EOF or reset behind the pending data."""
         if not self._closed:
             self._enqueue(mark)
             self._arm()
@@ -241,18 +241,18 @@ class Pipe:
     def _enqueue(self, content: bytes | Mark) -> None:
         now = self._loop.time()
         size = len(content) if isinstance(content, bytes) else 0
-        left = self.link.sent_at(now, size)
+        departed_at = self.link.sent_at(now, size)
         if size:
-            left += self.link.stall_s(size, self._round_trip_s())
-        self._last_due = max(left + self.link.transit_s(), self._last_due)
-        self._items.append(_Item(self._last_due, now, left, content))
+            departed_at += self.link.stall_s(size, self._round_trip_s())
+        self._last_due = max(departed_at + self.link.transit_s(), self._last_due)
+        self._items.append(_Item(self._last_due, now, departed_at, content))
         self._buffered += size
 
     def _round_trip_s(self) -> float:
         return self.link.policy.delay_s + self._back.policy.delay_s
 
     def block(self, blocked: bool) -> None:
-        """Told by the far end that its own buffer is full (True) or drained (False)."""
+        """Set whether the receiver's write buffer is full."""
         self._blocked = blocked
         self._throttle()
 
@@ -263,18 +263,18 @@ class Pipe:
             self._pause(full)
 
     def link_changed(self) -> None:
-        """Told that the link was cut or has healed: TCP's next retransmission brings through what waits."""
+        """Reschedule delivery. After a partition heals, held data arrives with the next TCP retransmission."""
         now = self._loop.time()
         if self.link.passable and self._items and self._items[0].due <= now:
-            again = next_retransmission(self._items[0].sent, now, RTO_MIN_S + self._round_trip_s())
+            retransmit_at = next_retransmission(self._items[0].sent, now, RTO_MIN_S + self._round_trip_s())
             for item in self._items:
-                item.left = max(item.left, again - self.link.policy.delay_s)
-                item.due = max(item.due, again)
-            self._last_due = max(self._last_due, again)
+                item.left = max(item.left, retransmit_at - self.link.policy.delay_s)
+                item.due = max(item.due, retransmit_at)
+            self._last_due = max(self._last_due, retransmit_at)
         self._arm()
 
     def _arm(self) -> None:
-        """Sets the timer for the next thing to happen: the first piece falls due, or is given up."""
+        """Schedule the delivery of the first chunk, or its timeout if it is blocked."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -318,7 +318,7 @@ class Pipe:
             self._give_up()
 
     def close(self) -> None:
-        """Forgets what is under way."""
+        """Discard all data in flight and detach from the link."""
         self._closed = True
         self._items.clear()
         self._buffered = 0
@@ -329,15 +329,15 @@ class Pipe:
 
 
 def next_retransmission(first_s: float, now_s: float, timeout_s: float) -> float:
-    """When TCP next sends an unacknowledged segment again, given when it was first sent.
+    """Return the next retransmission time of an unacknowledged segment first sent at `first_s`.
 
     Notes
     -----
     Retransmissions come ``timeout_s`` after the first sending; each gap is twice the one before, up to 120 s.
     """
-    at = first_s + timeout_s
+    retransmit_at = first_s + timeout_s
     gap = timeout_s
-    while at <= now_s:
+    while retransmit_at <= now_s:
         gap = min(2 * gap, RTO_MAX_S)
-        at += gap
-    return at
+        retransmit_at += gap
+    return retransmit_at

@@ -1,7 +1,7 @@
-"""Ports of 127.0.0.1 for hidden servers, each given once on this machine, whichever process asks.
+"""Allocation of ports on 127.0.0.1 for internal servers, without conflicts between processes.
 
-A server may listen long after its port was chosen: Vault opens its cluster port once it has joined its group. By then
-another embedded cluster could have taken it, so each process claims blocks of ports that it alone gives away.
+A server may bind long after its port is chosen. For example, Vault opens its cluster port only after joining
+Raft. Each process therefore reserves whole blocks of ports, so that another emulator cannot take one meanwhile.
 """
 
 from __future__ import annotations
@@ -14,19 +14,13 @@ import socket
 RESERVATION_PORT = 19_987
 """The UDP port that an emulator binds on each of its loopback addresses to reserve it."""
 _PORTS = range(20_000, 32_768)
-"""Below the ports that kernels hand to outgoing connections, so that none of those can be in the way."""
+"""Below the ephemeral range, so outgoing connections cannot occupy these ports."""
 _BLOCK = 32
 _left: list[int] = []
 
 
 def free_port(host: str = "127.0.0.1") -> int:
-    """A TCP port of ``host`` that nothing listens on now and that was not given before, for a hidden server.
-
-    Raises
-    ------
-    OSError
-        There is none.
-    """
+    """Return a free TCP port of ``host`` that was not returned before. Raise `OSError` if none remain."""
     while True:
         if not _left:
             _claim()
@@ -38,26 +32,26 @@ def free_port(host: str = "127.0.0.1") -> int:
 
 
 def _claim() -> None:
-    """Takes the next block that no living process has; bound to its first port, this one keeps others out."""
+    """Reserve the next free block by binding its first port for the lifetime of this process."""
     starts = _PORTS[::_BLOCK]
-    begin = os.getpid() % len(starts)
-    for first in (*starts[begin:], *starts[:begin]):
-        claim = _bound("127.0.0.1", first)
-        if claim is not None:
-            atexit.register(claim.close)
+    offset = os.getpid() % len(starts)
+    for first in (*starts[offset:], *starts[:offset]):
+        reservation = _bound("127.0.0.1", first)
+        if reservation is not None:
+            atexit.register(reservation.close)
             _left.extend(range(first + 1, min(first + _BLOCK, _PORTS.stop)))
             return
     raise OSError(errno.EADDRINUSE, f"no free port from {_PORTS.start} to {_PORTS.stop - 1}")
 
 
 def _bound(host: str, port: int) -> socket.socket | None:
-    """A socket at an address, listening to nobody; None where the port is taken."""
-    made = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+    """Return a bound, non-listening socket, or None if the port is in use."""
+    sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     try:
-        made.bind((host, port))
+        sock.bind((host, port))
     except OSError as error:
-        made.close()
+        sock.close()
         if error.errno == errno.EADDRINUSE:
             return None
         raise
-    return made
+    return sock

@@ -1,4 +1,4 @@
-"""One TCP connection through the fabric: two sockets, and a pipe each way between them."""
+"""A relayed TCP connection: two sockets joined by one pipe per direction."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from meshlab.emulate.network.sockets import dialled
 from meshlab.live.listener import opened
 
 SYN_RETRIES_S = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0)
-"""Linux: gaps between the tries to open a connection; after the last one the opener sees a time-out."""
+"""Linux's SYN retransmission intervals. The connection attempt times out after the last one."""
 
 
 @dataclass(frozen=True)
 class Flow:
-    """A connection through the fabric: who opened it, to what, bytes each way, and when (Unix seconds)."""
+    """The endpoints and byte counts of a relayed connection. `opened` is a Unix time."""
 
     source: str
     target: str
@@ -73,7 +73,6 @@ class Side(asyncio.Protocol):
             self.incoming.block(False)
 
     def hold(self, held: bool) -> None:
-        """Stops or resumes reading from the socket."""
         if self.transport is None or self.transport.is_closing():
             return
         if held:
@@ -82,7 +81,7 @@ class Side(asyncio.Protocol):
             self.transport.resume_reading()
 
     def reset(self) -> None:
-        """Closes the socket with a reset instead of an orderly end."""
+        """Close the socket with a TCP reset."""
         if self.transport is None:
             return
         sock = self.transport.get_extra_info("socket")
@@ -92,19 +91,19 @@ class Side(asyncio.Protocol):
 
 
 class Relay:
-    """A connection that somebody opened to an exposed port.
+    """A connection to an exposed port.
 
     Parameters
     ----------
     locate
-        Gives the source machine of an accepted connection, from its (client, server) socket addresses.
+        Maps the (client, server) socket addresses to the source machine.
     links
-        Gives the two links, there and back, for (source, target).
+        Maps (source, target) to the forward and reverse links.
     dial
-        Gives the hidden server's address and the local address to dial from, for a source; None when nothing
-        listens now.
+        Maps a source to the internal server's address and the local address to connect from.
+        Returns None if the port has been withdrawn.
     on_start, on_end
-        Called once when it is accepted, and once when it is over.
+        Called when the connection is accepted and when it closes.
     """
 
     def __init__(
@@ -140,7 +139,7 @@ class Relay:
         self._severed = False
 
     def flow(self) -> Flow:
-        """What it has carried so far."""
+        """Return the connection's current statistics."""
         sent = self.there.carried if self.there is not None else 0
         received = self.back.carried if self.back is not None else 0
         return Flow(
@@ -148,19 +147,19 @@ class Relay:
         )
 
     async def carry(self, accepted: socket.socket, peer: tuple[str, int]) -> None:
-        """Serves an accepted connection until both its sockets are closed."""
+        """Relay an accepted connection until both sockets are closed."""
         self._carrying = asyncio.current_task()
-        own = accepted.getsockname()
-        self.source = self._locate((peer[0], peer[1]), (own[0], own[1]))
-        there, back = self._links(self.source, self.target)
-        self.there = Pipe(there, back, self.client.hold, self.client.reset)
-        self.back = Pipe(back, there, self.server.hold, self.server.reset)
+        local_address = accepted.getsockname()
+        self.source = self._locate((peer[0], peer[1]), (local_address[0], local_address[1]))
+        forward, reverse = self._links(self.source, self.target)
+        self.there = Pipe(forward, reverse, self.client.hold, self.client.reset)
+        self.back = Pipe(reverse, forward, self.server.hold, self.server.reset)
         self.client.outgoing = self.server.incoming = self.there
         self.server.outgoing = self.client.incoming = self.back
         self._on_start(self)
         try:
             client = await opened(accepted, self.client)
-            await self._open(client, there, back)
+            await self._open(client, forward, reverse)
             await self._ended.wait()
         finally:
             self._ended.set()
@@ -170,15 +169,15 @@ class Relay:
             self._on_end(self)
 
     async def _open(self, client: asyncio.Transport, there: Link, back: Link) -> None:
-        """The handshake, tried again at TCP's intervals while a direction is cut; then the server."""
+        """Emulate the TCP handshake, including SYN retries, then connect to the internal server."""
         if not await self._shake_hands(there, back):
             self.client.reset()
             return
-        found = self._dial(self.source)
-        if found is None:
+        route = self._dial(self.source)
+        if route is None:
             self.client.reset()
             return
-        (host, port), local = found
+        (host, port), local = route
         try:
             server = await opened(await dialled(host, port, local), self.server)
         except OSError:
@@ -206,7 +205,7 @@ class Relay:
         return False
 
     def _mark_for(self, receiver: Side, sender: Side) -> Callable[[Mark], None]:
-        def arrive(mark: Mark) -> None:
+        def on_stream_end(mark: Mark) -> None:
             if mark == "reset":
                 receiver.reset()
                 return
@@ -216,10 +215,10 @@ class Relay:
             elif receiver.transport is not None and receiver.transport.can_write_eof():
                 try:
                     receiver.transport.write_eof()
-                except OSError:  # the receiver went away in the same moment
+                except OSError:  # The receiver closed concurrently.
                     self._close()
 
-        return arrive
+        return on_stream_end
 
     def _close(self) -> None:
         for side in (self.client, self.server):
@@ -227,11 +226,11 @@ class Relay:
                 side.transport.close()
 
     def abandoned(self, side: Side) -> bool:
-        """Whether a client closes a connection that was never opened: nothing it sent left its machine."""
+        """Return whether the client is closing before the handshake completed, so that none of its data was sent."""
         return self._hanging and side is self.client
 
     def lost(self, side: Side, exc: Exception | None) -> None:
-        """Told by a socket that it is closed; the other end learns it through the link."""
+        """Propagate a socket's closure to the other side through the link."""
         if side.incoming is not None:
             side.incoming.close()
         if self._ended.is_set():
@@ -244,20 +243,20 @@ class Relay:
             side.outgoing.feed_mark("reset" if exc is not None or not side.ended else "eof")
 
     def sever(self, machine: str) -> None:
-        """``machine`` loses power: its end vanishes, the other end hears nothing more."""
+        """Drop the side on a machine that lost power, without notifying the other side."""
         if not self.established and machine != self.source:
-            return  # its opener keeps trying
+            return  # The client keeps retrying the handshake.
         self._severed = True
-        for side, place in ((self.client, self.source), (self.server, self.target)):
-            if place == machine:
+        for side, side_machine in ((self.client, self.source), (self.server, self.target)):
+            if side_machine == machine:
                 side.reset()
 
     @property
     def severed(self) -> bool:
-        """Whether one end is gone without the other knowing."""
+        """Whether one side was dropped without notifying the other."""
         return self._severed
 
     def reset(self) -> None:
-        """Resets what is left of it."""
+        """Reset both sockets."""
         self.client.reset()
         self.server.reset()

@@ -1,9 +1,10 @@
-"""Sockets that take only this user's callers, leave nothing behind and are in nobody's way.
+"""Socket helpers that restrict servers to the current user and avoid leaked or conflicting ports.
 
-Every server of the embedded cluster listens by :func:`listening`, so that what one user runs is no door for another.
+Emulated servers use :func:`create_listening_socket`, so that other local users cannot connect.
 
-A ``create_server`` of asyncio that is cancelled after it began to listen keeps its port, and what it has just accepted
-outlives it (see :mod:`meshlab.live.listener`). Clients that dial all the time (etcd's peers) hit both.
+asyncio's ``create_server`` leaks its port and newly accepted connections if it is cancelled after it starts
+listening (see :mod:`meshlab.live.listener`). Clients that reconnect constantly, such as etcd peers, trigger
+both leaks.
 """
 
 from __future__ import annotations
@@ -22,13 +23,13 @@ from meshlab.live.listener import SocketListener
 
 Address = tuple[str, int]
 Serve = Callable[[socket.socket, Address], Coroutine[Any, Any, None]]
-"""Serves one accepted connection: its socket, and the peer's address."""
+"""A handler that takes an accepted socket and the peer's address."""
 
 _LOG = logging.getLogger(__name__)
 
 
 class _OwnDoor(socket.socket):
-    """A listening socket that resets whoever is not a program of its own user."""
+    """A listening socket that resets connections from other users."""
 
     def accept(self) -> tuple[socket.socket, Any]:
         while True:
@@ -40,28 +41,28 @@ class _OwnDoor(socket.socket):
 
 
 def listening(host: str, port: int, *, backlog: int = 256) -> socket.socket:
-    """Gives a socket that listens at an address of this machine, for programs of this user only.
+    """Return a listening socket that accepts only the current user's connections.
 
     Raises
     ------
     OSError
-        The address is taken, or is none of this machine.
+        The address is in use or not local.
     """
-    with contextlib.ExitStack() as failed:
-        made = failed.enter_context(_OwnDoor(socket.AF_INET, socket.SOCK_STREAM))
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    with contextlib.ExitStack() as cleanup:
+        sock = cleanup.enter_context(_OwnDoor(socket.AF_INET, socket.SOCK_STREAM))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            made.bind((host, port))
+            sock.bind((host, port))
         except OSError as error:
             raise OSError(error.errno, f"cannot listen on {host}:{port}: {error.strerror}") from None
-        made.listen(backlog)
-        made.setblocking(False)
-        failed.pop_all()
-    return made
+        sock.listen(backlog)
+        sock.setblocking(False)
+        cleanup.pop_all()
+    return sock
 
 
 def reset(accepted: socket.socket) -> None:
-    """Closes a connection with a reset instead of an orderly end."""
+    """Close a connection with a TCP reset."""
     with contextlib.suppress(OSError):
         accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     accepted.close()
@@ -69,55 +70,48 @@ def reset(accepted: socket.socket) -> None:
 
 @functools.lru_cache(maxsize=256)
 def _say_refused(address: Address) -> None:
-    """Says once per door that somebody was refused: the log is no place for somebody else to fill a disk."""
+    """Log once per address, so that another user cannot fill the disk through the log."""
     _LOG.warning("refused connection at %s:%d: not from a process of this user", *address)
 
 
 class Listener(SocketListener):
-    """Accepts connections at one address, each served by a task of its own that this object knows from the start.
+    """Accept the current user's connections and serve each in a tracked task.
 
     Raises
     ------
     OSError
-        The address is taken, or is none of this machine.
+        The address is in use or not local.
     """
 
     def __init__(self, host: str, port: int, serve: Serve, *, backlog: int = 256) -> None:
-        door = listening(host, port, backlog=backlog)
-        self.port = int(door.getsockname()[1])
-        super().__init__(door, serve, backlog=backlog)
+        sock = listening(host, port, backlog=backlog)
+        self.port = int(sock.getsockname()[1])
+        super().__init__(sock, serve, backlog=backlog)
 
 
 def outgoing(info: tuple[Any, ...]) -> socket.socket:
-    """Makes a socket to dial from a machine's own address, at a port that no server of the machine is kept from.
+    """Create a client socket whose ephemeral port cannot block a server on the same address.
 
-    The kernel may give it the very port (50000, of the range for outgoing connections) at which the machine will
-    listen. Only with SO_REUSEADDR at both ends may a server then still listen there; otherwise that port is lost to
-    it for as long as the connection lasts, and a minute more.
+    The Talos API port, 50000, is in the ephemeral range. If a client gets it, the server can bind only if both
+    sockets set SO_REUSEADDR. Otherwise the port is unavailable until a minute after the connection closes.
 
     Parameters
     ----------
     info
-        Family, type and protocol first, as ``getaddrinfo`` gives them and aiohttp hands them on.
+        A ``getaddrinfo`` tuple, as passed by aiohttp. It starts with family, type and protocol.
     """
-    made = socket.socket(*info[:3])
-    made.setblocking(False)
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    return made
+    sock = socket.socket(*info[:3])
+    sock.setblocking(False)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    return sock
 
 
 async def dialled(host: str, port: int, local: str | None) -> socket.socket:
-    """Opens a connection from a machine's own address.
-
-    Raises
-    ------
-    OSError
-        Nobody answers there.
-    """
-    with contextlib.ExitStack() as failed:
-        made = failed.enter_context(outgoing((socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)))
+    """Connect from the source address `local`. Raise `OSError` if the connection fails."""
+    with contextlib.ExitStack() as cleanup:
+        sock = cleanup.enter_context(outgoing((socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)))
         if local is not None:
-            made.bind((local, 0))
-        await asyncio.get_running_loop().sock_connect(made, (host, port))
-        failed.pop_all()
-    return made
+            sock.bind((local, 0))
+        await asyncio.get_running_loop().sock_connect(sock, (host, port))
+        cleanup.pop_all()
+    return sock

@@ -1,4 +1,4 @@
-"""Who opened a local TCP connection: which user, and which process, whose traffic is that of the machine it plays."""
+"""Identify the user and process behind a local TCP connection, for access control and traffic attribution."""
 
 from __future__ import annotations
 
@@ -16,30 +16,30 @@ Address = tuple[str, int]
 
 
 class CannotTell(Exception):
-    """This system does not say whose a connection is."""
+    """The operating system does not report who owns a connection."""
 
 
 def user_of(client: Address, server: Address) -> int | None:
-    """The user who holds the client end of a TCP connection; None when no process holds it any more.
+    """Return the UID that owns the client socket, or None if it has been closed.
 
     Raises
     ------
-    CannotTell
-        The system does not say.
+    OwnerLookupUnavailable
+        The operating system does not report it.
     """
     if platform.system() != "Linux":
         raise CannotTell
     try:
-        end = _client_end(client, server)
+        info = _client_end(client, server)
     except OSError:
         raise CannotTell from None
-    # An end that was closed belongs to nobody, and the kernel calls that user 0.
-    return None if end is None or end.inode == 0 else end.user
+    # The kernel reports UID 0 for an orphaned socket, which must not be mistaken for root.
+    return None if info is None or info.inode == 0 else info.user
 
 
 @functools.cache
 def users_are_told() -> bool:
-    """Whether this system says whose a local connection is: asked about a connection of our own."""
+    """Return whether the operating system reports connection owners, by probing a test connection."""
     try:
         with (
             socket.create_server(("127.0.0.1", 0)) as server,
@@ -51,7 +51,7 @@ def users_are_told() -> bool:
 
 
 def opened_by_this_user(client: Address, server: Address) -> bool:
-    """Whether a connection comes from a program of the user who runs this one; True where the system cannot tell."""
+    """Return whether the current user opened a connection. Always True on systems that cannot report this."""
     try:
         return user_of(client, server) == os.geteuid()
     except CannotTell:
@@ -59,7 +59,7 @@ def opened_by_this_user(client: Address, server: Address) -> bool:
 
 
 def owner_of(client: Address, server: Address, candidates: Iterable[int]) -> int | None:
-    """The pid among ``candidates`` that holds the client end of a TCP connection; None when none does."""
+    """Return the PID among ``candidates`` that owns the client socket, or None."""
     pids = list(candidates)
     if not pids:
         return None
@@ -69,15 +69,15 @@ def owner_of(client: Address, server: Address, candidates: Iterable[int]) -> int
 
 
 def _owner_by_inode(client: Address, server: Address, pids: list[int]) -> int | None:
-    end = _client_end(client, server)
-    if end is None:
+    info = _client_end(client, server)
+    if info is None:
         return None
-    wanted = f"socket:[{end.inode}]"
+    expected = f"socket:[{info.inode}]"
     for pid in pids:
         try:
             with os.scandir(f"/proc/{pid}/fd") as entries:
                 for entry in entries:
-                    if _target(entry.path) == wanted:
+                    if _target(entry.path) == expected:
                         return pid
         except OSError:
             continue
@@ -92,14 +92,14 @@ def _target(path: str) -> str:
 
 
 class _End(NamedTuple):
-    """One end of a connection, as the kernel knows it."""
+    """The owner and inode of a socket."""
 
     user: int
     inode: int
 
 
 def _client_end(client: Address, server: Address) -> _End | None:
-    """The client's end of a connection: asked of the kernel, or where that cannot be, looked up in its table."""
+    """Look up the client socket with sock_diag, falling back to /proc/net/tcp."""
     try:
         return _asked(client, server)
     except (OSError, AttributeError, struct.error):
@@ -115,15 +115,15 @@ _LISTENING = 10
 
 
 def _asked(client: Address, server: Address) -> _End | None:
-    """Asks sock_diag(7) for one socket. Reading the table instead takes 10-60 ms on a machine of 3,000 sockets.
+    """Look up a socket with sock_diag(7). Scanning /proc/net/tcp takes 10-60 ms with 3,000 sockets.
 
-    The request is a netlink header and inet_diag_req_v2; of the answer, inet_diag_msg, the last two words are user and
-    inode.
+    The request is a netlink header followed by inet_diag_req_v2. The last two fields of the reply,
+    inet_diag_msg, are the UID and inode.
     """
-    ends = struct.pack("!HH", client[1], server[1])
-    ends += socket.inet_aton(client[0]).ljust(16, b"\0") + socket.inet_aton(server[0]).ljust(16, b"\0")
+    socket_id = struct.pack("!HH", client[1], server[1])
+    socket_id += socket.inet_aton(client[0]).ljust(16, b"\0") + socket.inet_aton(server[0]).ljust(16, b"\0")
     body = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, _ANY_STATE)
-    body += ends + struct.pack("=III", 0, _NO_COOKIE, _NO_COOKIE)
+    body += socket_id + struct.pack("=III", 0, _NO_COOKIE, _NO_COOKIE)
     header = struct.pack("=IHHII", 16 + len(body), _SOCK_DIAG_BY_FAMILY, 1, 0, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
         kernel.settimeout(1.0)
@@ -133,19 +133,19 @@ def _asked(client: Address, server: Address) -> _End | None:
         if struct.unpack_from("=i", reply, 16)[0] == -errno.ENOENT:
             return None
         raise OSError("sock_diag refused")
-    if reply[16 + 1] == _LISTENING:  # none is connected, but somebody listens where the client was
+    if reply[16 + 1] == _LISTENING:  # The kernel matched a listener at the client's former address.
         return None
     return _End(*struct.unpack_from("=II", reply, 16 + 64))
 
 
 def _listed(client: Address, server: Address) -> _End | None:
-    """The end from the kernel's table (addresses as little-endian hex)."""
-    wanted = f" {_hex(client)} {_hex(server)} "
+    """Look up a socket in /proc/net/tcp, which shows addresses as little-endian hex."""
+    expected = f" {_hex(client)} {_hex(server)} "
     with Path("/proc/net/tcp").open(encoding="ascii") as table:
         for line in table:
-            if wanted in line:
-                words = line.split()
-                return _End(int(words[7]), int(words[9]))
+            if expected in line:
+                columns = line.split()
+                return _End(int(columns[7]), int(columns[9]))
     return None
 
 

@@ -1,4 +1,4 @@
-"""Websockets passed on: what a proxy does with a request that wants to stay open in both directions."""
+"""Proxying of WebSocket connections."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
 
 def wanted(request: web.Request) -> bool:
-    """Whether a request asks for a websocket."""
     return "websocket" in request.headers.get("Upgrade", "").lower()
 
 
@@ -26,34 +25,43 @@ async def passed_on(
     context: ssl.SSLContext | bool,
     headers: Mapping[str, str],
 ) -> web.StreamResponse:
-    """Joins the caller's websocket with one of the same subprotocol to `url`; ends both when one of them ends.
+    """Relay the caller's WebSocket to `url` with the same subprotocol, until either side closes.
 
     Raises
     ------
     aiohttp.ClientError, OSError
-        Nobody answers there; the caller was told nothing yet.
+        The upstream is unreachable. No response has been sent to the caller yet.
     """
     import aiohttp
     from aiohttp import web
 
-    asked = [word.strip() for word in request.headers.get("Sec-WebSocket-Protocol", "").split(",") if word]
+    protocols = [
+        word.strip() for word in request.headers.get("Sec-WebSocket-Protocol", "").split(",") if word
+    ]
     try:
-        far = await session.ws_connect(url, protocols=asked, ssl=context, headers=headers, max_msg_size=0)
+        upstream = await session.ws_connect(
+            url, protocols=protocols, ssl=context, headers=headers, max_msg_size=0
+        )
     except aiohttp.WSServerHandshakeError as error:
         return web.Response(status=error.status, text=error.message)
-    async with far:
-        near = web.WebSocketResponse(protocols=[far.protocol] if far.protocol else (), max_msg_size=0)
-        await near.prepare(request)
-        both = {asyncio.create_task(_copied(near, far)), asyncio.create_task(_copied(far, near))}
+    async with upstream:
+        downstream = web.WebSocketResponse(
+            protocols=[upstream.protocol] if upstream.protocol else (), max_msg_size=0
+        )
+        await downstream.prepare(request)
+        tasks = {
+            asyncio.create_task(_copied(downstream, upstream)),
+            asyncio.create_task(_copied(upstream, downstream)),
+        }
         try:
-            await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for task in both:
+            for task in tasks:
                 task.cancel()
-            await asyncio.gather(*both, return_exceptions=True)
+            await asyncio.gather(*tasks, return_exceptions=True)
         with contextlib.suppress(ConnectionError):
-            await near.close()
-        return near
+            await downstream.close()
+        return downstream
 
 
 async def _copied(source: Any, goal: Any) -> None:

@@ -1,1 +1,1 @@
-"""Child processes: started, watched, ended with their owner; where their programs are found."""
+"""Child processes of the emulator. Start with `processes`, which manages them, and `binaries`, which locates them."""

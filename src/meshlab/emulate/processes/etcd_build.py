@@ -1,7 +1,7 @@
-"""A current etcd built from its own Go module, once, into the user's cache folder.
+"""Build a current etcd from source and keep it in the user's cache directory.
 
-``etcd_module`` names the version and the digest of every module that goes in (go.mod, go.sum), so that what is built is
-what was tried: Go refuses anything else. (``go install`` cannot be used: etcd's module has replace directives.)
+``etcd_module`` pins the version and checksum of every dependency (go.mod, go.sum), so the build matches the
+tested one. ``go install`` cannot be used, because etcd's module has replace directives.
 """
 
 from __future__ import annotations
@@ -22,47 +22,47 @@ _TIMEOUT_S = 1800.0
 
 
 class NoGo(MeshlabError):
-    """There is no Go on this machine to build etcd with."""
+    """Go is required to build etcd, but is not installed."""
 
 
 @cache
 def version() -> str:
-    """Gives the version that is built."""
-    found = re.search(rf"^\s*(?:require )?{re.escape(PACKAGE)} v(\S+)", (MODULE / "go.mod").read_text(), re.M)
-    assert found is not None, f"{MODULE / 'go.mod'} does not name {PACKAGE}"
-    return found[1]
+    """Return the pinned etcd version."""
+    match = re.search(rf"^\s*(?:require )?{re.escape(PACKAGE)} v(\S+)", (MODULE / "go.mod").read_text(), re.M)
+    assert match is not None, f"{MODULE / 'go.mod'} does not name {PACKAGE}"
+    return match[1]
 
 
 def place() -> Path:
-    """Gives where the built program is, or would be."""
+    """Return the cached binary's path, which may not exist yet."""
     return user_cache() / f"etcd-{version()}" / "etcd"
 
 
 def build() -> Path:
-    """Gives the program, built now if it is not there yet (about a minute and a half of processor time).
+    """Return the etcd binary, building it first if necessary (about 90 CPU seconds).
 
     Raises
     ------
-    NoGo
-        There is no Go; the message says how to get it.
+    GoNotFoundError
+        Go is not on PATH.
     LiveError
-        It could not be built; the message holds the end of what Go said.
+        The build failed. The message includes the tail of Go's output.
     """
-    built = place()
-    if built.is_file():
-        return built
+    binary = place()
+    if binary.is_file():
+        return binary
     go = shutil.which("go")
     if go is None:
         raise NoGo(
             f"building etcd {version()} needs Go, which is not on PATH: install it (conda install -c conda-forge go; "
             "brew install go; https://go.dev/dl), or put etcd 3.5.3 or later on PATH"
         )
-    built.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    fresh = built.with_name(f"etcd.{os.getpid()}")
-    argv = [go, "build", "-trimpath", "-mod=readonly", "-buildvcs=false", "-o", str(fresh), PACKAGE]
+    binary.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    temporary = binary.with_name(f"etcd.{os.getpid()}")
+    argv = [go, "build", "-trimpath", "-mod=readonly", "-buildvcs=false", "-o", str(temporary), PACKAGE]
     environment = {**os.environ, "GOFLAGS": "", "GOWORK": "off"}
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             argv,
             cwd=MODULE,
             env=environment,
@@ -71,19 +71,19 @@ def build() -> Path:
             timeout=_TIMEOUT_S,
             check=False,
         )
-        if done.returncode != 0:
+        if result.returncode != 0:
             raise LiveError(
-                f"etcd {version()} could not be built with {go}: {done.stderr.strip()[-600:]}; the build needs Go "
+                f"etcd {version()} could not be built with {go}: {result.stderr.strip()[-600:]}; the build needs Go "
                 f"{_go_wanted()} or later and, the first time, network access (GOPROXY)"
             )
-        fresh.replace(built)  # two that build at once end with one whole file
+        temporary.replace(binary)  # Atomic, so concurrent builds cannot leave a partial file.
     except subprocess.TimeoutExpired:
         raise LiveError(f"building etcd {version()} took longer than {_TIMEOUT_S / 60:g} minutes") from None
     finally:
-        fresh.unlink(missing_ok=True)
-    return built
+        temporary.unlink(missing_ok=True)
+    return binary
 
 
 def _go_wanted() -> str:
-    found = re.search(r"^go (\S+)", (MODULE / "go.mod").read_text(), re.M)
-    return found[1] if found else "a current version"
+    match = re.search(r"^go (\S+)", (MODULE / "go.mod").read_text(), re.M)
+    return match[1] if match else "a current version"

@@ -1,4 +1,4 @@
-"""The log that a process of a machine writes to a file: its last lines, and what is added to it."""
+"""Tail and follow the log file of a process."""
 
 from __future__ import annotations
 
@@ -7,20 +7,19 @@ from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
 
 BLOCK = 64 * 1024
-"""Bytes read at once, and the most that one piece of a log holds: far below gRPC's limit of 4 MiB per message."""
+"""The maximum chunk size, well below gRPC's limit of 4 MiB per message."""
 POLL_S = 0.1
 
 
 async def pieces(log: Path, tail: int, follow: Callable[[], bool]) -> AsyncGenerator[bytes, None]:
-    """Give the bytes of a log in pieces that may end anywhere in a line.
+    """Yield a log in chunks that may split lines.
 
     Parameters
     ----------
     tail
-        Begin at the last so many lines; negative: at the beginning.
+        The number of trailing lines to start with. Negative means the whole file.
     follow
-        Whether to go on with what is written later, asked again before each wait. A log that has become shorter was
-        begun anew, and is read from its beginning.
+        Called before each poll to decide whether to continue. A truncated log is reread from the start.
     """
     end = _size(log)
     position = _start_of_last(log, tail, end) if tail >= 0 else 0
@@ -37,23 +36,23 @@ async def pieces(log: Path, tail: int, follow: Callable[[], bool]) -> AsyncGener
 
 
 def _start_of_last(log: Path, lines: int, end: int) -> int:
-    """Where the last lines before ``end`` begin; an unfinished line is one too."""
+    """Return the offset of the last `lines` lines before ``end``, counting an unterminated line."""
     if lines == 0:
         return end
     position = end
-    left = lines
+    remaining = lines
     while position > 0:
         size = min(BLOCK, position)
         block = _read(log, position - size, size)
         if position == end and block.endswith(b"\n"):
-            left += 1
+            remaining += 1
         count = block.count(b"\n")
-        if count >= left:
-            at = len(block)
-            for _ in range(left):
-                at = block.rindex(b"\n", 0, at)
-            return position - size + at + 1
-        left -= count
+        if count >= remaining:
+            newline_index = len(block)
+            for _ in range(remaining):
+                newline_index = block.rindex(b"\n", 0, newline_index)
+            return position - size + newline_index + 1
+        remaining -= count
         position -= size
     return 0
 

@@ -1,7 +1,7 @@
-"""What a container has written, as a kubelet gives it: of one of its runs, from a moment on, each line with its time.
+"""Container logs as the kubelet serves them: per run, filtered by time and optionally timestamped.
 
-Source: kubernetes 1.36, ``staging/src/k8s.io/cri-client/pkg/logs/logs.go``. A runtime stamps each line as it comes;
-here those between two looks of the kubelet, half a second apart, have the time of the last of them.
+Source: kubernetes 1.36, ``staging/src/k8s.io/cri-client/pkg/logs/logs.go``. A real runtime timestamps each
+line. The emulated kubelet polls every half second, and lines between two polls share the time of the last one.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Wish:
-    """Which part of a log is asked for; `since` is Unix time, `previous` the run before the latest start."""
+    """The options of a log request. `since` is a Unix time; `previous` selects the run before the last restart."""
 
     tail: int | None = None
     follow: bool = False
@@ -27,26 +27,19 @@ class Wish:
 
     @classmethod
     def of(cls, query: Mapping[str, str]) -> Wish:
-        """Reads the options of a request.
-
-        Raises
-        ------
-        ValueError
-            One of them is no number, or no time.
-        """
+        """Parse the query parameters. Raise `ValueError` for an invalid number or timestamp."""
         since = time.time() - float(query.get("sinceSeconds") or math.inf)
         if text := query.get("sinceTime"):
             since = datetime.fromisoformat(text).timestamp()
-        follow, previous, stamped = (
+        follow, previous, timestamps = (
             query.get(key) in ("1", "true") for key in ("follow", "previous", "timestamps")
         )
-        return cls(
-            int(query["tailLines"]) if query.get("tailLines") else None, follow, previous, stamped, since
-        )
+        tail = int(query["tailLines"]) if query.get("tailLines") else None
+        return cls(tail, follow, previous, timestamps, since)
 
 
 class Output:
-    """One file that all runs of a container write to, one after the other."""
+    """A log file that successive runs of a container append to."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -54,40 +47,40 @@ class Output:
         self._seen: list[tuple[int, float]] = []
 
     def look(self) -> int:
-        """Notes when the file was last written, where it has grown; gives its length."""
+        """Return the file size, recording the modification time if the file has grown."""
         size = self._size()
         if size > (self._seen[-1][0] if self._seen else 0):
             self._seen.append((size, self._path.stat().st_mtime))
         return size
 
     def run_again(self) -> None:
-        """Notes that what comes now is of another run."""
+        """Record that later output belongs to a new run."""
         self._begins.append(self.look())
 
     def read(self, wish: Wish, after: int | None = None) -> tuple[bytes, int]:
-        """Gives the whole lines that are wished for, or all after a place in the file; and the place where they end.
+        """Return the selected complete lines and their end offset. `after` resumes from an earlier offset.
 
         Raises
         ------
         LookupError
-            No run was before this one.
+            The previous run was requested, but the container has not restarted.
         """
         if wish.previous and len(self._begins) < 2:
             raise LookupError("previous terminated container not found")
         begin, end = self._begins[-2:] if wish.previous else (self._begins[-1], self.look())
-        place = begin if after is None else after
+        offset = begin if after is None else after
         lines = []
-        if end > place:
+        if end > offset:
             with self._path.open("rb") as file:
-                file.seek(place)
-                *whole, _ = file.read(end - place).split(b"\n")
-            for line in whole:
-                place += len(line) + 1
-                at = self._seen[bisect_left(self._seen, (place,))][1]
-                if at >= wish.since:
-                    lines.append((_stamp(at) if wish.stamped else b"") + line + b"\n")
+                file.seek(offset)
+                *complete_lines, _ = file.read(end - offset).split(b"\n")
+            for line in complete_lines:
+                offset += len(line) + 1
+                written_at = self._seen[bisect_left(self._seen, (offset,))][1]
+                if written_at >= wish.since:
+                    lines.append((_stamp(written_at) if wish.stamped else b"") + line + b"\n")
         first = 0 if wish.tail is None or after is not None else max(0, len(lines) - wish.tail)
-        return b"".join(lines[first:]), place
+        return b"".join(lines[first:]), offset
 
     def _size(self) -> int:
         return self._path.stat().st_size if self._path.exists() else 0

@@ -1,8 +1,8 @@
-"""The child processes of an embedded cluster: started, signalled, and never left behind.
+"""Start, signal and clean up the child processes of an emulated cluster.
 
-Three nets catch a child when its supervisor goes away: an orderly stop; on Linux the kernel, which kills the
-child as soon as the thread that started it dies (``PR_SET_PDEATHSIG``); and on any system a register on disk
-(pid and start time), from which a later ``up`` or ``down`` cleans up.
+Three mechanisms prevent orphans. The supervisor stops its children on shutdown. Linux kills a child when the
+thread that started it dies (``PR_SET_PDEATHSIG``). On all platforms, an on-disk registry of PIDs and start
+times lets a later ``up`` or ``down`` clean up.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _START_TOLERANCE_S = 1.0
 
 
 class Ownership(Protocol):
-    """Who is told which process runs on which machine (the fabric)."""
+    """The part of `Fabric` that maps processes to machines."""
 
     def own(self, pid: int, machine: str) -> None: ...
 
@@ -43,7 +43,7 @@ class Leftover:
 
 
 class Child:
-    """One running (or ended) child process."""
+    """A running or exited child process."""
 
     def __init__(
         self, name: str, process: asyncio.subprocess.Process, log: Path, machine: str | None
@@ -66,11 +66,11 @@ class Child:
 
     @property
     def running(self) -> bool:
-        """Whether it has not ended (a paused process is running)."""
+        """Whether the process has not exited. A paused process counts as running."""
         return not self._ended.is_set()
 
     async def wait(self) -> int:
-        """Waits for the end and gives the exit status."""
+        """Wait for the process to exit and return its status."""
         await self._ended.wait()
         code = self._process.returncode
         assert code is not None
@@ -87,7 +87,7 @@ _SET_PDEATHSIG = 1
 
 
 def _preparation(hostname: str | None) -> Callable[[], None] | None:
-    """A function for the forked child: it takes its hostname, and is killed when its parent is gone (Linux only)."""
+    """Return a hook that sets the child's hostname and parent-death signal, or None outside Linux."""
     if not sys.platform.startswith("linux"):
         return None
     libc = ctypes.CDLL(None, use_errno=True)
@@ -98,7 +98,8 @@ def _preparation(hostname: str | None) -> Callable[[], None] | None:
     name = (hostname or "").encode()
 
     def prepare() -> None:
-        # First, for other credentials disarm the signal. Never without a namespace: that would rename this machine.
+        # Unshare first, because a credential change clears the parent-death signal. Without a UTS namespace,
+        # sethostname would rename the host.
         if name and (unshare(_NEW_UTS) == 0 or unshare(_NEW_USER | _NEW_UTS) == 0):
             sethostname(name, ctypes.c_size_t(len(name)))
         prctl(_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
@@ -126,14 +127,14 @@ def _signal_group(pid: int, signum: int) -> None:
 
 
 class ProcessTable:
-    """All child processes of one embedded cluster, by name.
+    """The child processes of an emulated cluster, by name.
 
     Parameters
     ----------
     state_dir
-        Directory of the cluster; the register is kept in its ``processes`` folder.
+        The cluster's state directory. The registry is its ``processes`` subdirectory.
     ownership
-        Told which pid belongs to which machine, so that traffic is attributed to its source.
+        Notified of each process's machine, so that traffic is attributed to its source.
     """
 
     def __init__(self, state_dir: Path, ownership: Ownership | None = None) -> None:
@@ -155,23 +156,23 @@ class ProcessTable:
         cwd: Path | None = None,
         hostname: str | None = None,
     ) -> Child:
-        """Starts a program in a process group of its own; output is appended to ``log``.
+        """Start a program in a new process group, appending its output to ``log``.
 
         Parameters
         ----------
         env
-            The whole environment of the child; None gives it this process's.
+            The child's complete environment. None inherits the current one.
         hostname
-            What it takes its machine to be called, where the system grants it a namespace for that (Linux).
+            The child's hostname. Applied only if a UTS namespace can be created (Linux).
 
         Raises
         ------
         RuntimeError
-            A process of that name still runs.
+            A process with this name is still running.
         OSError
             The program cannot be started.
         """
-        # shielded: a caller that is cancelled must not lose a child between its start and its entry
+        # Shield the spawn, so that cancellation cannot leave a child started but unregistered.
         return await asyncio.shield(self._spawn(name, argv, env, log, machine, cwd, hostname))
 
     async def _spawn(
@@ -234,10 +235,10 @@ class ProcessTable:
             "started": _start_time(child.pid),
             "machine": child.machine,
         }
-        entry = self._entry(child.name)
-        fresh = entry.with_suffix(".new")
-        fresh.write_text(json.dumps(record))
-        fresh.replace(entry)
+        path = self._entry(child.name)
+        temporary = path.with_suffix(".new")
+        temporary.write_text(json.dumps(record))
+        temporary.replace(path)
 
     async def _watch(self, child: Child) -> None:
         await child._process.wait()
@@ -248,20 +249,20 @@ class ProcessTable:
         child._ended.set()
 
     def get(self, name: str) -> Child | None:
-        """The latest process of that name, running or ended; None when there never was one."""
+        """Return the latest process with this name, even if it has exited, or None."""
         return self._children.get(name)
 
     def running(self, machine: str | None = None) -> list[Child]:
-        """The running processes (of one machine), by name."""
-        found = [c for c in self._children.values() if c.running and machine in (None, c.machine)]
-        return sorted(found, key=lambda child: child.name)
+        """Return the running processes sorted by name, optionally only those of one machine."""
+        children = [c for c in self._children.values() if c.running and machine in (None, c.machine)]
+        return sorted(children, key=lambda child: child.name)
 
     def _running(self, name: str) -> Child | None:
         child = self._children.get(name)
         return child if child is not None and child.running else None
 
     async def kill(self, name: str) -> None:
-        """Ends a process and its group at once (SIGKILL) and waits until it is gone; if it runs at all."""
+        """Send SIGKILL to a process group and wait for the process to exit. Do nothing if it is not running."""
         child = self._running(name)
         if child is None:
             return
@@ -269,7 +270,7 @@ class ProcessTable:
         await child.wait()
 
     async def terminate(self, name: str, grace_s: float = 10.0) -> None:
-        """Asks a process to end (SIGTERM), kills it after ``grace_s`` seconds, and waits until it is gone."""
+        """Send SIGTERM, escalate to SIGKILL after ``grace_s`` seconds, and wait for the process to exit."""
         child = self._running(name)
         if child is None:
             return
@@ -282,35 +283,29 @@ class ProcessTable:
             await self.kill(name)
 
     async def pause(self, name: str) -> None:
-        """Stops a process where it stands (SIGSTOP): its sockets stay open and silent."""
+        """Suspend a process with SIGSTOP. Its sockets stay open but unresponsive."""
         self.send(name, signal.SIGSTOP)
 
     async def resume(self, name: str) -> None:
-        """Lets a paused process go on (SIGCONT)."""
+        """Resume a paused process with SIGCONT."""
         self.send(name, signal.SIGCONT)
 
     def send(self, name: str, signum: int) -> None:
-        """Sends a signal to a process and its group.
-
-        Raises
-        ------
-        RuntimeError
-            It does not run.
-        """
+        """Send a signal to a process group. Raise `RuntimeError` if the process is not running."""
         child = self._running(name)
         if child is None:
             raise RuntimeError(f"process {name} is not running")
         _signal_group(child.pid, signum)
 
     async def close(self, grace_s: float = 10.0) -> None:
-        """Ends every process; all are asked at once, and killed after ``grace_s`` seconds."""
+        """Terminate all processes concurrently, killing any that remain after ``grace_s`` seconds."""
         await asyncio.gather(*(self.terminate(child.name, grace_s) for child in self.running()))
         await asyncio.gather(*self._watchers)
 
 
 def leftovers(state_dir: Path) -> list[Leftover]:
-    """Registered processes that still run: same pid *and* start time, for a reused pid is none of ours."""
-    found = []
+    """Return registered processes that are still running. Start times are compared to detect PID reuse."""
+    orphans = []
     for entry in sorted((state_dir / _REGISTER).glob("*.json")):
         try:
             record = json.loads(entry.read_text())
@@ -318,21 +313,25 @@ def leftovers(state_dir: Path) -> list[Leftover]:
             name, machine = str(record["name"]), record["machine"]
         except (OSError, ValueError, KeyError, TypeError):
             continue
-        now = _start_time(pid)
-        if started is not None and now is not None and abs(now - started) <= _START_TOLERANCE_S:
-            found.append(Leftover(name, pid, started, machine))
-    return found
+        actual_start = _start_time(pid)
+        if (
+            started is not None
+            and actual_start is not None
+            and abs(actual_start - started) <= _START_TOLERANCE_S
+        ):
+            orphans.append(Leftover(name, pid, started, machine))
+    return orphans
 
 
 def clean(state_dir: Path) -> list[Leftover]:
-    """Kills what an earlier supervisor left running and empties the register; gives what was killed."""
-    found = leftovers(state_dir)
-    for leftover in found:
-        _signal_group(leftover.pid, signal.SIGKILL)
-    _await_end([leftover.pid for leftover in found])
+    """Kill and return the orphans of an earlier supervisor, and clear the registry."""
+    orphans = leftovers(state_dir)
+    for orphan in orphans:
+        _signal_group(orphan.pid, signal.SIGKILL)
+    _await_end([orphan.pid for orphan in orphans])
     for entry in (state_dir / _REGISTER).glob("*.json"):
         entry.unlink(missing_ok=True)
-    return found
+    return orphans
 
 
 def _await_end(pids: Sequence[int], deadline_s: float = 10.0) -> None:

@@ -1,4 +1,4 @@
-"""Background tasks: ending one without swallowing one's own cancellation, and doing something again and again."""
+"""Helpers for cancelling and repeating asyncio background tasks."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 AGAIN_S = 30.0
-"""Longer than anything takes that is done on the way out."""
+"""Longer than the cleanup of any task."""
 
 
 async def end(task: asyncio.Task[Any] | None) -> None:
-    """Cancels a task and waits until it is over, however it ends.
+    """Cancel a task and wait for it to finish, ignoring its outcome.
 
-    Awaiting the task itself under ``suppress(CancelledError)`` would also swallow a cancellation of the caller,
-    who then runs on for ever. A cancellation may get lost in the task too, where what it waited for came in the same
-    moment (`asyncio.wait_for` before Python 3.12, cpython issue 86296): it is cancelled once more after `AGAIN_S`.
+    Awaiting the task under ``suppress(CancelledError)`` would also swallow a cancellation of the caller. The
+    task can also lose a cancellation that races with a result (`asyncio.wait_for` before Python 3.12, CPython
+    issue 86296), so it is cancelled again every `CANCEL_RETRY_S`.
     """
     if task is None or task is asyncio.current_task():
         return
@@ -25,7 +25,7 @@ async def end(task: asyncio.Task[Any] | None) -> None:
 
 
 async def again_and_again(work: Callable[[], Awaitable[object]], pause_s: float = 0.1) -> None:
-    """Does something over and over until this is cancelled: what ends a process ends it whenever it is started."""
+    """Run `work` repeatedly until cancelled."""
     while True:
         await work()
         await asyncio.sleep(pause_s)

@@ -1,1 +1,5 @@
-"""Who may do what in the emulated cloud: policies, what each call asks of them, and who has which."""
+"""IAM authorization for the AWS emulator.
+
+Start with `caller`. It gets the permissions that a call requires from `required_permissions` and evaluates them
+with `policies`. `roles` authorizes calls from pods on instances.
+"""

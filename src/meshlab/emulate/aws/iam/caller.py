@@ -1,4 +1,4 @@
-"""The user whose access key the account has: who that is, and what they may do."""
+"""Identity and authorization of the emulated account's IAM user."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ ARN = f"arn:aws:iam::{ACCOUNT}:user/meshlab"
 
 
 class Caller:
-    """The account's one user.
+    """The account's only user.
 
     Attributes
     ----------
     policy
-        Their policy, as IAM has it; None: they may do everything.
+        The user's IAM policy document. None allows everything.
     organisation
-        The statements of the service control policies above the account; None: it is in no organisation.
-    judged
-        What was held against a policy so far.
+        Service control policy (SCP) statements. None if the account is not in an organization.
+    evaluated
+        The requests evaluated against the user's policy so far.
     """
 
     def __init__(self) -> None:
@@ -34,7 +34,7 @@ class Caller:
         self.judged: list[Request] = []
 
     def lacks(self, requests: Iterable[Request]) -> Request | None:
-        """Gives the first request that is not allowed: both the organisation and their own policy have to."""
+        """Return the first request that the SCPs or the user's policy do not allow."""
         for request in requests:
             if self.policy is not None:
                 self.judged.append(request)
@@ -48,55 +48,61 @@ class Caller:
         return self.organisation is not None and not allows(self.organisation, request)
 
     async def insist(self, call: Call, world: World, hidden: Hidden) -> None:
-        """Lets a call pass that the policies allow; who one is, everybody may ask.
+        """Check that the policies allow a call. STS calls are always allowed.
 
         Raises
         ------
         AwsFault
-            They do not; in the words of the IAM user guide, "Troubleshoot access denied error messages".
+            Access is denied. The wording follows the IAM user guide, "Troubleshoot access denied error messages".
         """
         if (self.policy is None and self.organisation is None) or call.service == "sts":
             return
-        if lacking := self.lacks(await needs(call, world, hidden)):
-            by = " with an explicit deny in a service control policy" if self._barred(lacking) else ""
-            raise refusal(call, f"{lacking.action} on resource: {lacking.resource}{by}")
+        if denied := self.lacks(await needs(call, world, hidden)):
+            scp_suffix = " with an explicit deny in a service control policy" if self._barred(denied) else ""
+            raise refusal(call, f"{denied.action} on resource: {denied.resource}{scp_suffix}")
 
     def identity(self) -> dict[str, Any]:
-        """What GetCallerIdentity answers."""
+        """Implement GetCallerIdentity."""
         return {"UserId": "AIDAMESHLABMESHLABMES", "Account": ACCOUNT, "Arn": ARN}
 
     def simulate(self, params: Mapping[str, Any]) -> dict[str, Any]:
-        """What SimulatePrincipalPolicy answers. Source: IAM API reference."""
-        given = {one["ContextKeyName"]: one["ContextKeyValues"] for one in params.get("ContextEntries", [])}
+        """Implement SimulatePrincipalPolicy. Source: IAM API reference."""
+        context_values = {
+            entry["ContextKeyName"]: entry["ContextKeyValues"] for entry in params.get("ContextEntries", [])
+        }
         rows = [
-            self._simulated(Request(name, resource, given))
+            self._simulated(Request(name, resource, context_values))
             for name in params["ActionNames"]
             for resource in params.get("ResourceArns") or ["*"]
         ]
         return {"EvaluationResults": rows, "IsTruncated": False}
 
     def _simulated(self, request: Request) -> dict[str, Any]:
-        """The simulator does not work out the conditions of an organisation; here it is wrong where that hurts most.
+        """Return one evaluation result.
 
-        It takes every denial with a condition for one that applies.
+        The IAM simulator does not evaluate SCP conditions. This emulates the worst case, in which every
+        conditional denial applies.
         """
-        own = self.policy is None or allows(self.policy["Statement"], request)
+        allowed_by_user_policy = self.policy is None or allows(self.policy["Statement"], request)
         row: dict[str, Any] = {
             "EvalActionName": request.action,
             "EvalResourceName": request.resource,
-            "EvalDecision": "allowed" if own else "implicitDeny",
+            "EvalDecision": "allowed" if allowed_by_user_policy else "implicitDeny",
         }
         if self.organisation is not None:
-            bare = [
-                {key: value for key, value in one.items() if key != "Condition"} for one in self.organisation
+            unconditional = [
+                {key: value for key, value in statement.items() if key != "Condition"}
+                for statement in self.organisation
             ]
-            allowed = allows(bare, request)
+            allowed = allows(unconditional, request)
             row["OrganizationsDecisionDetail"] = {"AllowedByOrganizations": allowed}
             row |= {} if allowed else {"EvalDecision": "explicitDeny"}
         # IAM lists the missing keys of all statements, including those about other actions.
-        conditions = [one.get("Condition", {}) for one in (self.policy["Statement"] if self.policy else ())]
-        used = {key for condition in conditions for keys in condition.values() for key in keys}
-        missing = {"MissingContextValues": sorted(used - set(request.context))}
+        conditions = [
+            statement.get("Condition", {}) for statement in (self.policy["Statement"] if self.policy else ())
+        ]
+        condition_keys = {key for condition in conditions for keys in condition.values() for key in keys}
+        missing = {"MissingContextValues": sorted(condition_keys - set(request.context))}
         if request.resource == "*":
             return row | missing
         specific = {"EvalResourceName": request.resource, "EvalResourceDecision": row["EvalDecision"]}

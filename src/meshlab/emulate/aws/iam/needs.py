@@ -1,7 +1,7 @@
-"""What a call has to be allowed: its own action on each resource that it names or makes, and those that come with it.
+"""The IAM permissions that a call requires: its action on each affected resource, plus dependent actions.
 
-Source: AWS, "Service Authorization Reference", of EC2, KMS, IAM and Route 53. Every object of EC2 that a call names
-counts, which is more than AWS asks for in some (the gateway of CreateRoute).
+Source: AWS "Service Authorization Reference" for EC2, KMS, IAM and Route 53. Every EC2 resource in a call is
+checked, which is sometimes stricter than AWS (for example, the gateway in CreateRoute).
 """
 
 from __future__ import annotations
@@ -48,37 +48,39 @@ Hidden = Callable[[str], bool]
 
 
 async def needs(call: Call, world: World, hidden: Hidden) -> list[Request]:
-    """Gives all that must be allowed for a call; an object that is gone, or cannot be seen yet, has no tags."""
+    """Return all permissions that a call requires. Deleted and not yet visible resources count as untagged."""
     if call.service == "ec2":
-        found = await _of_ec2(call, world, hidden)
+        requests = await _of_ec2(call, world, hidden)
     elif call.service == "autoscaling" and call.mutating:
-        found = await _of_groups(call, world)
+        requests = await _of_groups(call, world)
     elif call.service == "kms":
-        found = await _of_kms(call, world)
+        requests = await _of_kms(call, world)
     else:
-        found = {"iam": _of_iam, "route53": _of_route53, "ssm": _of_ssm}.get(call.service, _of_any)(call)
+        requests = {"iam": _of_iam, "route53": _of_route53, "ssm": _of_ssm}.get(call.service, _of_any)(call)
     region = "us-east-1" if call.service in ("iam", "route53") else call.region
-    return [replace(one, context={"aws:RequestedRegion": [region], **one.context}) for one in found]
+    return [
+        replace(request, context={"aws:RequestedRegion": [region], **request.context}) for request in requests
+    ]
 
 
 def to_encrypt(key: str, region: str) -> list[Request]:
-    """Gives what EC2 asks of KMS in the caller's name when an instance starts whose disk has this key."""
-    through = {"kms:ViaService": [f"ec2.{region}.amazonaws.com"], "aws:RequestedRegion": [region]}
-    return [Request(f"kms:{name}", key, through) for name in (*_OF_A_DISK, "DescribeKey")]
+    """Return the KMS permissions that EC2 uses on the caller's behalf to start an instance with an encrypted disk."""
+    via_ec2 = {"kms:ViaService": [f"ec2.{region}.amazonaws.com"], "aws:RequestedRegion": [region]}
+    return [Request(f"kms:{name}", key, via_ec2) for name in (*_OF_A_DISK, "DescribeKey")]
 
 
 async def _of_groups(call: Call, world: World) -> list[Request]:
     """Using a launch template needs ec2:RunInstances (Auto Scaling user guide, "Launch template support")."""
     group = scaling.group_arn(call.region, call.params.get("AutoScalingGroupName", ""))
-    found = [Request(action(call), group)]
+    requests = [Request(action(call), group)]
     if call.operation == "CreateAutoScalingGroup":
         service = "autoscaling.amazonaws.com"
         role = f"arn:aws:iam::{ACCOUNT}:role/aws-service-role/{service}/AWSServiceRoleForAutoScaling"
-        found.append(Request("iam:CreateServiceLinkedRole", role, {"iam:AWSServiceName": [service]}))
-        found += [Request("autoscaling:CreateOrUpdateTags", group)] if call.params.get("Tags") else []
+        requests.append(Request("iam:CreateServiceLinkedRole", role, {"iam:AWSServiceName": [service]}))
+        requests += [Request("autoscaling:CreateOrUpdateTags", group)] if call.params.get("Tags") else []
     if "LaunchTemplate" in call.params:
-        found += await _of_ec2(scaling.launch_call(call.params, call.region), world, lambda _: False)
-    return found
+        requests += await _of_ec2(scaling.launch_call(call.params, call.region), world, lambda _: False)
+    return requests
 
 
 def _of_ssm(call: Call) -> list[Request]:
@@ -99,77 +101,89 @@ def _tags(
 async def _of_ec2(call: Call, world: World, hidden: Hidden) -> list[Request]:
     if call.operation.startswith("Describe") and not call.operation.endswith("Attribute"):
         return _of_any(call)
-    whole = replace(call, params=dict(call.params))
+    merged_call = replace(call, params=dict(call.params))
     if call.operation == "RunInstances":
-        await launch.merge_template(whole, world)
-    params = {key: value for key, value in whole.params.items() if key != "LaunchTemplateData"}
-    here = f"arn:aws:ec2:{call.region}:{ACCOUNT}"
-    found = []
-    for one in (*ids(params), *await _behind(call, world)):
-        tags = [] if hidden(one) else await _tags_of(one, world)
-        kind = _KINDS.get(one.partition("-")[0], "*")
-        found.append(Request(action(call), f"{here}:{kind}/{one}", _tags("Resource", tags)))
+        await launch.merge_template(merged_call, world)
+    params = {key: value for key, value in merged_call.params.items() if key != "LaunchTemplateData"}
+    arn_prefix = f"arn:aws:ec2:{call.region}:{ACCOUNT}"
+    requests = []
+    for resource_id in (*ids(params), *await _behind(call, world)):
+        tags = [] if hidden(resource_id) else await _tags_of(resource_id, world)
+        kind = _KINDS.get(resource_id.partition("-")[0], "*")
+        requests.append(Request(action(call), f"{arn_prefix}:{kind}/{resource_id}", _tags("Resource", tags)))
     for kind in _MAKES.get(call.operation, ()):
-        said = [one for one in params.get("TagSpecifications", []) if one["ResourceType"] == kind]
-        asked = _tags("Request", [tag for one in said for tag in one["Tags"]])
-        found.append(Request(action(call), f"{here}:{kind}/*", asked))
-        if asked:
-            found.append(
-                Request("ec2:CreateTags", f"{here}:{kind}/*", asked | {"ec2:CreateAction": [call.operation]})
+        tag_specs = [spec for spec in params.get("TagSpecifications", []) if spec["ResourceType"] == kind]
+        request_tags = _tags("Request", [tag for spec in tag_specs for tag in spec["Tags"]])
+        requests.append(Request(action(call), f"{arn_prefix}:{kind}/*", request_tags))
+        if request_tags:
+            requests.append(
+                Request(
+                    "ec2:CreateTags",
+                    f"{arn_prefix}:{kind}/*",
+                    request_tags | {"ec2:CreateAction": [call.operation]},
+                )
             )
     if "ImageId" in params:
-        found.append(Request(action(call), f"arn:aws:ec2:{call.region}::image/{params['ImageId']}"))
+        requests.append(Request(action(call), f"arn:aws:ec2:{call.region}::image/{params['ImageId']}"))
     if profile := params.get("IamInstanceProfile", {}).get("Name"):
-        held = await _or_nothing(world, "iam", "GetInstanceProfile", InstanceProfileName=profile)
-        found += [_passed(role["RoleName"]) for role in held.get("InstanceProfile", {}).get("Roles", [])]
-    return found or [Request(action(call), f"{here}:*/*")]
+        response = await _or_nothing(world, "iam", "GetInstanceProfile", InstanceProfileName=profile)
+        requests += [
+            _passed(role["RoleName"]) for role in response.get("InstanceProfile", {}).get("Roles", [])
+        ]
+    return requests or [Request(action(call), f"{arn_prefix}:*/*")]
 
 
 async def _tags_of(object_id: str, world: World) -> list[dict[str, Any]]:
-    """moto keeps the tags of what was deleted."""
+    """Return a resource's tags, ignoring those that moto keeps after deletion."""
     kind = _KINDS.get(object_id.partition("-")[0], "")
-    there = (await existing(world, {kind})).get(kind, {object_id})
-    return await world.listed("DescribeTags", "Tags", resource_id=object_id) if object_id in there else []
+    existing_ids = (await existing(world, {kind})).get(kind, {object_id})
+    return (
+        await world.listed("DescribeTags", "Tags", resource_id=object_id) if object_id in existing_ids else []
+    )
 
 
 async def _behind(call: Call, world: World) -> list[str]:
-    """Gives the objects that a call is about and does not name: those of an association, an instance's interface."""
-    named = call.params.get("AssociationId", "")
+    """Return resources that a call affects without naming them, such as an instance's network interface."""
+    association_id = call.params.get("AssociationId", "")
     if call.operation == "DisassociateRouteTable":
         tables = await world.listed("DescribeRouteTables", "RouteTables")
-        ties = [one for table in tables for one in table["Associations"]]
-        return ids([one for one in ties if one["RouteTableAssociationId"] == named])
+        associations = [row for table in tables for row in table["Associations"]]
+        return ids([row for row in associations if row["RouteTableAssociationId"] == association_id])
     if call.operation == "DisassociateIamInstanceProfile":
-        ties = await world.listed("DescribeIamInstanceProfileAssociations", "IamInstanceProfileAssociations")
-        return [one["InstanceId"] for one in ties if one["AssociationId"] == named]
+        associations = await world.listed(
+            "DescribeIamInstanceProfileAssociations", "IamInstanceProfileAssociations"
+        )
+        return [row["InstanceId"] for row in associations if row["AssociationId"] == association_id]
     if call.operation == "AssociateAddress" and "InstanceId" in call.params:
-        of_it = {"attachment.instance_id": call.params["InstanceId"]}
-        found = await world.listed("DescribeNetworkInterfaces", "NetworkInterfaces", **of_it)
-        return [one["NetworkInterfaceId"] for one in found]
+        filters = {"attachment.instance_id": call.params["InstanceId"]}
+        interfaces = await world.listed("DescribeNetworkInterfaces", "NetworkInterfaces", **filters)
+        return [row["NetworkInterfaceId"] for row in interfaces]
     return []
 
 
 async def _of_kms(call: Call, world: World) -> list[Request]:
-    here = f"arn:aws:kms:{call.region}:{ACCOUNT}"
+    arn_prefix = f"arn:aws:kms:{call.region}:{ACCOUNT}"
     params = call.params
-    asked = _tags("Request", params.get("Tags", []), "TagKey", "TagValue")
+    request_tags = _tags("Request", params.get("Tags", []), "TagKey", "TagValue")
     if call.operation == "CreateKey":
-        tagging = [Request("kms:TagResource", f"{here}:key/*", asked)] if asked else []
-        return [Request(action(call), "*", asked), *tagging]
-    named = params.get("TargetKeyId") or params.get("KeyId") or params.get("AliasName")
-    if not named or call.operation == "ListAliases":
+        tagging = [Request("kms:TagResource", f"{arn_prefix}:key/*", request_tags)] if request_tags else []
+        return [Request(action(call), "*", request_tags), *tagging]
+    key_id = params.get("TargetKeyId") or params.get("KeyId") or params.get("AliasName")
+    if not key_id or call.operation == "ListAliases":
         return _of_any(call)
-    found = [Request(action(call), f"{here}:{params['AliasName']}")] if "AliasName" in params else []
-    key = (await _or_nothing(world, "kms", "DescribeKey", KeyId=named)).get("KeyMetadata")
-    if key is not None:  # of one that is not there, that is said to everybody
+    requests = [Request(action(call), f"{arn_prefix}:{params['AliasName']}")] if "AliasName" in params else []
+    key = (await _or_nothing(world, "kms", "DescribeKey", KeyId=key_id)).get("KeyMetadata")
+    if key is not None:  # A missing key yields NotFound regardless of permissions.
         tags = (await world.backend.ask("kms", "ListResourceTags", KeyId=key["KeyId"]))["Tags"]
-        found.append(Request(action(call), key["Arn"], asked | _tags("Resource", tags, "TagKey", "TagValue")))
-    return found
+        requests.append(
+            Request(action(call), key["Arn"], request_tags | _tags("Resource", tags, "TagKey", "TagValue"))
+        )
+    return requests
 
 
 def _passed(role: str) -> Request:
-    to = {"iam:PassedToService": ["ec2.amazonaws.com"]}
-    return Request("iam:PassRole", f"arn:aws:iam::{ACCOUNT}:role/{role}", to)
+    conditions = {"iam:PassedToService": ["ec2.amazonaws.com"]}
+    return Request("iam:PassRole", f"arn:aws:iam::{ACCOUNT}:role/{role}", conditions)
 
 
 def _of_iam(call: Call) -> list[Request]:
@@ -183,26 +197,32 @@ def _of_iam(call: Call) -> list[Request]:
     else:
         return _of_any(call)
     actions = [action(call), *([tagging] if params.get("Tags") else [])]
-    found = [Request(one, f"arn:aws:iam::{ACCOUNT}:{resource}") for one in actions]
-    return [*found, _passed(params["RoleName"])] if call.operation == "AddRoleToInstanceProfile" else found
+    requests = [Request(name, f"arn:aws:iam::{ACCOUNT}:{resource}") for name in actions]
+    return (
+        [*requests, _passed(params["RoleName"])] if call.operation == "AddRoleToInstanceProfile" else requests
+    )
 
 
 def _of_route53(call: Call) -> list[Request]:
     params = call.params
     zone = str(params.get("HostedZoneId") or params.get("Id") or "").rpartition("/")[2]
-    changed = [one["ResourceRecordSet"] for one in params.get("ChangeBatch", {}).get("Changes", [])]
-    said = {
-        f"{action(call)}NormalizedRecordNames": [one["Name"].rstrip(".").lower() for one in changed],
-        f"{action(call)}RecordTypes": [one["Type"] for one in changed],
+    changed = [entry["ResourceRecordSet"] for entry in params.get("ChangeBatch", {}).get("Changes", [])]
+    conditions = {
+        f"{action(call)}NormalizedRecordNames": [entry["Name"].rstrip(".").lower() for entry in changed],
+        f"{action(call)}RecordTypes": [entry["Type"] for entry in changed],
     }
-    found = [
+    requests = [
         Request(
-            action(call), f"arn:aws:route53:::hostedzone/{zone}" if zone else "*", said if changed else {}
+            action(call),
+            f"arn:aws:route53:::hostedzone/{zone}" if zone else "*",
+            conditions if changed else {},
         )
     ]
     if "VPC" in params:
-        found.append(Request("ec2:DescribeVpcs", "*", {"aws:RequestedRegion": [params["VPC"]["VPCRegion"]]}))
-    return found
+        requests.append(
+            Request("ec2:DescribeVpcs", "*", {"aws:RequestedRegion": [params["VPC"]["VPCRegion"]]})
+        )
+    return requests
 
 
 async def _or_nothing(world: World, service: str, operation: str, **params: Any) -> Mapping[str, Any]:

@@ -1,6 +1,6 @@
-"""Whether a policy allows a request (IAM user guide, "Policy evaluation logic"), for identity policies in one account.
+"""Evaluation of identity policies within one account (IAM user guide, "Policy evaluation logic").
 
-A policy with an element or an operator that is not known here is an error, and never taken for less than it says.
+Unsupported elements and operators raise an error instead of being ignored.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _OPERATORS: Mapping[str, Callable[[str, str], bool]] = {"StringEquals": str.__eq
 
 @dataclass(frozen=True)
 class Request:
-    """One action on one resource, with the values of the condition keys that AWS gives for them."""
+    """An action on a resource, with the condition keys of its request context."""
 
     action: str
     resource: str
@@ -24,12 +24,12 @@ class Request:
 
 
 def allows(statements: Iterable[Mapping[str, Any]], request: Request) -> bool:
-    """Whether one statement allows it and none denies it.
+    """Return whether a statement allows the request and none denies it.
 
     Raises
     ------
     ValueError
-        A statement says what is not understood here.
+        A statement uses an unsupported element or operator.
     """
     effects = {statement["Effect"] for statement in statements if _applies(statement, request)}
     return effects == {"Allow"}
@@ -39,29 +39,31 @@ def _applies(statement: Mapping[str, Any], request: Request) -> bool:
     if unknown := set(statement) - _ELEMENTS:
         raise ValueError(f"the AWS emulator does not support {', '.join(sorted(unknown))} in a policy")
     return (
-        any(fnmatchcase(request.action.lower(), one.lower()) for one in _listed(statement["Action"]))
-        and any(_names(one, request.resource) for one in _listed(statement["Resource"]))
+        any(fnmatchcase(request.action.lower(), pattern.lower()) for pattern in _listed(statement["Action"]))
+        and any(_names(pattern, request.resource) for pattern in _listed(statement["Resource"]))
         and all(
-            _holds(operator, request.context.get(key), _listed(wanted))
+            _holds(operator, request.context.get(key), _listed(expected))
             for operator, keys in statement.get("Condition", {}).items()
-            for key, wanted in keys.items()
+            for key, expected in keys.items()
         )
     )
 
 
 def _names(pattern: str, resource: str) -> bool:
-    """A wildcard in an ARN does not reach beyond its own part."""
-    mine = pattern.split(":", 5)
-    its = resource.split(":", 5)
-    return pattern == "*" or (len(mine) == len(its) and all(map(fnmatchcase, its, mine)))
+    """Match an ARN segment by segment, so that a wildcard cannot span segments."""
+    pattern_parts = pattern.split(":", 5)
+    resource_parts = resource.split(":", 5)
+    return pattern == "*" or (
+        len(pattern_parts) == len(resource_parts) and all(map(fnmatchcase, resource_parts, pattern_parts))
+    )
 
 
 def _holds(operator: str, given: Sequence[str] | None, wanted: Sequence[str]) -> bool:
-    which, _, name = operator.rpartition(":")
-    if name not in _OPERATORS or which not in ("", "ForAllValues", "ForAnyValue"):
+    qualifier, _, name = operator.rpartition(":")
+    if name not in _OPERATORS or qualifier not in ("", "ForAllValues", "ForAnyValue"):
         raise ValueError(f"the AWS emulator does not support the policy operator {operator}")
-    met = [any(_OPERATORS[name](value, one) for one in wanted) for value in given or ()]
-    return all(met) if which == "ForAllValues" else any(met)
+    matches = [any(_OPERATORS[name](value, pattern) for pattern in wanted) for value in given or ()]
+    return all(matches) if qualifier == "ForAllValues" else any(matches)
 
 
 def _listed(value: str | Sequence[str]) -> Sequence[str]:

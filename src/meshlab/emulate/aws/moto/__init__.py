@@ -1,1 +1,1 @@
-"""moto's server as a child process: what the strict layer stands in front of."""
+"""The moto server that stores the emulated AWS resources. `backend` runs it as a child process."""

@@ -1,4 +1,4 @@
-"""moto's server as a child process behind a unix socket in a private folder, and calls to it."""
+"""Run moto as a child process on a Unix socket in a private directory, and send calls to it."""
 
 from __future__ import annotations
 
@@ -22,30 +22,30 @@ if TYPE_CHECKING:
 
 _HOST = "http://moto"
 _PATIENCE_S = 300.0
-"""For its start and for each answer. It starts in four seconds of a processor, which a busy machine makes minutes."""
+"""Timeout for startup and for each request. Startup needs four CPU seconds, which can take minutes on a busy host."""
 _CATALOGUES = ("DescribeInstanceTypes", "DescribeInstanceTypeOfferings")
-"""Their answers never change, moto goes through thousands of rows for each, and every launch asks them."""
+"""Operations with constant results. Every launch calls them, and moto scans thousands of rows each time."""
 _HOP_HEADERS = ("host", "content-length", "transfer-encoding", "connection", "expect", "accept-encoding")
 
 
 class MotoBackend:
-    """One moto server. Many layers may stand before one backend, one after the other (tests do).
+    """A moto server. Several `AwsCloud` objects can use it in sequence, as the tests do.
 
     Parameters
     ----------
     region
-        The region whose Talos images the catalogue offers.
+        The region of the Talos AMIs.
     talos_versions
-        Talos releases of which images exist, for amd64 and arm64.
+        Talos releases to offer AMIs for, on amd64 and arm64.
     processes
-        The table that starts, registers and ends child processes; None makes one in a temporary directory.
+        The process table that manages the server. By default, a new one is created.
     state_dir
-        Where the image catalogue, the socket and the log are kept; None makes a temporary directory.
+        Directory for the AMI catalog, socket and log. Defaults to a temporary directory.
 
     Attributes
     ----------
     socket
-        The unix socket at which it answers, once started.
+        The Unix socket path, set by `start`.
     """
 
     def __init__(
@@ -69,12 +69,12 @@ class MotoBackend:
         self.socket = Path()
 
     async def start(self) -> None:
-        """Starts the server and returns when it listens.
+        """Start the server and wait until it listens.
 
         Raises
         ------
         RuntimeError
-            It ended, or does not listen within five minutes; the last lines of its log are in the message.
+            It exited or did not listen within five minutes. The message includes the tail of its log.
         """
         import aiohttp
 
@@ -98,21 +98,20 @@ class MotoBackend:
         while not ready.exists():
             if not child.running or asyncio.get_running_loop().time() > deadline:
                 tail = log.read_text(errors="replace")[-2000:]
-                why = "this machine may be too busy" if child.running else "install moto[server]"
+                hint = "this machine may be too busy" if child.running else "install moto[server]"
                 await self.stop()
-                raise RuntimeError(f"the AWS emulator (moto) did not start; {why}. Last log lines:\n{tail}")
+                raise RuntimeError(f"the AWS emulator (moto) did not start; {hint}. Last log lines:\n{tail}")
             await asyncio.sleep(0.02)
         self._http = aiohttp.ClientSession(
             _HOST,
             connector=aiohttp.UnixConnector(str(self.socket)),
             timeout=aiohttp.ClientTimeout(total=_PATIENCE_S),
         )
-        # The first call of a service loads its model and its data; better now than inside a client's
-        # time-out.
+        # The first call loads the service's model and data. Warm it up so that clients do not time out.
         await self.ask("ec2", "DescribeVpcs")
 
     async def stop(self) -> None:
-        """Ends the server and removes what it left on disk."""
+        """Stop the server and remove its temporary files."""
         if self._http is not None:
             await self._http.close()
             self._http = None
@@ -132,32 +131,32 @@ class MotoBackend:
             self._dir = None
 
     async def reset(self) -> None:
-        """Forgets everything that was created."""
+        """Delete all resources."""
         assert self._http is not None
-        async with self._http.post("/moto-api/reset") as answer:
-            answer.raise_for_status()
+        async with self._http.post("/moto-api/reset") as response:
+            response.raise_for_status()
 
     async def send(self, call: wire.Call) -> wire.Reply:
-        """Passes a call on as it came (or as it was amended) and gives the reply, unstamped; a listing is whole."""
+        """Forward a call without pagination and return moto's raw reply."""
         assert self._http is not None
         call = paging.whole(call)
         if call.amended:
-            fresh = wire.write_call(call.service, call.operation, call.params, call.region)
-            body = fresh.body
-            path = fresh.path
-            method = fresh.method
-            headers: Mapping[str, str] = fresh.headers
+            rebuilt = wire.write_call(call.service, call.operation, call.params, call.region)
+            body = rebuilt.body
+            path = rebuilt.path
+            method = rebuilt.method
+            headers: Mapping[str, str] = rebuilt.headers
         else:
             body = call.body
             path = call.path
             method = call.method
             headers = call.headers
-        kept = {k: v for k, v in headers.items() if k.lower() not in _HOP_HEADERS}
-        async with self._http.request(method, path, data=body, headers=kept) as answer:
-            return wire.Reply(answer.status, dict(answer.headers), await answer.read())
+        forwarded_headers = {k: v for k, v in headers.items() if k.lower() not in _HOP_HEADERS}
+        async with self._http.request(method, path, data=body, headers=forwarded_headers) as response:
+            return wire.Reply(response.status, dict(response.headers), await response.read())
 
     async def ask(self, service: str, operation: str, **params: Any) -> dict[str, Any]:
-        """Makes a call of the layer's own and gives its result.
+        """Call an operation directly on moto and return the parsed result.
 
         Raises
         ------

@@ -1,1 +1,5 @@
-"""What AWS refuses and moto lets pass: one small function for each rule, each with its source."""
+"""Validation that AWS performs and moto omits.
+
+Each rule is a function that cites its source. Rule tables map operations to rules. Start with `context`, which
+defines the rule signature.
+"""

@@ -1,4 +1,4 @@
-"""What a rule may look at."""
+"""The signature of validation rules and the account state that they can read."""
 
 from __future__ import annotations
 
@@ -15,11 +15,16 @@ from meshlab.emulate.aws.wire import Call
 
 @dataclass
 class World:
-    """The cloud as a rule sees it.
+    """The account state available to rules.
 
-    ``profile_known_from``: monotonic time from which EC2 knows an instance profile.
-    ``once_tagged``: the tags of all that the tagging API has listed, by ARN.
-    ``references``: the caller references that zones were made with.
+    Attributes
+    ----------
+    profile_visible_at
+        The monotonic time at which each instance profile propagates to EC2.
+    tags_by_arn
+        The tags of every resource that the tagging API has ever listed.
+    caller_references
+        The caller references already used to create hosted zones.
     """
 
     settings: AwsSettings
@@ -32,9 +37,9 @@ class World:
     references: set[str] = field(default_factory=set)
 
     async def listed(self, operation: str, key: str, **filters: str) -> list[dict[str, Any]]:
-        """The objects that an EC2 describe call lists under these filters (``vpc_id="…"`` is the filter vpc-id)."""
-        chosen = [{"Name": name.replace("_", "-"), "Values": [value]} for name, value in filters.items()]
-        result = await self.backend.ask("ec2", operation, **({"Filters": chosen} if chosen else {}))
+        """Return the `key` list of an EC2 describe call. A keyword such as ``vpc_id`` sets the filter ``vpc-id``."""
+        api_filters = [{"Name": name.replace("_", "-"), "Values": [value]} for name, value in filters.items()]
+        result = await self.backend.ask("ec2", operation, **({"Filters": api_filters} if api_filters else {}))
         rows: list[dict[str, Any]] = result.get(key, [])
         return rows
 

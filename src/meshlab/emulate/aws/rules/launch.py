@@ -1,4 +1,4 @@
-"""Rules for launching, starting and ending instances."""
+"""Rules for launching, starting, stopping and terminating instances."""
 
 from __future__ import annotations
 
@@ -16,26 +16,24 @@ _STANDARD_FAMILIES = "acdhimrtz"
 
 
 def first_interface(params: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The specification of network interface 0, empty when there is none."""
+    """Return the specification of network interface 0, or an empty mapping."""
     for interface in params.get("NetworkInterfaces") or []:
         if interface.get("DeviceIndex", 0) == 0:
-            chosen: Mapping[str, Any] = interface
-            return chosen
+            primary: Mapping[str, Any] = interface
+            return primary
     return {}
 
 
 def subnet_of(params: Mapping[str, Any]) -> str | None:
-    """The subnet a launch asks for, wherever it says so."""
+    """Return the subnet ID from the launch parameters or their primary interface."""
     return params.get("SubnetId") or first_interface(params).get("SubnetId")
 
 
 def groups_of(params: Mapping[str, Any]) -> list[str]:
-    """The security groups a launch asks for."""
     return list(params.get("SecurityGroupIds") or first_interface(params).get("Groups") or [])
 
 
 def private_address_of(params: Mapping[str, Any]) -> str | None:
-    """The fixed private address a launch asks for."""
     return params.get("PrivateIpAddress") or first_interface(params).get("PrivateIpAddress")
 
 
@@ -50,14 +48,13 @@ async def the_subnet(call: Call, world: World) -> dict[str, Any] | None:
     subnet = subnet_of(call.params)
     if subnet is None:
         return None
-    found: dict[str, Any] = (await world.backend.ask("ec2", "DescribeSubnets", SubnetIds=[subnet]))[
-        "Subnets"
-    ][0]
-    return found
+    response = await world.backend.ask("ec2", "DescribeSubnets", SubnetIds=[subnet])
+    description: dict[str, Any] = response["Subnets"][0]
+    return description
 
 
 async def zone_of(call: Call, world: World) -> str | None:
-    """The zone a launch names, by its subnet or by placement."""
+    """Return the zone of a launch, from its subnet or placement."""
     subnet = await the_subnet(call, world)
     zone = (
         subnet["AvailabilityZone"] if subnet else (call.params.get("Placement") or {}).get("AvailabilityZone")
@@ -67,23 +64,23 @@ async def zone_of(call: Call, world: World) -> str | None:
 
 async def count_is_given(call: Call, world: World) -> None:
     """MinCount and MaxCount are required and ordered. Source: RunInstances reference."""
-    least = call.params.get("MinCount")
-    most = call.params.get("MaxCount")
-    if least is None or most is None:
+    min_count = call.params.get("MinCount")
+    max_count = call.params.get("MaxCount")
+    if min_count is None or max_count is None:
         raise AwsFault("MissingParameter", "The request must contain the parameters MinCount and MaxCount")
-    if not 1 <= least <= most:
-        raise AwsFault("InvalidParameterValue", f"Value ({most}) for parameter maxCount is invalid.")
-    if most > 1 and private_address_of(call.params):
+    if not 1 <= min_count <= max_count:
+        raise AwsFault("InvalidParameterValue", f"Value ({max_count}) for parameter maxCount is invalid.")
+    if max_count > 1 and private_address_of(call.params):
         raise AwsFault("InvalidParameterCombination", "A fixed private address needs MaxCount 1.")
 
 
 async def interfaces_say_all_of_the_network(call: Call, world: World) -> None:
-    """Beside network interfaces a launch names no groups, subnet or address, and neither does its template.
+    """Reject instance-level groups, subnets and addresses, even from a template, if network interfaces are set.
 
-    Source: RunInstances reference, SecurityGroupId, SubnetId and PrivateIpAddress; what EC2 answers where the groups
-    are the template's: hashicorp/terraform-provider-aws, issue 32614.
+    Source: RunInstances reference, SecurityGroupId, SubnetId and PrivateIpAddress. For groups from a template:
+    hashicorp/terraform-provider-aws, issue 32614.
     """
-    for parameter, what in (
+    for parameter, label in (
         ("SecurityGroupIds", "security groups"),
         ("SubnetId", "subnet ID"),
         ("PrivateIpAddress", "private IP address"),
@@ -91,7 +88,7 @@ async def interfaces_say_all_of_the_network(call: Call, world: World) -> None:
         if call.params.get("NetworkInterfaces") and call.params.get(parameter):
             raise AwsFault(
                 "InvalidParameterCombination",
-                f"Network interfaces and an instance-level {what} may not be specified on the same request",
+                f"Network interfaces and an instance-level {label} may not be specified on the same request",
             )
 
 
@@ -99,12 +96,12 @@ async def _the_image(call: Call, world: World) -> dict[str, Any]:
     image = call.params.get("ImageId")
     if not image:
         raise AwsFault("MissingParameter", "The request must contain the parameter ImageId")
-    named = [{"Name": "image-id", "Values": [image]}]
-    images = (await world.backend.ask("ec2", "DescribeImages", Filters=named)).get("Images", [])
+    filters = [{"Name": "image-id", "Values": [image]}]
+    images = (await world.backend.ask("ec2", "DescribeImages", Filters=filters)).get("Images", [])
     for row in images:
         if row["ImageId"] == image:
-            chosen: dict[str, Any] = row
-            return chosen
+            description: dict[str, Any] = row
+            return description
     raise AwsFault("InvalidAMIID.NotFound", f"The image id '[{image}]' does not exist")
 
 
@@ -118,19 +115,19 @@ async def type_is_offered_in_the_zone(call: Call, world: World) -> None:
 
     Source: EC2 API errors, InvalidParameterValue, Unsupported.
     """
-    kind = call.params.get("InstanceType", "m1.small")
-    filters = [{"Name": "instance-type", "Values": [kind]}]
+    instance_type = call.params.get("InstanceType", "m1.small")
+    filters = [{"Name": "instance-type", "Values": [instance_type]}]
     offered = await world.backend.ask(
         "ec2", "DescribeInstanceTypeOfferings", LocationType="availability-zone", Filters=filters
     )
     zones = sorted(row["Location"] for row in offered.get("InstanceTypeOfferings", []))
     if not zones:
-        raise AwsFault("InvalidParameterValue", f"Invalid value '{kind}' for InstanceType.")
+        raise AwsFault("InvalidParameterValue", f"Invalid value '{instance_type}' for InstanceType.")
     zone = await zone_of(call, world)
     if zone is not None and zone not in zones:
         raise AwsFault(
             "Unsupported",
-            f"Your requested instance type ({kind}) is not supported in your requested Availability Zone "
+            f"Your requested instance type ({instance_type}) is not supported in your requested Availability Zone "
             f"({zone}). "
             "Please retry your request by not specifying an Availability Zone or choosing "
             f"{', '.join(zones)}.",
@@ -138,23 +135,23 @@ async def type_is_offered_in_the_zone(call: Call, world: World) -> None:
 
 
 async def image_fits_the_type(call: Call, world: World) -> None:
-    """Processor and boot mode of image and type must agree; T2 (Xen, no UEFI) does not run Talos.
+    """The image and instance type must match in architecture and boot mode. T2 (Xen, no UEFI) cannot run Talos.
 
     Source: EC2 user guide, "Instance type boot modes"; Talos' AWS guide: "t2 instances are not supported".
     """
-    kind = call.params.get("InstanceType", "m1.small")
+    instance_type = call.params.get("InstanceType", "m1.small")
     image = await _the_image(call, world)
-    if kind.startswith("t2."):
+    if instance_type.startswith("t2."):
         raise AwsFault(
             "InvalidParameterCombination",
-            f"The image '{image['ImageId']}' boots by UEFI, which instance type {kind} does not support.",
+            f"The image '{image['ImageId']}' boots by UEFI, which instance type {instance_type} does not support.",
         )
-    described = await world.backend.ask("ec2", "DescribeInstanceTypes", InstanceTypes=[kind])
-    machines = described["InstanceTypes"][0]["ProcessorInfo"]["SupportedArchitectures"]
-    if image["Architecture"] not in machines:
+    described = await world.backend.ask("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
+    architectures = described["InstanceTypes"][0]["ProcessorInfo"]["SupportedArchitectures"]
+    if image["Architecture"] not in architectures:
         raise AwsFault(
             "InvalidParameterValue",
-            f"The architecture '{','.join(machines)}' of the specified instance type does not match the "
+            f"The architecture '{','.join(architectures)}' of the specified instance type does not match the "
             "architecture "
             f"'{image['Architecture']}' of the specified AMI.",
         )
@@ -185,7 +182,7 @@ async def user_data_fits(call: Call, world: World) -> None:
 
 
 async def template_user_data_fits(call: Call, world: World) -> None:
-    """The same for the data of a launch template, which boto3 does not encode."""
+    """Apply the user data limit to a launch template, whose user data boto3 does not encode."""
     if len(decoded_user_data(call.params.get("LaunchTemplateData") or {})) > USER_DATA_LIMIT:
         raise AwsFault("InvalidParameterValue", f"User data is limited to {USER_DATA_LIMIT} bytes")
 
@@ -196,8 +193,10 @@ async def groups_are_of_the_network(call: Call, world: World) -> None:
     groups = groups_of(call.params)
     if subnet is None or not groups:
         return
-    found = (await world.backend.ask("ec2", "DescribeSecurityGroups", GroupIds=groups))["SecurityGroups"]
-    for group in found:
+    descriptions = (await world.backend.ask("ec2", "DescribeSecurityGroups", GroupIds=groups))[
+        "SecurityGroups"
+    ]
+    for group in descriptions:
         if group.get("VpcId") != subnet["VpcId"]:
             raise AwsFault(
                 "InvalidParameter",
@@ -212,35 +211,35 @@ async def private_address_is_free(call: Call, world: World) -> None:
     Source: VPC user guide, "Subnet sizing"; EC2 API errors, InvalidIPAddress.InUse.
     """
     subnet = await the_subnet(call, world)
-    wanted = private_address_of(call.params)
-    if subnet is None or wanted is None:
+    requested = private_address_of(call.params)
+    if subnet is None or requested is None:
         return
     network = IPv4Network(subnet["CidrBlock"])
-    address = IPv4Address(wanted)
+    address = IPv4Address(requested)
     if address not in network:
         raise AwsFault(
-            "InvalidParameterValue", f"Address {wanted} does not fall within the subnet's address range"
+            "InvalidParameterValue", f"Address {requested} does not fall within the subnet's address range"
         )
     reserved = {network[0], network[1], network[2], network[3], network[-1]}
     if address in reserved:
-        raise AwsFault("InvalidParameterValue", f"Address {wanted} is in subnet's reserved address range")
+        raise AwsFault("InvalidParameterValue", f"Address {requested} is in subnet's reserved address range")
     for interface in await world.listed(
         "DescribeNetworkInterfaces", "NetworkInterfaces", subnet_id=subnet["SubnetId"]
     ):
-        if interface.get("PrivateIpAddress") == wanted:
-            raise AwsFault("InvalidIPAddress.InUse", f"Address {wanted} is in use.")
+        if interface.get("PrivateIpAddress") == requested:
+            raise AwsFault("InvalidIPAddress.InUse", f"Address {requested} is in use.")
 
 
 async def profile_is_known_and_has_a_role(call: Call, world: World) -> None:
-    """The instance profile exists, holds a role, and EC2 has heard of it.
+    """The instance profile must exist, contain a role, and have propagated to EC2.
 
     Source: IAM user guide, "Troubleshooting: eventual consistency"; EC2's InvalidParameterValue messages.
     """
-    asked = call.params.get("IamInstanceProfile") or {}
-    name = asked.get("Name") or str(asked.get("Arn", "")).rpartition("/")[2]
+    profile_ref = call.params.get("IamInstanceProfile") or {}
+    name = profile_ref.get("Name") or str(profile_ref.get("Arn", "")).rpartition("/")[2]
     if not name:
         return
-    unknown = AwsFault(
+    not_found = AwsFault(
         "InvalidParameterValue",
         f"Value ({name}) for parameter iamInstanceProfile.name is invalid. Invalid IAM Instance Profile name",
     )
@@ -249,17 +248,17 @@ async def profile_is_known_and_has_a_role(call: Call, world: World) -> None:
             "InstanceProfile"
         ]
     except AwsFault:
-        raise unknown from None
+        raise not_found from None
     if not profile.get("Roles"):
         raise AwsFault(
             "InvalidParameterValue", f'IAM Instance Profile "{profile["Arn"]}" has no associated IAM Roles'
         )
     if world.profile_known_from.get(name, 0.0) > world.clock():
-        raise unknown
+        raise not_found
 
 
 async def zone_has_capacity(call: Call, world: World) -> None:
-    """A zone that is full launches nothing. Source: EC2 API errors, InsufficientInstanceCapacity."""
+    """A launch needs capacity in its zone. Source: EC2 API errors, InsufficientInstanceCapacity."""
     zone = await zone_of(call, world)
     if zone in world.faults.full_zones:
         _refuse_for_capacity(str(call.params.get("InstanceType")), str(zone))
@@ -287,13 +286,13 @@ async def vcpus_are_within_the_quota(call: Call, world: World) -> None:
 
     Source: EC2 user guide, "On-Demand Instance quotas".
     """
-    kind = call.params.get("InstanceType", "m1.small")
-    if kind[0] not in _STANDARD_FAMILIES:
+    instance_type = call.params.get("InstanceType", "m1.small")
+    if instance_type[0] not in _STANDARD_FAMILIES:
         return
-    described = await world.backend.ask("ec2", "DescribeInstanceTypes", InstanceTypes=[kind])
-    asked = described["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"] * call.params["MaxCount"]
+    described = await world.backend.ask("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
+    requested_vcpus = described["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"] * call.params["MaxCount"]
     limit = world.settings.standard_vcpus
-    if world.instances.vcpus_in_use() + asked > limit:
+    if world.instances.vcpus_in_use() + requested_vcpus > limit:
         raise AwsFault(
             "VcpuLimitExceeded",
             f"You have requested more vCPU capacity than your current vCPU limit of {limit} allows for "
@@ -303,7 +302,7 @@ async def vcpus_are_within_the_quota(call: Call, world: World) -> None:
 
 
 async def protected_instance_stays(call: Call, world: World) -> None:
-    """DisableApiTermination is honoured, all or nothing for the call.
+    """Reject the entire call if any instance has DisableApiTermination set.
 
     Source: TerminateInstances reference.
     """
@@ -319,10 +318,10 @@ async def _refuse_if_set(call: Call, world: World, attribute: str, key: str, ver
     for instance in call.params.get("InstanceIds", []):
         if world.instances.state(instance) in (None, "shutting-down", "terminated"):
             continue
-        read = await world.backend.ask(
+        response = await world.backend.ask(
             "ec2", "DescribeInstanceAttribute", InstanceId=instance, Attribute=attribute
         )
-        if read.get(key, {}).get("Value"):
+        if response.get(key, {}).get("Value"):
             raise AwsFault(
                 "OperationNotPermitted",
                 f"The instance '{instance}' may not be {verb}. Modify its '{attribute}' instance "
@@ -338,10 +337,13 @@ async def type_changes_while_it_is_off(call: Call, world: World) -> None:
 
 
 async def tags_are_the_callers_and_for_what_is_there(call: Call, world: World) -> None:
-    """Source: EC2 user guide, "Tag restrictions": ``aws:`` is AWS' own; EC2 API errors, InvalidInstanceID.NotFound."""
+    """Reject the reserved ``aws:`` prefix and unknown instances.
+
+    Source: EC2 user guide, "Tag restrictions"; EC2 API errors, InvalidInstanceID.NotFound.
+    """
     if any(str(tag.get("Key")).startswith("aws:") for tag in call.params.get("Tags", [])):
         raise AwsFault("InvalidParameterValue", "Tag keys starting with 'aws:' are reserved for internal use")
-    if instances := [one for one in call.params.get("Resources", []) if one.startswith("i-")]:
+    if instances := [resource for resource in call.params.get("Resources", []) if resource.startswith("i-")]:
         await world.backend.ask("ec2", "DescribeInstances", InstanceIds=instances)
 
 

@@ -14,7 +14,7 @@ _DESCRIPTION = re.compile(r"[a-zA-Z0-9 ._:/()#,@\[\]+=&;{}!$*-]{0,255}")
 
 
 async def vpc_range_is_usable(call: Call, world: World) -> None:
-    """A VPC is between /16 and /28 and outside ranges that cannot work.
+    """A VPC must be between /16 and /28 and must not overlap a reserved range.
 
     Source: VPC user guide, "VPC CIDR blocks"; Talos machine config reference for the pod and service
     networks.
@@ -52,7 +52,7 @@ async def gateways_are_within_the_quota(call: Call, world: World) -> None:
 
 
 async def subnet_in_use_stays(call: Call, world: World) -> None:
-    """A subnet with a network interface in it is not deleted. Source: EC2 API errors, DependencyViolation."""
+    """A subnet with network interfaces cannot be deleted. Source: EC2 API errors, DependencyViolation."""
     subnet = call.params.get("SubnetId", "")
     if await world.listed("DescribeNetworkInterfaces", "NetworkInterfaces", subnet_id=subnet):
         raise AwsFault(
@@ -61,7 +61,7 @@ async def subnet_in_use_stays(call: Call, world: World) -> None:
 
 
 async def rule_is_well_formed(call: Call, world: World) -> None:
-    """Ports end at 65535, and a description has at most 255 of a few ASCII letters.
+    """Ports must not exceed 65535. Descriptions allow up to 255 characters from a subset of ASCII.
 
     Source: EC2 API reference, IpPermission, IpRange and UserIdGroupPair.
     """
@@ -75,7 +75,7 @@ async def rule_is_well_formed(call: Call, world: World) -> None:
 
 
 async def group_in_use_stays(call: Call, world: World) -> None:
-    """A security group on a network interface, or named by another group's rule, is not deleted.
+    """A security group cannot be deleted while an interface or another group's rule refers to it.
 
     Source: EC2 user guide, "Delete your security group".
     """
@@ -109,7 +109,7 @@ async def _publicly_addressed(world: World, vpc: str) -> bool:
 
 
 async def gateway_with_mapped_addresses_stays(call: Call, world: World) -> None:
-    """An internet gateway is not detached while public addresses are mapped.
+    """An internet gateway cannot be detached while public addresses are mapped.
 
     Source: DetachInternetGateway reference.
     """
@@ -123,10 +123,10 @@ async def gateway_with_mapped_addresses_stays(call: Call, world: World) -> None:
 
 
 async def attached_gateway_stays(call: Call, world: World) -> None:
-    """An attached internet gateway is not deleted. Source: DeleteInternetGateway reference."""
+    """An attached internet gateway cannot be deleted. Source: DeleteInternetGateway reference."""
     gateway = call.params.get("InternetGatewayId", "")
-    found = await world.backend.ask("ec2", "DescribeInternetGateways", InternetGatewayIds=[gateway])
-    if any(row.get("Attachments") for row in found["InternetGateways"]):
+    response = await world.backend.ask("ec2", "DescribeInternetGateways", InternetGatewayIds=[gateway])
+    if any(row.get("Attachments") for row in response["InternetGateways"]):
         raise AwsFault(
             "DependencyViolation",
             f"The internetGateway '{gateway}' has dependencies and cannot be deleted.",
@@ -134,7 +134,7 @@ async def attached_gateway_stays(call: Call, world: World) -> None:
 
 
 async def vpc_in_use_stays(call: Call, world: World) -> None:
-    """A VPC that holds anything but its main route table, default ACL and default group is not deleted.
+    """A VPC can be deleted only if just its main route table, default ACL and default group remain.
 
     Source: VPC user guide, "Delete your VPC".
     """
@@ -144,22 +144,22 @@ async def vpc_in_use_stays(call: Call, world: World) -> None:
     )
     groups = await world.listed("DescribeSecurityGroups", "SecurityGroups", vpc_id=vpc)
     tables = await world.listed("DescribeRouteTables", "RouteTables", vpc_id=vpc)
-    held = (
+    has_dependencies = (
         bool(gateways)
         or any(group["GroupName"] != "default" for group in groups)
         or any(not any(a.get("Main") for a in table.get("Associations", [])) for table in tables)
         or bool(await world.listed("DescribeSubnets", "Subnets", vpc_id=vpc))
         or bool(await world.listed("DescribeNetworkInterfaces", "NetworkInterfaces", vpc_id=vpc))
     )
-    if held:
+    if has_dependencies:
         raise AwsFault("DependencyViolation", f"The vpc '{vpc}' has dependencies and cannot be deleted.")
 
 
 async def used_route_table_stays(call: Call, world: World) -> None:
-    """A route table with associations is not deleted. Source: DeleteRouteTable reference."""
+    """A route table with associations cannot be deleted. Source: DeleteRouteTable reference."""
     table = call.params.get("RouteTableId", "")
-    found = await world.backend.ask("ec2", "DescribeRouteTables", RouteTableIds=[table])
-    if any(row.get("Associations") for row in found["RouteTables"]):
+    response = await world.backend.ask("ec2", "DescribeRouteTables", RouteTableIds=[table])
+    if any(row.get("Associations") for row in response["RouteTables"]):
         raise AwsFault(
             "DependencyViolation", f"The routeTable '{table}' has dependencies and cannot be deleted."
         )
@@ -175,8 +175,8 @@ async def route_stays_in_its_network(call: Call, world: World) -> None:
     if not gateway.startswith("igw-"):
         return
     tables = (await world.backend.ask("ec2", "DescribeRouteTables", RouteTableIds=[table]))["RouteTables"]
-    found = await world.backend.ask("ec2", "DescribeInternetGateways", InternetGatewayIds=[gateway])
-    attached = {a.get("VpcId") for row in found["InternetGateways"] for a in row.get("Attachments", [])}
+    response = await world.backend.ask("ec2", "DescribeInternetGateways", InternetGatewayIds=[gateway])
+    attached = {a.get("VpcId") for row in response["InternetGateways"] for a in row.get("Attachments", [])}
     if not attached & {row["VpcId"] for row in tables}:
         raise AwsFault(
             "InvalidParameterValue",
@@ -185,36 +185,39 @@ async def route_stays_in_its_network(call: Call, world: World) -> None:
 
 
 async def used_interface_stays(call: Call, world: World) -> None:
-    """A network interface in use is not deleted. Source: EC2 API errors, InvalidNetworkInterface.InUse."""
+    """An attached interface cannot be deleted. Source: EC2 API errors, InvalidNetworkInterface.InUse."""
     interface = call.params.get("NetworkInterfaceId", "")
-    found = await world.backend.ask("ec2", "DescribeNetworkInterfaces", NetworkInterfaceIds=[interface])
-    if any(row.get("Attachment", {}).get("InstanceId") for row in found["NetworkInterfaces"]):
+    response = await world.backend.ask("ec2", "DescribeNetworkInterfaces", NetworkInterfaceIds=[interface])
+    if any(row.get("Attachment", {}).get("InstanceId") for row in response["NetworkInterfaces"]):
         raise AwsFault(
             "InvalidNetworkInterface.InUse", f"The network interface '{interface}' is currently in use."
         )
 
 
 async def address_in_use_stays(call: Call, world: World) -> None:
-    """An address that is associated, or belongs to a NAT gateway, is not released.
+    """An address cannot be released while it is associated or used by a NAT gateway.
 
     Source: EC2 API errors, InvalidIPAddress.InUse; NAT gateway guide.
     """
     allocation = call.params.get("AllocationId", "")
     if not allocation:
         return
-    found = await world.backend.ask("ec2", "DescribeAddresses", AllocationIds=[allocation])
-    if any(row.get("AssociationId") for row in found["Addresses"]):
+    response = await world.backend.ask("ec2", "DescribeAddresses", AllocationIds=[allocation])
+    if any(row.get("AssociationId") for row in response["Addresses"]):
         raise AwsFault("InvalidIPAddress.InUse", f"The address with allocation id {allocation} is in use.")
     for nat in (await world.backend.ask("ec2", "DescribeNatGateways")).get("NatGateways", []):
-        held = {address.get("AllocationId") for address in nat.get("NatGatewayAddresses", [])}
-        if nat.get("State") != "deleted" and allocation in held:
+        nat_allocations = {address.get("AllocationId") for address in nat.get("NatGatewayAddresses", [])}
+        if nat.get("State") != "deleted" and allocation in nat_allocations:
             raise AwsFault(
                 "InvalidIPAddress.InUse", f"The address with allocation id {allocation} is in use."
             )
 
 
 async def addresses_are_within_the_quota(call: Call, world: World) -> None:
-    """Source: EC2 API errors, AddressLimitExceeded. The address is one of the range that moto gives to instances."""
+    """Enforce the Elastic IP quota, then pick an address from the range that moto uses for instances.
+
+    Source: EC2 API errors, AddressLimitExceeded.
+    """
     if len(await world.listed("DescribeAddresses", "Addresses")) >= world.settings.addresses:
         raise AwsFault("AddressLimitExceeded", "The maximum number of addresses has been reached.")
     if "Address" not in call.params:
@@ -223,7 +226,7 @@ async def addresses_are_within_the_quota(call: Call, world: World) -> None:
 
 
 async def address_needs_a_ready_instance(call: Call, world: World) -> None:
-    """An address is not associated with a pending instance, nor in a VPC without an internet gateway.
+    """An address cannot be associated with a pending instance, or in a VPC without an internet gateway.
 
     Source: EC2 API errors, InvalidInstanceID and Gateway.NotAttached.
     """
@@ -235,15 +238,15 @@ async def address_needs_a_ready_instance(call: Call, world: World) -> None:
             f"The {state} instance '{instance}' is not in a valid state for this operation.",
         )
     if state is not None:
-        found = await world.backend.ask("ec2", "DescribeInstances", InstanceIds=[instance])
-        vpc = found["Reservations"][0]["Instances"][0].get("VpcId", "")
+        response = await world.backend.ask("ec2", "DescribeInstances", InstanceIds=[instance])
+        vpc = response["Reservations"][0]["Instances"][0].get("VpcId", "")
         filters = {"attachment.vpc_id": vpc}
         if not await world.listed("DescribeInternetGateways", "InternetGateways", **filters):
             raise AwsFault("Gateway.NotAttached", f"Network {vpc} is not attached to any internet gateway")
 
 
 async def same_association(call: Call, world: World) -> dict[str, Any] | None:
-    """The association that is there already, when AssociateAddress asks for it again; moto makes another one.
+    """Return the existing association if AssociateAddress is repeated. moto would create a second one.
 
     Source: AssociateAddress reference: "This is an idempotent operation."
     """
@@ -251,8 +254,8 @@ async def same_association(call: Call, world: World) -> dict[str, Any] | None:
     instance = call.params.get("InstanceId", "")
     if not allocation or not instance:
         return None
-    found = await world.backend.ask("ec2", "DescribeAddresses", AllocationIds=[allocation])
-    for row in found["Addresses"]:
+    response = await world.backend.ask("ec2", "DescribeAddresses", AllocationIds=[allocation])
+    for row in response["Addresses"]:
         if row.get("AssociationId") and row.get("InstanceId") == instance:
             return {"AssociationId": row["AssociationId"]}
     return None
@@ -265,9 +268,9 @@ async def volume_stays_in_its_zone(call: Call, world: World) -> None:
     """
     volume = call.params.get("VolumeId", "")
     instance = call.params.get("InstanceId", "")
-    found = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
+    volumes = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
     zones = {i.zone for i in world.instances.all() if i.id == instance}
-    if zones and found and found[0]["AvailabilityZone"] not in zones:
+    if zones and volumes and volumes[0]["AvailabilityZone"] not in zones:
         raise AwsFault(
             "InvalidVolume.ZoneMismatch",
             f"The volume '{volume}' is not in the same availability zone as '{instance}'",
@@ -275,16 +278,16 @@ async def volume_stays_in_its_zone(call: Call, world: World) -> None:
 
 
 async def volume_grows_and_seldom_changes(call: Call, world: World) -> None:
-    """A volume never shrinks, and is changed again after six hours at the earliest: this world does not live so long.
+    """A volume cannot shrink or be modified twice in six hours. The emulator never ends this cooldown.
 
     Source: EBS user guide, "Requirements for Amazon EBS volume modifications"; EC2 API errors.
     """
     volume = call.params.get("VolumeId", "")
     size = call.params.get("Size")
-    found = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
-    if found and size is not None and int(size) < int(found[0]["Size"]):
+    volumes = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
+    if volumes and size is not None and int(size) < int(volumes[0]["Size"]):
         raise AwsFault(
-            "InvalidParameterValue", f"New size cannot be smaller than existing size {found[0]['Size']}"
+            "InvalidParameterValue", f"New size cannot be smaller than existing size {volumes[0]['Size']}"
         )
     if await world.listed("DescribeVolumesModifications", "VolumesModifications", volume_id=volume):
         raise AwsFault(
@@ -295,10 +298,10 @@ async def volume_grows_and_seldom_changes(call: Call, world: World) -> None:
 
 
 async def attached_volume_stays(call: Call, world: World) -> None:
-    """A volume in use is not deleted. Source: EC2 API errors, VolumeInUse."""
+    """An attached volume cannot be deleted. Source: EC2 API errors, VolumeInUse."""
     volume = call.params.get("VolumeId", "")
-    found = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
-    if any(row.get("Attachments") for row in found):
+    volumes = (await world.backend.ask("ec2", "DescribeVolumes", VolumeIds=[volume]))["Volumes"]
+    if any(row.get("Attachments") for row in volumes):
         raise AwsFault("VolumeInUse", f"Volume {volume} is currently attached.")
 
 
