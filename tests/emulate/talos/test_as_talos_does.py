@@ -1,4 +1,4 @@
-"""Where a kinder machine would hide a mistake of ours; each claim is a row of docs/conformance-live.md."""
+"""Talos behaviours that a more lenient emulator would hide. Each is listed in docs/conformance-live.md."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ EPHEMERAL_CAP = {
 
 
 async def worker(site: Cluster, **settings: Any) -> Machine:
-    """A worker that runs, and a master that signed its certificate."""
+    """Start a worker and the control-plane node that signs its certificate."""
     await site.control_planes(1)
     return await site.worker(**settings)
 
 
 def test_the_configuration_is_a_resource_and_in_no_file(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 61) as site:
             await worker(site)
             client = site.client(21)
@@ -57,52 +57,52 @@ def test_the_configuration_is_a_resource_and_in_no_file(tmp_path: Path) -> None:
             with pytest.raises(TalosError, match="not authorized"):
                 await call(reader.machine_configuration)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_what_the_next_boot_begins_with_is_known_staged_and_after_a_boot(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 62) as site:
             machine = await worker(site)
             client = site.client(21)
             staged = site.config("worker-1", "worker", labels={"a": "b"})
             await call(client.apply_configuration, staged, mode="staged")
-            found = {resource.id: resource.data for resource in await call(client.list, MACHINE_CONFIG)}
-            assert "a: b" in found[PERSISTENT_CONFIG] and "a: b" not in found[ACTIVE_CONFIG]
+            configs = {resource.id: resource.data for resource in await call(client.list, MACHINE_CONFIG)}
+            assert "a: b" in configs[PERSISTENT_CONFIG] and "a: b" not in configs[ACTIVE_CONFIG]
             assert (await call(client.machine_configuration)).reveal() == staged.reveal()
             await call(client.reboot)
             await until(lambda: machine.boots == 2 and machine.stage == "running", "it is back")
-            # what a machine has from its own disk it does not persist again, so there is no such resource
+            # A configuration loaded from disk is not persisted again, so there is no persistent resource.
             assert [resource.id for resource in await call(client.list, MACHINE_CONFIG)] == [ACTIVE_CONFIG]
             assert (await call(client.machine_configuration)).reveal() == staged.reveal()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_member_list_is_anybodys_unless_it_is_asked_for_locally(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 63) as site:
             first, second = await site.two_clusters()
             client = site.client(11)
-            own = await call(client.etcd_member_list, query_local=True)
-            anybodys = await call(client.etcd_member_list)
-            assert [member.hostname for member in own] == [first.name]
-            assert [member.hostname for member in anybodys] == [second.name]
+            local_members = await call(client.etcd_member_list, query_local=True)
+            remote_members = await call(client.etcd_member_list)
+            assert [member.hostname for member in local_members] == [first.name]
+            assert [member.hostname for member in remote_members] == [second.name]
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_whoever_answers_for_all_of_etcd_is_no_learner(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A learner refuses the list of members, and etcd's own client then goes on to a member that votes."""
+    """A learner rejects MemberList, so the etcd client must fall back to a voting member."""
 
-    async def not_yet(etcd: EtcdService, member_id: int) -> None:
+    async def skip_promotion(etcd: EtcdService, member_id: int) -> None:
         return
 
-    monkeypatch.setattr(EtcdService, "_promote", not_yet)
+    monkeypatch.setattr(EtcdService, "_promote", skip_promotion)
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 73) as site:
             first, second = await site.control_planes(2)
             await until(lambda: all(m.services.get("etcd") for m in (first, second)), "etcd prepares")
@@ -113,11 +113,11 @@ def test_whoever_answers_for_all_of_etcd_is_no_learner(
                 members = await call(site.client(host).etcd_member_list)
                 assert sorted(member.is_learner for member in members) == [False, True]
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_without_configuration_talos_1_12_says_its_version_as_a_resource_only(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 64) as site:
             older = site.machine("older", 21, talos="v1.12.11")
             newer = site.machine("newer", 22)
@@ -127,84 +127,83 @@ def test_without_configuration_talos_1_12_says_its_version_as_a_resource_only(tm
             assert await call(site.insecure(21).talos_version) == "v1.12.11"
             assert await call(site.insecure(22).talos_version) == "v1.13.9"
             assert (await call(site.insecure(22).version)).version.tag == "v1.13.9"
-            for refused in (
+            for method in (
                 site.insecure(21).version,
                 site.insecure(21).service_list,
                 site.insecure(21).reset,
             ):
                 with pytest.raises(TalosError) as caught:
-                    await call(refused)
+                    await call(method)
                 assert caught.value.code == "UNIMPLEMENTED"
             assert [disk.device_name for disk in await call(site.insecure(21).disks)] == [
                 "/dev/loop0",
                 "/dev/nvme0n1",
             ]
-            later = site.config("older", "worker")
+            newer_config = site.config("older", "worker")
             with pytest.raises(TalosError, match="KubeSpanConfig"):
-                await call(site.insecure(21).apply_configuration, later)
+                await call(site.insecure(21).apply_configuration, newer_config)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_without_configuration_a_machine_takes_no_notice_of_whom_a_call_names(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 65) as site:
             machine = site.machine("worker-1", 21)
             await machine.power_on()
             await machine.wait_for("maintenance", PATIENCE_S)
-            client = TalosClient(
-                site.address(21), None, node="10.9.9.9", dial=loopback
-            )  # talosctl names nobody: ""
+            # talosctl sends an empty node name here.
+            client = TalosClient(site.address(21), None, node="10.9.9.9", dial=loopback)
             with contextlib.closing(client):
                 assert await call(client.talos_version) == "v1.13.9"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_configuration_on_trial_ends_with_its_time_or_with_the_boot(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 71) as site:
             machine = await worker(site)
-            tried = site.config("worker-1", "worker", labels={"tried": "yes"}).reveal()
+            trial_config = site.config("worker-1", "worker", labels={"tried": "yes"}).reveal()
 
-            async def on_trial(seconds: float) -> None:
-                request = pb.ApplyConfigurationRequest(data=tried.encode(), mode="TRY")
+            async def apply_in_try_mode(seconds: float) -> None:
+                request = pb.ApplyConfigurationRequest(data=trial_config.encode(), mode="TRY")
                 request.try_mode_timeout.FromMilliseconds(round(1000 * seconds))
                 await MachineCalls(machine).ApplyConfiguration(request, Caller(frozenset({"os:admin"})))
                 assert machine.config is not None and machine.config.at("machine.nodeLabels")
 
-            await on_trial(0.05)
+            await apply_in_try_mode(0.05)
             await until(lambda: not machine.config.at("machine.nodeLabels"), "the old configuration is back")
-            await on_trial(3.0)
-            over = asyncio.get_running_loop().time() + 3.5
+            await apply_in_try_mode(3.0)
+            deadline = asyncio.get_running_loop().time() + 3.5
             machine.user_data = None
             await call(site.client(21).reset, wipe=["STATE", "EPHEMERAL"], graceful=False)
             await until(lambda: machine.boots == 2 and machine.stage == "maintenance", "it is wiped")
-            await until(lambda: asyncio.get_running_loop().time() > over, "the trial's time is over")
+            await until(lambda: asyncio.get_running_loop().time() > deadline, "the trial's time is over")
             assert machine.stage == "maintenance" and machine.config is None
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
-@pytest.mark.parametrize("asked", ["shutdown", "reset"])
-def test_who_waits_for_a_shutdown_or_a_reset_is_told(tmp_path: Path, asked: str) -> None:
-    async def story() -> None:
+@pytest.mark.parametrize("method", ["shutdown", "reset"])
+def test_who_waits_for_a_shutdown_or_a_reset_is_told(tmp_path: Path, method: str) -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 66) as site:
             machine = await worker(site)
             client = site.client(21)
             events = client.events(tail=0, timeout_s=PATIENCE_S)
             await following(events)
-            actor = await call(getattr(client, asked))
+            actor = await call(getattr(client, method))
             while (event := await following(events)).kind != "TaskEvent":
                 pass
             assert (event.payload.task, event.actor_id) == ("stopAllServices", actor)
             await until(lambda: machine.stage == "off" or machine.boots == 2, "it is gone, or boots anew")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_of_talos_own_services_only_the_kubelet_is_restarted(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 67) as site:
             node = (await worker(site)).hardware.address
 
@@ -216,25 +215,25 @@ def test_of_talos_own_services_only_the_kubelet_is_restarted(tmp_path: Path) -> 
             assert "doesn't support restart operation via API" in str(await restart("apid"))
             assert 'service "nothing" not defined' in str(await restart("nothing"))
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_machine_shows_its_volumes_files_and_processes(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 68) as site:
             volume = UserVolume("chain", disk_match="system_disk", min_size="10GB", max_size="10GB")
             machine = await worker(site, user_volumes=(volume,), extra_documents=(EPHEMERAL_CAP,))
             calls = MachineCalls(machine)
             reader = Caller(frozenset({"os:reader"}))
 
-            async def files(root: str) -> list[str]:
+            async def list_files(root: str) -> list[str]:
                 return [file.relative_name async for file in calls.List(pb.ListRequest(root=root), reader)]
 
             (machine.disk.user_volume("chain") / "ledger").touch()
-            assert await files("/var/mnt/chain") == [".", "ledger"]
-            assert "mnt" in await files("/var") and {"etc", "proc", "var"} < set(await files("/"))
+            assert await list_files("/var/mnt/chain") == [".", "ledger"]
+            assert "mnt" in await list_files("/var") and {"etc", "proc", "var"} < set(await list_files("/"))
             with pytest.raises(Fault, match="no such file"):
-                await files("/system/state")
+                await list_files("/system/state")
             [mounts] = (await calls.Mounts(None, reader)).messages
             sizes = {mount.mounted_on: mount.size for mount in mounts.stats}
             assert sizes["/var/mnt/chain"] == 10 * 10**9 and sum(sizes.values()) < 100 * 10**9
@@ -243,11 +242,11 @@ def test_a_machine_shows_its_volumes_files_and_processes(tmp_path: Path) -> None
             [processes] = (await calls.Processes(None, reader)).messages
             assert processes.processes[0].resident_memory > 0
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_rollback_boots_what_was_there_before_the_upgrade(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 69) as site:
             machine = await worker(site)
             node = machine.hardware.address
@@ -265,11 +264,11 @@ def test_a_rollback_boots_what_was_there_before_the_upgrade(tmp_path: Path) -> N
             await until(lambda: machine.boots == 3 and machine.stage == "running", "it is back")
             assert machine.talos_version == "v1.13.9"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_machine_that_was_just_configured_has_its_new_name_and_volumes(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 70) as site:
             machine = site.machine("master-1", 11, installed=True, platform="aws")
             await machine.power_on()
@@ -284,7 +283,7 @@ def test_a_machine_that_was_just_configured_has_its_new_name_and_volumes(tmp_pat
             assert store.spec(types.NODENAME, "nodename").nodename == "master-1"
             assert store.spec(types.VOLUME_STATUS, "u-vault").size == 10 * 10**9
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_yaml_of_a_configuration_gives_back_every_byte() -> None:

@@ -1,4 +1,4 @@
-"""What machines tell of themselves: the log of the real etcd over the Talos API, and events with ids that are xids."""
+"""Service logs, container logs and event IDs of the emulated Talos API."""
 
 from __future__ import annotations
 
@@ -47,14 +47,14 @@ def test_the_last_lines_of_a_log_are_what_splitlines_says(
     log = tmp_path_factory.getbasetemp() / "lines.log"
     log.write_bytes(content + b"\n" * ended)
     lines = log.read_bytes().splitlines(keepends=True)
-    expected = lines if tail < 0 else lines[-tail:] if tail else []
+    expected = lines if tail < 0 else lines[max(0, len(lines) - tail) :]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(log_file, "BLOCK", block)
         assert piece(log, tail) == b"".join(expected)
 
 
 def test_a_log_that_is_begun_anew_is_followed_from_its_beginning(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         log = tmp_path / "x.log"
         log.write_bytes(b"first\nsecond\n")
         parts = log_file.pieces(log, 1, lambda: True)
@@ -65,25 +65,28 @@ def test_a_log_that_is_begun_anew_is_followed_from_its_beginning(tmp_path: Path)
             assert await anext(parts) == b"new\n"
         await parts.aclose()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 async def founded(site: Cluster) -> None:
-    (master,) = await site.control_planes(1)
-    await until(lambda: master.etcd and (s := master.services.get("apid")) and s.state == "Running", "apid")
+    (control_plane,) = await site.control_planes(1)
+    await until(
+        lambda: control_plane.etcd and (s := control_plane.services.get("apid")) and s.state == "Running",
+        "apid",
+    )
     with pytest.raises(TalosError, match="not registered"):  # its process has not run yet
         await call(site.client(11).logs, "etcd")
     await call(site.client(11).bootstrap)
-    await master.wait_for("running", PATIENCE_S)
+    await control_plane.wait_for("running", PATIENCE_S)
 
 
 def test_etcds_log_over_the_talos_api_is_its_own_with_tail_and_follow(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 11, network=NETWORK) as site:
             await founded(site)
             client = site.client(11)
-            master = site.site.machines["master-1"]
-            written = (master.directory / "etcd.log").read_text()
+            control_plane = site.site.machines["master-1"]
+            written = (control_plane.directory / "etcd.log").read_text()
             entries = [json.loads(line) for line in (await call(client.logs, "etcd")).splitlines()]
             assert entries[: written.count("\n")] == [json.loads(line) for line in written.splitlines()]
             assert any("became leader at term" in entry["msg"] for entry in entries)
@@ -91,19 +94,18 @@ def test_etcds_log_over_the_talos_api_is_its_own_with_tail_and_follow(tmp_path: 
             assert len(last) == 3
             assert all(json.loads(line)["msg"] for line in last)
             assert await call(client.logs, "etcd", tail=0) == ""
-            assert "Health check successful" not in written  # which is the machine's word, not etcd's
-            assert "Running" in await call(
-                client.logs, "apid"
-            )  # has no process of its own: the machine tells
+            assert "Health check successful" not in written  # a Talos service message, not etcd output
+            # apid has no real process, so its log holds service events.
+            assert "Running" in await call(client.logs, "apid")
             await follows(site)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 async def follows(site: Cluster) -> None:
-    """Follow sees what etcd writes later, and ends with the machine's power."""
+    """Assert that a followed log delivers new etcd output and fails on power loss."""
     client = site.client(11)
-    master = site.site.machines["master-1"]
+    control_plane = site.site.machines["master-1"]
     request = machine_pb2.LogsRequest(
         namespace="system", id="etcd", driver=common_pb2.ContainerDriver.CONTAINERD, tail_lines=0, follow=True
     )
@@ -120,15 +122,15 @@ async def follows(site: Cluster) -> None:
         while b"finished scheduled compaction" not in seen:
             await member.compact(await member.put(b"key", b"value"))
             await asyncio.sleep(0.1)
-    await master.power_off()
+    await control_plane.power_off()
     with pytest.raises(TalosError):
         await asyncio.wait_for(reading, WAIT)
 
 
 def test_following_a_log_ends_with_the_power_of_its_machine(tmp_path: Path) -> None:
-    """Also where the call came through another machine, whose connections live on."""
+    """The handler must stop the stream, because a proxying machine keeps the client connected."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         log = tmp_path / "etcd.log"
         log.write_bytes(b"line\n")
         hooks = NoHooks()
@@ -142,7 +144,7 @@ def test_following_a_log_ends_with_the_power_of_its_machine(tmp_path: Path) -> N
             with pytest.raises(Fault, match="EOF"):
                 await anext(stream)
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(("pid", "status"), [(7, "CONTAINER_RUNNING"), (0, "CONTAINER_EXITED")])
@@ -155,27 +157,27 @@ def test_the_log_of_a_pods_container_is_had_by_the_containers_id(
     hooks.running = lambda machine: [Running("vault", pid, "vault/vault-0", log=log, exited=not pid)]  # type: ignore[method-assign]
     calls = MachineCalls(SimpleNamespace(site=SimpleNamespace(hooks=hooks), boot_id="one", config={}))  # type: ignore[arg-type]
 
-    async def said(id: str) -> bytes:
+    async def read_log(id: str) -> bytes:
         request = machine_pb2.LogsRequest(namespace="k8s.io", id=id, tail_lines=-1)
         return b"".join([item.bytes async for item in calls.Logs(request, None)])  # type: ignore[arg-type]
 
-    async def story() -> None:
-        listed = await calls.Containers(machine_pb2.ContainersRequest(namespace="k8s.io", driver=1), None)  # type: ignore[arg-type]
-        (sandbox, container) = listed.messages[0].containers
+    async def scenario() -> None:
+        response = await calls.Containers(machine_pb2.ContainersRequest(namespace="k8s.io", driver=1), None)  # type: ignore[arg-type]
+        (sandbox, container) = response.messages[0].containers
         assert (sandbox.status, container.pod_id, container.status) == (
             "SANDBOX_READY",
             "vault/vault-0",
             status,
         )
-        assert await said(container.id) == b"sealed\n"
+        assert await read_log(container.id) == b"sealed\n"
         with pytest.raises(Fault, match="not found"):
-            await said("vault/vault-0:vault:gone")
+            await read_log("vault/vault-0:vault:gone")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_the_embedded_clusters_own_hooks_serve_etcds_log_from_the_machines_disk(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with (
             cluster(tmp_path, shared_bundle(), 12, network=NETWORK) as site,
             with_kubernetes(site, {"master-1": site.address(11)}) as hooks,
@@ -185,18 +187,17 @@ def test_the_embedded_clusters_own_hooks_serve_etcds_log_from_the_machines_disk(
             lines = (await call(site.client(11).logs, "etcd")).splitlines()
             assert any("became leader at term 2" in json.loads(line)["msg"] for line in lines)
             path = hooks.etcd_log(machine)
-            assert path.is_relative_to(
-                machine.disk.ephemeral
-            )  # so a wiped or replaced machine tells no old tale
+            # A wiped or replaced machine must not serve the old log.
+            assert path.is_relative_to(machine.disk.ephemeral)
             assert hooks.service_log(machine, "etcd") == path
             assert hooks.service_log(machine, "apid") is None
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_event_ids_are_xids_of_the_second_they_were_made_in(tmp_path: Path) -> None:
-    async def story() -> None:
-        begun = int(time.time())
+    async def scenario() -> None:
+        started_s = int(time.time())
         async with cluster(tmp_path, shared_bundle(), 13, network=NETWORK) as site:
             machine = site.machine("worker-1", 21)
             await machine.power_on()
@@ -204,12 +205,12 @@ def test_event_ids_are_xids_of_the_second_they_were_made_in(tmp_path: Path) -> N
             events = [event.id for event in machine.events.backlog(machine_pb2.EventsRequest(tail_events=-1))]
             assert len(events) > 2
             seconds = [xid_seconds(event) for event in events]
-            assert all(second is not None and begun <= second <= time.time() for second in seconds)
+            assert all(second is not None and started_s <= second <= time.time() for second in seconds)
             assert events == sorted(set(events))
             after = machine_pb2.EventsRequest(tail_events=-1, tail_id=events[0])
             assert [event.id for event in machine.events.backlog(after)] == events[1:]
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_xids_sort_though_the_clock_is_put_back_and_the_counter_comes_round(
@@ -219,10 +220,13 @@ def test_xids_sort_though_the_clock_is_put_back_and_the_counter_comes_round(
     monkeypatch.setattr(xid.secrets, "randbits", lambda bits: 2**24 - 3)
     ids = xid.Xids()
     monkeypatch.setattr(xid.time, "time", lambda: next(clock))
-    made = [ids.make() for _ in range(5)]
-    assert made == sorted(set(made))
-    assert [xid_seconds(one) for one in made] == [1_800_000_000] * 2 + [1_800_000_001] * 2 + [1_800_000_005]
-    assert {one[-1] for one in made} <= {"0", "g"}  # 96 bits: the last character holds one
+    generated = [ids.make() for _ in range(5)]
+    assert generated == sorted(set(generated))
+    assert [xid_seconds(event_id) for event_id in generated] == [1_800_000_000] * 2 + [1_800_000_001] * 2 + [
+        1_800_000_005
+    ]
+    # The last character encodes only one of the 96 bits.
+    assert {event_id[-1] for event_id in generated} <= {"0", "g"}
 
 
 def test_an_xids_text_is_that_of_its_reference(monkeypatch: pytest.MonkeyPatch) -> None:

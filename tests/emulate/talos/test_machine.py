@@ -1,4 +1,4 @@
-"""Emulated machines go through Talos' stages, and answer what Talos answers."""
+"""Boot stages, lifecycle operations and API responses of emulated Talos machines."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def bundle() -> SecretsBundle:
 def test_bare_metal_goes_from_maintenance_over_install_to_a_worker(
     tmp_path: Path, bundle: SecretsBundle
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 1) as site:
             await site.control_planes(1)
             worker = site.machine("worker-1", 21)
@@ -45,32 +45,32 @@ def test_bare_metal_goes_from_maintenance_over_install_to_a_worker(
             services = await call(site.client(21).service_list)
             assert services["kubelet"].state == "Running" and "etcd" not in services
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_maintenance_refuses_what_needs_rights(tmp_path: Path, bundle: SecretsBundle) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 2) as site:
             machine = site.machine("worker-1", 21)
             await machine.power_on()
             await machine.wait_for("maintenance", PATIENCE_S)
             insecure = site.insecure(21)
-            for refused in (insecure.bootstrap, insecure.reset, insecure.kubeconfig):
+            for method in (insecure.bootstrap, insecure.reset, insecure.kubeconfig):
                 with pytest.raises(TalosError) as caught:
-                    await call(refused)
+                    await call(method)
                 assert caught.value.code == "PERMISSION_DENIED"
             with pytest.raises(TalosError) as caught:
                 await call(insecure.apply_configuration, "machine: {}")
             assert caught.value.code == "INVALID_ARGUMENT"
             assert machine.stage == "maintenance"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_configured_machine_refuses_callers_without_its_authoritys_certificate(
     tmp_path: Path, bundle: SecretsBundle
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 3) as site:
             (machine,) = await site.control_planes(1)
             await until(
@@ -80,9 +80,9 @@ def test_a_configured_machine_refuses_callers_without_its_authoritys_certificate
             with pytest.raises(TalosError) as caught:
                 await call(site.insecure(11).version)
             assert caught.value.code == "UNAVAILABLE" and "certificate required" in caught.value.message
-            stranger = Talosconfig.issue(SecretsBundle.generate(), "other")
+            untrusted = Talosconfig.issue(SecretsBundle.generate(), "other")
             with pytest.raises(TalosError, match=r"certificate of .* is refused"):
-                await call(site.client(11, stranger).version)
+                await call(site.client(11, untrusted).version)
             reader = site.client(11, Talosconfig.issue(bundle, "test", roles=["os:reader"]))
             assert await call(reader.hostname) == "master-1"
             with pytest.raises(TalosError, match="not authorized"):
@@ -90,48 +90,48 @@ def test_a_configured_machine_refuses_callers_without_its_authoritys_certificate
             with pytest.raises(TalosError, match="not authorized"):
                 await call(reader.get, "KubeSpanIdentities", "local")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_master_whose_api_server_was_killed_is_not_ready(tmp_path: Path, bundle: SecretsBundle) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 4) as site:
-            (master,) = await site.control_planes(1)
+            (control_plane,) = await site.control_planes(1)
             client = site.client(11)
-            await until(lambda: (s := master.services.get("apid")) and s.state == "Running", "apid")
-            await until(lambda: master.services.get("etcd"), "etcd")
+            await until(lambda: (s := control_plane.services.get("apid")) and s.state == "Running", "apid")
+            await until(lambda: control_plane.services.get("etcd"), "etcd")
             await call(client.bootstrap)
             await until(
-                lambda: ("start control plane", "master-1") in site.hooks.calls and master.ready,
+                lambda: ("start control plane", "master-1") in site.hooks.calls and control_plane.ready,
                 "it is ready",
             )
-            await end_api_server(SimpleNamespace(hooks=site.hooks), master)
+            await end_api_server(SimpleNamespace(hooks=site.hooks), control_plane)
             status = (await call(client.get, "MachineStatuses", "machine")).data["status"]
             (unmet,) = status["unmetConditions"]
-            assert unmet["name"] == "staticPods" and not master.ready
+            assert unmet["name"] == "staticPods" and not control_plane.ready
             assert "kube-system/kube-apiserver-master-1 not ready" in unmet["reason"]
-            master.start_control_plane(master.etcd)
-            await until(lambda: master.ready, "it is ready again")
+            control_plane.start_control_plane(control_plane.etcd)
+            await until(lambda: control_plane.ready, "it is ready again")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_bootstrap_is_too_early_then_done_then_refused(tmp_path: Path, bundle: SecretsBundle) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 4) as site:
-            (master,) = await site.control_planes(1)
+            (control_plane,) = await site.control_planes(1)
             await site.worker()
             with pytest.raises(TalosError) as on_worker:
                 await call(site.client(21).bootstrap)
             assert on_worker.value.code == "UNIMPLEMENTED"
             client = site.client(11)
             services = await call(client.service_list)
-            assert services["etcd"].state == "Preparing" and master.stage == "booting"
+            assert services["etcd"].state == "Preparing" and control_plane.stage == "booting"
             with pytest.raises(TalosError) as no_etcd:
                 await call(client.etcd_member_list)
             assert no_etcd.value.code == "UNAVAILABLE"
             await call(client.bootstrap)
-            await master.wait_for("running", PATIENCE_S)
+            await control_plane.wait_for("running", PATIENCE_S)
             with pytest.raises(TalosError) as again:
                 await call(client.bootstrap)
             assert again.value.code == "ALREADY_EXISTS"
@@ -142,14 +142,14 @@ def test_bootstrap_is_too_early_then_done_then_refused(tmp_path: Path, bundle: S
                 lambda: ("start control plane", "master-1") in site.hooks.calls, "the control plane starts"
             )
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.long
 def test_other_control_planes_join_as_learners_and_are_promoted(
     tmp_path: Path, bundle: SecretsBundle
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 5) as site:
             machines = await site.control_planes(3)
             await until(lambda: all(m.services.get("etcd") for m in machines), "etcd prepares everywhere")
@@ -169,15 +169,15 @@ def test_other_control_planes_join_as_learners_and_are_promoted(
             replies = await call(client.fan_out, "EtcdStatus", [site.address(12), site.address(13)])
             leaders = {reply.member_status.leader for reply in replies.values()}
             assert leaders == {(await call(client.etcd_status)).leader}
-            moved = await call(client.etcd_forfeit_leadership)
-            assert moved in ("", "master-2", "master-3")
+            new_leader = await call(client.etcd_forfeit_leadership)
+            assert new_leader in ("", "master-2", "master-3")
             snapshot = await call(lambda: b"".join(client.etcd_snapshot()))
             assert len(snapshot) > 10_000
 
             await machines[2].power_off()
             replies = await call(client.fan_out, "Version", [site.address(11), site.address(13)])
-            silent = replies[site.address(13)]
-            assert isinstance(silent, TalosError) and silent.code == "UNAVAILABLE"
+            unreachable = replies[site.address(13)]
+            assert isinstance(unreachable, TalosError) and unreachable.code == "UNAVAILABLE"
             assert replies[site.address(11)].version.tag == "v1.13.9"
             await machines[2].power_on()
             await machines[2].wait_for("running", PATIENCE_S)
@@ -189,11 +189,11 @@ def test_other_control_planes_join_as_learners_and_are_promoted(
             after = {m.hostname: m.id for m in await call(client.etcd_member_list)}
             assert after["master-1"] == before["master-1"] and after["master-2"] != before["master-2"]
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_reboot_changes_the_boot_id_and_tells_its_actor(tmp_path: Path, bundle: SecretsBundle) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 6) as site:
             await site.control_planes(1)
             worker = await site.worker()
@@ -212,11 +212,11 @@ def test_a_reboot_changes_the_boot_id_and_tells_its_actor(tmp_path: Path, bundle
             await until(lambda: worker.boots == 2 and worker.stage == "running", "it is back")
             assert await call(client.boot_id) != before
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_configuration_changes_are_applied_staged_or_refused(tmp_path: Path, bundle: SecretsBundle) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 7) as site:
             await site.control_planes(1)
             worker = await site.worker()
@@ -236,20 +236,19 @@ def test_configuration_changes_are_applied_staged_or_refused(tmp_path: Path, bun
             await until(lambda: worker.boots == 2 and worker.stage == "running", "it is back")
             assert worker.config.at("machine.env") == {"http_proxy": "x"}
             sysctls = site.config("worker-1", "worker", sysctls={"vm.max_map_count": "1000000"})
-            back = await call(client.apply_configuration, sysctls, dry_run=True)
-            assert "with a reboot" in back.mode_details and "+  sysctls:" in back.mode_details
+            revert_plan = await call(client.apply_configuration, sysctls, dry_run=True)
+            assert "with a reboot" in revert_plan.mode_details and "+  sysctls:" in revert_plan.mode_details
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_machine_without_power_is_an_error_within_the_deadline(
     tmp_path: Path, bundle: SecretsBundle
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 8) as site:
-            with socket.create_server(
-                (f"{dialled(network(1))}.8.99", 50000)
-            ):  # accepts, and never says a word
+            # This socket accepts connections but never responds.
+            with socket.create_server((f"{dialled(network(1))}.8.99", 50000)):
                 client = site.client(99, timeout_s=0.5)
                 with pytest.raises(TalosError) as caught:
                     await call(client.version)
@@ -257,11 +256,11 @@ def test_a_machine_without_power_is_an_error_within_the_deadline(
                     caught.value.code in ("DEADLINE_EXCEEDED", "UNAVAILABLE") and caught.value.outcome_unknown
                 )
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_an_upgrade_boots_the_new_version(tmp_path: Path, bundle: SecretsBundle) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 9) as site:
             await site.control_planes(1)
             worker = await site.worker()
@@ -272,13 +271,13 @@ def test_an_upgrade_boots_the_new_version(tmp_path: Path, bundle: SecretsBundle)
             await until(lambda: worker.boots == 2 and worker.stage == "running", "it is back")
             assert (await call(client.version)).version.tag == "v1.13.10"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_change_that_is_not_the_meshs_leaves_the_tunnels_alone(
     tmp_path: Path, bundle: SecretsBundle
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 10) as site:
             await site.control_planes(1)
             worker = await site.worker()
@@ -293,25 +292,25 @@ def test_a_change_that_is_not_the_meshs_leaves_the_tunnels_alone(
             await until(lambda: worker.mesh is not None and worker.mesh is not mesh, "the mesh begins anew")
             assert worker.mesh.affiliate.endpoints[-1] == "192.0.2.1:51820"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("path", ["/var/mnt/x/../../../etc", "/var/../..", "/../x", "../x"])
 def test_a_path_of_a_machine_does_not_leave_its_disk(
     tmp_path: Path, bundle: SecretsBundle, path: str
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 12) as site:
             machine = site.machine("worker-1", 21)
             with pytest.raises(ValueError, match="must not contain"):
                 folder_of(machine, path)
             assert folder_of(machine, "/var/mnt/x/y") == machine.directory / "u-x" / "y"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_an_address_that_is_taken_is_said(tmp_path: Path, bundle: SecretsBundle) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, bundle, 11) as site:
             with socket.create_server((f"{dialled(network(1))}.11.21", 50000)):
                 machine = site.machine("worker-1", 21)
@@ -320,4 +319,4 @@ def test_an_address_that_is_taken_is_said(tmp_path: Path, bundle: SecretsBundle)
                 await machine.wait_for("off", PATIENCE_S)
                 assert not machine.powered
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""etcd without a quorum comes back from what one master still has, through the machine's API, as on real Talos."""
+"""Recover etcd after quorum loss from the last control-plane node, through the Talos API."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ def snapshot(client: TalosClient) -> bytes:
 
 
 def copied(client: TalosClient) -> bytes:
-    """The bare database, once etcd has committed what it has applied.
+    """Return the raw database file, after forcing etcd to commit by taking a snapshot.
 
-    A key's bytes are in the file before the page that points to them is, so seeing them proves nothing. etcd commits
-    before it gives a snapshot.
+    Searching the file for a key would prove nothing, because its bytes are written before the page that points
+    to them.
     """
     snapshot(client)
     return client.read(DATABASE)
@@ -35,40 +35,38 @@ def copied(client: TalosClient) -> bytes:
 def test_the_keys_of_the_last_master_found_a_new_cluster(
     save: Callable[[TalosClient], bytes], skip: bool, tmp_path: Path
 ) -> None:
-    async def story(site: Cluster) -> None:
-        masters = await site.control_planes(3)
-        await masters[0].wait_for("booting", PATIENCE_S)
+    async def scenario(site: Cluster) -> None:
+        nodes = await site.control_planes(3)
+        await nodes[0].wait_for("booting", PATIENCE_S)
         client = site.client(11)
-        await until(lambda: (s := masters[0].services.get("etcd")) and s.state == "Preparing", "etcd waits")
+        await until(lambda: (s := nodes[0].services.get("etcd")) and s.state == "Preparing", "etcd waits")
         await call(client.bootstrap)
-        for machine in masters:
+        for machine in nodes:
             await machine.wait_for("running", PATIENCE_S)
         await site.hooks.clients["master-1"].put(b"/registry/kept", b"yes")
-        for lost in masters[1:]:
+        for lost in nodes[1:]:
             await lost.power_off()
         saved = await call(save, client)
 
         await call(client.reset, graceful=False, wipe=("EPHEMERAL",))
         await until(
-            lambda: (
-                masters[0].boots == 2 and (s := masters[0].services.get("etcd")) and s.state == "Preparing"
-            ),
+            lambda: nodes[0].boots == 2 and (s := nodes[0].services.get("etcd")) and s.state == "Preparing",
             "etcd waits again",
         )
         await recover(client, saved, skip=skip)
-        await masters[0].wait_for("running", PATIENCE_S)
-        found = await site.hooks.clients["master-1"].range(b"/registry/kept")
-        assert [item.value for item in found.kvs] == [b"yes"]
+        await nodes[0].wait_for("running", PATIENCE_S)
+        result = await site.hooks.clients["master-1"].range(b"/registry/kept")
+        assert [item.value for item in result.kvs] == [b"yes"]
         assert len(await call(client.etcd_member_list, query_local=True)) == 1
 
     async def run() -> None:
         async with cluster(tmp_path / "site", shared_bundle(), SUBNET + skip) as site:
-            await story(site)
+            await scenario(site)
 
     asyncio.run(run())
 
 
 async def recover(client: TalosClient, saved: bytes, *, skip: bool) -> None:
-    pieces = [saved[start : start + 65536] for start in range(0, len(saved), 65536)]
-    await call(client.etcd_recover, pieces)
+    chunks = [saved[start : start + 65536] for start in range(0, len(saved), 65536)]
+    await call(client.etcd_recover, chunks)
     await call(client.bootstrap, recover_etcd=True, recover_skip_hash_check=skip)

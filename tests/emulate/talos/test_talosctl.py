@@ -1,6 +1,6 @@
-"""talosctl itself drives emulated machines: what people ask, and what the answer must hold by Talos' own source.
+"""Run the real talosctl against emulated machines. Expected output is derived from the Talos source.
 
-The machines run the minor release that the talosctl at hand is of.
+The machines run the same minor release as the installed talosctl.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ TALOSCTL = vendor("talosctl")
 pytestmark = [pytest.mark.vendor, pytest.mark.skipif(TALOSCTL is None, reason=lacking("talosctl"))]
 
 SLOW = replace(QUICK, boot_s=6.0, shutdown_s=3.0)
-"""talosctl looks about once a second: what a machine did within less, it waits for in vain."""
+"""talosctl polls about once a second and would miss shorter stages."""
 MASTER = 11
 WORKER = 21
 FRESH = 22
@@ -98,13 +98,13 @@ OF_A_WORKER = (
     ("version", r"NODE: +{node}\s+Tag: +{minor}\.10"),
     ("rollback", r"^$"),
 )
-"""What is asked, and how the answer looks; `{node}` is the machine's address, `{minor}` its Talos (v1.13)."""
+"""Pairs of command and output pattern. `{node}` is the machine's address, `{minor}` its Talos release (v1.13)."""
 UPGRADED = {(1, 12): "post check passed", (1, 13): r"node drained[\s\S]+uncordoned"}
 """Since 1.13 talosctl drains the node itself."""
 
 
 class Talosctl:
-    """The program with an administrator's talosconfig of a small cluster."""
+    """Runs talosctl with an admin talosconfig for the test cluster."""
 
     def __init__(self, site: Cluster, home: Path) -> None:
         self._site = site
@@ -115,11 +115,11 @@ class Talosctl:
         (home / "talosconfig").write_text(config.to_yaml().reveal())
 
     async def __call__(self, host: int, command: str, expected: str = "", *, alone: bool = False) -> str:
-        """Gives what it says to a command; ``alone``: the machine is asked itself, not through the master."""
+        """Run a command, check its output and return it. ``alone`` bypasses the control-plane proxy."""
         node = self._site.address(host)
-        whom = ("-n", node)
+        target_flags = ("-n", node)
         if alone:
-            whom = (
+            target_flags = (
                 ("-n", loopback(node))
                 if "--insecure" in command
                 else ("-n", loopback(node), "-e", loopback(node))
@@ -127,7 +127,7 @@ class Talosctl:
         process = await asyncio.create_subprocess_exec(
             str(TALOSCTL),
             *command.replace("{minor}", self.minor).split(" "),
-            *whom,
+            *target_flags,
             env={"HOME": str(self._home), "TALOSCONFIG": str(self._home / "talosconfig")},
             cwd=self._home,
             stdout=asyncio.subprocess.PIPE,
@@ -139,40 +139,43 @@ class Talosctl:
         finally:
             if process.returncode is None:
                 process.kill()
-        said = output.decode()
-        assert process.returncode == 0, f"{command}: {said}"
+        text = output.decode()
+        assert process.returncode == 0, f"{command}: {text}"
         expected = expected.format(node=node, minor=re.escape(self.minor), upgraded=self._upgraded)
-        assert re.search(expected, said.strip()), f"{command}: {said}"
-        return said
+        assert re.search(expected, text.strip()), f"{command}: {text}"
+        return text
 
 
 @contextlib.asynccontextmanager
 async def small(folder: Path, subnet: int) -> AsyncIterator[tuple[Cluster, Machine, Talosctl]]:
-    """A master that talosctl founded etcd on. The API server is at an address that talosctl reaches by itself."""
+    """Yield a one-node cluster bootstrapped by talosctl, with an API endpoint that talosctl can reach directly."""
     talos = "v{}.{}.9".format(*minor_of_talosctl())
     async with cluster(folder, shared_bundle(), subnet, SLOW) as site:
         hosts = {"master-1": MASTER, "worker-1": WORKER, "fresh": FRESH}
         async with with_kubernetes(site, {name: site.address(host) for name, host in hosts.items()}):
-            there = loopback(site.address(MASTER))
+            endpoint = loopback(site.address(MASTER))
             site.settings = replace(
                 site.settings,
-                endpoint=f"https://{there}:6443",
-                api_cert_sans=(there,),
+                endpoint=f"https://{endpoint}:6443",
+                api_cert_sans=(endpoint,),
                 talos_version=talos,
                 kubernetes_version=OF_EVERY_MINOR,
             )
-            (master,) = await site.control_planes(1)
+            (control_plane,) = await site.control_planes(1)
             await until(
-                lambda: master.etcd and (s := master.services.get("apid")) and s.state == "Running", "apid"
+                lambda: (
+                    control_plane.etcd and (s := control_plane.services.get("apid")) and s.state == "Running"
+                ),
+                "apid",
             )
             talosctl = Talosctl(site, folder)
             await talosctl(MASTER, "bootstrap")
-            await master.wait_for("running", PATIENCE_S)
-            yield site, master, talosctl
+            await control_plane.wait_for("running", PATIENCE_S)
+            yield site, control_plane, talosctl
 
 
 def test_talosctl_founds_a_cluster_reads_it_and_takes_a_worker_through_its_life(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with small(tmp_path, 55) as (site, _, talosctl):
             worker = await site.worker()
             for command, expected in OF_A_MASTER:
@@ -191,11 +194,11 @@ def test_talosctl_founds_a_cluster_reads_it_and_takes_a_worker_through_its_life(
             await talosctl(WORKER, "shutdown", "events check condition met")
             await until(lambda: worker.stage == "off", "it is off")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_talosctl_configures_a_fresh_machine_and_wipes_it(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with small(tmp_path, 57) as (site, _, talosctl):
             fresh = site.machine("fresh", FRESH)
             await fresh.power_on()
@@ -208,21 +211,23 @@ def test_talosctl_configures_a_fresh_machine_and_wipes_it(tmp_path: Path) -> Non
             await talosctl(FRESH, f"reset {wipe} --reboot --timeout 120s", "post check passed", alone=True)
             await until(lambda: fresh.stage == "maintenance" and fresh.config is None, "it is wiped")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_talosctl_founds_etcd_anew_from_its_own_snapshot(tmp_path: Path) -> None:
-    async def story() -> None:
-        async with small(tmp_path, 58) as (_, master, talosctl):
-            assert master.etcd is not None
-            await master.etcd.client().put(b"/kept", b"yes")
+    async def scenario() -> None:
+        async with small(tmp_path, 58) as (_, control_plane, talosctl):
+            assert control_plane.etcd is not None
+            await control_plane.etcd.client().put(b"/kept", b"yes")
             await talosctl(MASTER, "etcd snapshot db.snapshot", "snapshot info")
             wipe = "--system-labels-to-wipe EPHEMERAL --reboot --graceful=false"
             await talosctl(MASTER, f"reset {wipe} --timeout 120s", "post check passed", alone=True)
-            await until(lambda: (s := master.services.get("etcd")) and s.state == "Preparing", "etcd waits")
+            await until(
+                lambda: (s := control_plane.services.get("etcd")) and s.state == "Preparing", "etcd waits"
+            )
             await talosctl(MASTER, "bootstrap --recover-from=db.snapshot", "recovering from snapshot")
-            await master.wait_for("running", PATIENCE_S)
-            kept = await master.etcd.client().range(b"/kept")
-            assert [item.value for item in kept.kvs] == [b"yes"]
+            await control_plane.wait_for("running", PATIENCE_S)
+            restored = await control_plane.etcd.client().range(b"/kept")
+            assert [item.value for item in restored.kvs] == [b"yes"]
 
-    asyncio.run(story())
+    asyncio.run(scenario())

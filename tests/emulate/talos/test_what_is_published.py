@@ -1,4 +1,4 @@
-"""Machines get no image that is not known to be published, and no address from a name."""
+"""Emulated machines pull only published images and do not resolve DNS names."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MIRRORED = "registry.example.net/installer:v1.13.9"
 
 
 @pytest.mark.parametrize(
-    ("image", "there"),
+    ("image", "published"),
     [
         ("ghcr.io/siderolabs/installer:v1.12.11", True),
         ("ghcr.io/siderolabs/installer:v1.12.12", False),
@@ -28,8 +28,8 @@ MIRRORED = "registry.example.net/installer:v1.13.9"
         (MIRRORED, False),
     ],
 )
-def test_only_what_is_known_to_be_published_can_be_pulled(image: str, there: bool) -> None:
-    assert bool(missing(image)) is not there
+def test_only_what_is_known_to_be_published_can_be_pulled(image: str, published: bool) -> None:
+    assert bool(missing(image)) is not published
 
 
 def test_a_persons_word_publishes_an_image_and_omni_then_offers_its_release(
@@ -46,16 +46,16 @@ def test_an_image_that_its_vendor_has_given_up_is_known() -> None:
 
 
 @pytest.mark.parametrize(
-    ("patch", "said", "stage"),
+    ("patch", "reference", "stage"),
     [
         (f"machine: {{install: {{image: '{MIRRORED}'}}}}", MIRRORED, "installing"),
         ("machine: {kubelet: {image: 'ghcr.io/siderolabs/kubelet:v1.36.15'}}", "v1.36.15", "booting"),
     ],
 )
 def test_a_machine_does_not_get_past_an_image_that_is_not_there(
-    tmp_path: Path, patch: str, said: str, stage: str
+    tmp_path: Path, patch: str, reference: str, stage: str
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 141) as site:
             machine = site.machine("worker-1", 21)
             await machine.power_on()
@@ -63,21 +63,21 @@ def test_a_machine_does_not_get_past_an_image_that_is_not_there(
             text = patched(site.config("worker-1", "worker").reveal(), [patch])
             await call(site.insecure(21).apply_configuration, Secret(text, name="changed"))
             await until(
-                lambda: any(f"{said}: not found" in line for line in machine.kernel.lines), "it says so"
+                lambda: any(f"{reference}: not found" in line for line in machine.kernel.lines), "it says so"
             )
             assert machine.stage == stage
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_a_worker_without_discovery_finds_no_control_plane_by_a_name(tmp_path: Path) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 141) as site:
             (master,) = await site.control_planes(1)
             worker = await site.worker()
             assert site.site.known_to(worker) == [master]
-            named = "cluster: {controlPlane: {endpoint: 'https://api.example.internal:6443'}}"
-            worker.configure(patched(site.config("worker-1", "worker").reveal(), [named]))
+            dns_endpoint = "cluster: {controlPlane: {endpoint: 'https://api.example.internal:6443'}}"
+            worker.configure(patched(site.config("worker-1", "worker").reveal(), [dns_endpoint]))
             await until(lambda: site.site.finds_api(worker), "discovery tells it")
             site.site.discovery.stop()
             await worker.power_off()
@@ -85,4 +85,4 @@ def test_a_worker_without_discovery_finds_no_control_plane_by_a_name(tmp_path: P
             await until(lambda: worker.boots == 2 and worker.services.get("kubelet"), "it boots")
             assert not site.site.finds_api(worker)
 
-    asyncio.run(story())
+    asyncio.run(scenario())

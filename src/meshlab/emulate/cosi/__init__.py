@@ -1,1 +1,1 @@
-"""COSI: the store of typed resources that Talos and Omni both speak, with watches."""
+"""COSI, the typed resource store behind the Talos and Omni APIs. Start with `store.ResourceStore`."""

@@ -1,4 +1,4 @@
-"""A COSI state in memory: typed resources with versions, and watches that miss nothing (facts: §1.6)."""
+"""An in-memory COSI state: typed, versioned resources with lossless watches."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ Yaml = Callable[[ResourceType, Any], str]
 
 
 class Conflict(Exception):
-    """A write does not fit what is there; ``code`` is the gRPC code by name."""
+    """A write conflicts with the stored state. ``code`` is the name of the gRPC status code."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -37,7 +37,7 @@ class Conflict(Exception):
 
 @dataclass(frozen=True)
 class Happening:
-    """One change: event type by name, the resource now, and before."""
+    """A change to a resource: the event type name, the new resource and its previous version."""
 
     kind: str
     resource: Any
@@ -60,26 +60,26 @@ class ResourceStore:
 
     @property
     def namespaces(self) -> set[str]:
-        """Every namespace that is known."""
+        """All registered namespaces."""
         return set(self._resources.get(("meta", NAMESPACE.name), {}))
 
     def get(self, kind: ResourceType, id: str, namespace: str | None = None) -> Any | None:
-        """Give the stored ``cosi.resource.Resource``, or None."""
+        """Return the stored ``cosi.resource.Resource``, or None."""
         return self._resources.get((namespace or kind.namespace, kind.name), {}).get(id)
 
     def spec(self, kind: ResourceType, id: str, namespace: str | None = None) -> Any | None:
-        """Give the typed spec of a resource, or None."""
-        found = self.get(kind, id, namespace)
-        return kind.spec_class.FromString(found.spec.proto_spec) if found is not None else None
+        """Return the typed spec of a resource, or None."""
+        resource = self.get(kind, id, namespace)
+        return kind.spec_class.FromString(resource.spec.proto_spec) if resource is not None else None
 
     def list(self, namespace: str, type_name: str) -> list[Any]:
-        """Give every resource of a type in a namespace, by id."""
+        """Return all resources of a type in a namespace, sorted by ID."""
         return [resource for _, resource in sorted(self._resources.get((namespace, type_name), {}).items())]
 
     def specs(self, kind: ResourceType, namespace: str | None = None) -> dict[str, Any]:
-        """Give the typed specs of a type by id."""
-        found = self.list(namespace or kind.namespace, kind.name)
-        return {item.metadata.id: kind.spec_class.FromString(item.spec.proto_spec) for item in found}
+        """Return the typed specs of all resources of a type, keyed by ID."""
+        resources = self.list(namespace or kind.namespace, kind.name)
+        return {item.metadata.id: kind.spec_class.FromString(item.spec.proto_spec) for item in resources}
 
     def put(
         self,
@@ -93,8 +93,8 @@ class ResourceStore:
         owner: str = "",
     ) -> Any:
         """Create a resource, or update it if its spec, labels or annotations differ; `owner` is a controller."""
-        where = namespace or kind.namespace
-        old = self.get(kind, id, where)
+        target_namespace = namespace or kind.namespace
+        old = self.get(kind, id, target_namespace)
         proto = spec.SerializeToString(deterministic=True)
         if old is not None:
             same = old.spec.proto_spec == proto
@@ -104,7 +104,7 @@ class ResourceStore:
                 return old
         new = pb.Resource()
         metadata = new.metadata
-        metadata.namespace, metadata.type, metadata.id = where, kind.name, id
+        metadata.namespace, metadata.type, metadata.id = target_namespace, kind.name, id
         if old is not None:
             metadata.CopyFrom(old.metadata)
         metadata.version = str(int(old.metadata.version) + 1) if old is not None else "1"
@@ -122,7 +122,7 @@ class ResourceStore:
         return new
 
     def written(self, resource: Any) -> Any:
-        """Give a stored resource as clients get it, its spec as YAML too: written when it is first asked for."""
+        """Return the resource with its YAML spec filled in. The YAML is rendered on first use."""
         if not resource.spec.yaml_spec:
             kind = self.kinds[resource.metadata.type]
             resource.spec.yaml_spec = self._yaml(kind, kind.spec_class.FromString(resource.spec.proto_spec))
@@ -134,7 +134,7 @@ class ResourceStore:
         self._tell(Happening("CREATED" if old is None else "UPDATED", new, old))
 
     def teardown(self, kind: ResourceType, id: str, namespace: str | None = None) -> bool:
-        """Mark a resource as going; True when nothing holds it any more."""
+        """Move a resource to the ``tearingDown`` phase. Return True if it has no finalizers."""
         old = self.get(kind, id, namespace)
         if old is None:
             raise Conflict(
@@ -150,37 +150,36 @@ class ResourceStore:
         return not old.metadata.finalizers
 
     def hold(self, kind: ResourceType, id: str, by: str) -> None:
-        """Keep a resource from being destroyed until its holder lets go; nothing happens when it is not there."""
-        self._finalizers(kind, id, lambda holders: {*holders, by})
+        """Add a finalizer, which blocks destruction. Do nothing if the resource does not exist."""
+        self._finalizers(kind, id, lambda finalizers: {*finalizers, by})
 
     def let_go(self, kind: ResourceType, id: str, by: str) -> None:
-        """Take a hold back."""
-        self._finalizers(kind, id, lambda holders: holders - {by})
+        self._finalizers(kind, id, lambda finalizers: finalizers - {by})
 
     def _finalizers(self, kind: ResourceType, id: str, change: Callable[[set[str]], set[str]]) -> None:
         old = self.get(kind, id)
         if old is None:
             return
-        holders = change(set(old.metadata.finalizers))
-        if holders == set(old.metadata.finalizers):
+        finalizers = change(set(old.metadata.finalizers))
+        if finalizers == set(old.metadata.finalizers):
             return
         new = pb.Resource()
         new.CopyFrom(old)
         new.metadata.version = str(int(old.metadata.version) + 1)
-        new.metadata.finalizers[:] = sorted(holders)
+        new.metadata.finalizers[:] = sorted(finalizers)
         self._store(new, old)
 
     def remove(self, kind: ResourceType, id: str, namespace: str | None = None) -> bool:
-        """Remove a resource; False when it was not there."""
-        where = namespace or kind.namespace
-        old = self._resources.get((where, kind.name), {}).pop(id, None)
+        """Remove a resource. Return False if it did not exist."""
+        target_namespace = namespace or kind.namespace
+        old = self._resources.get((target_namespace, kind.name), {}).pop(id, None)
         if old is None:
             return False
         self._tell(Happening("DESTROYED", old))
         return True
 
     def replace(self, kind: ResourceType, specs: Mapping[str, Any]) -> None:
-        """Make the resources of a type exactly these, by id."""
+        """Replace all resources of a type with these specs, keyed by ID."""
         for id in set(self.specs(kind)) - set(specs):
             self.remove(kind, id)
         for id, spec in sorted(specs.items()):
@@ -194,15 +193,15 @@ class ResourceStore:
 
     @contextmanager
     def watching(self, namespace: str, type_name: str) -> Iterator[asyncio.Queue[Happening]]:
-        """Give a queue of every change of a type from now on."""
-        number = self._next_watcher
+        """Yield a queue of future changes to resources of a type."""
+        watcher_id = self._next_watcher
         self._next_watcher += 1
         queue: asyncio.Queue[Happening] = asyncio.Queue()
-        self._watchers[number] = (namespace, type_name, queue)
+        self._watchers[watcher_id] = (namespace, type_name, queue)
         try:
             yield queue
         finally:
-            del self._watchers[number]
+            del self._watchers[watcher_id]
 
 
 def _talos_yaml(kind: ResourceType, spec: Any) -> str:
@@ -217,28 +216,32 @@ def _talos_yaml(kind: ResourceType, spec: Any) -> str:
 
 
 def definition(kind: ResourceType) -> Any:
-    """Describe a type the way COSI does, with every name by which a client may call it."""
+    """Build a type's COSI resource definition, including all of its aliases."""
     plural = kind.plural
     singular = re.sub(r"ies$", "y", plural) if plural.endswith("ies") else plural.removesuffix("s")
     if plural.endswith(("uses", "sses", "ches")):
         singular = plural.removesuffix("es")
-    short = "".join(letter for letter in plural if letter.isupper()).lower()
+    initials = "".join(letter for letter in plural if letter.isupper()).lower()
     parts = kind.name.lower().split(".")
     dotted = [".".join(parts[:count]) for count in range(2, len(parts))]
-    every = [plural.lower(), singular.lower(), *dotted, *([short, short + "s"] if len(short) > 1 else [])]
+    derived_aliases = [
+        plural.lower(),
+        singular.lower(),
+        *dotted,
+        *([initials, initials + "s"] if len(initials) > 1 else []),
+    ]
     return meta_pb.ResourceDefinitionSpec(
         resource_type=kind.name,
         display_type=singular,
         default_namespace=kind.namespace,
         aliases=kind.aliases,
-        all_aliases=list(dict.fromkeys([*kind.aliases, *every])),
+        all_aliases=list(dict.fromkeys([*kind.aliases, *derived_aliases])),
         print_columns=[{"name": name, "json_path": path} for name, path in kind.columns],
         sensitivity=1 if kind.sensitive else 0,
     )
 
 
 def definition_yaml(spec: Any) -> str:
-    """Write a resource definition's spec."""
     from meshlab.live import yaml_text
 
     return yaml_text.dump(
@@ -257,27 +260,27 @@ def definition_yaml(spec: Any) -> str:
 
 
 def matches(resource: Any, options: Any) -> bool:
-    """Whether a resource is asked for by label queries (any of them) and by an id pattern."""
+    """Return whether a resource matches the ID pattern and at least one label query, where these are set."""
     pattern = options.id_query.regexp if options.HasField("id_query") else ""
     if pattern and not re.search(pattern, resource.metadata.id):
         return False
     queries = options.label_query
     return not queries or any(
-        all(_term(resource.metadata.labels, t) for t in query.terms) for query in queries
+        all(_term(resource.metadata.labels, term) for term in query.terms) for query in queries
     )
 
 
 def _term(labels: Mapping[str, str], term: Any) -> bool:
     operation = pb.LabelTerm.Operation.Name(term.op)
     value = labels.get(term.key) if term.key in labels else None
-    wanted = list(term.value)
-    first = wanted[0] if wanted else ""
+    operands = list(term.value)
+    first = operands[0] if operands else ""
     if operation in ("EXISTS", "NOT_EXISTS"):
         result = (value is not None) == (operation == "EXISTS")
     elif value is None:
         result = False
     elif operation in ("EQUAL", "IN"):
-        result = value in wanted
+        result = value in operands
     elif operation in ("LT", "LTE"):
         result = value < first or (operation == "LTE" and value == first)
     else:
@@ -290,41 +293,41 @@ def _term(labels: Mapping[str, str], term: Any) -> bool:
 
 
 async def watch_events(store: ResourceStore, request: Any) -> AsyncIterator[Any]:
-    """Answer a watch: an empty reply first, then what is there (if asked), then every change until the client goes."""
+    """Stream a watch: an empty reply, existing resources if requested, then changes until the client disconnects."""
     options = request.options
-    single = request.id if request.HasField("id") else None
+    watched_id = request.id if request.HasField("id") else None
     with store.watching(request.namespace, request.type) as queue:
         yield pb.WatchResponse()
-        there = store.list(request.namespace, request.type)
-        if single is not None:
-            found = next((resource for resource in there if resource.metadata.id == single), None)
-            gone = _reply("DESTROYED", _tombstone(request, single))
-            yield _reply("CREATED", store.written(found)) if found is not None else gone
+        existing = store.list(request.namespace, request.type)
+        if watched_id is not None:
+            watched = next((resource for resource in existing if resource.metadata.id == watched_id), None)
+            destroyed = _reply("DESTROYED", _tombstone(request, watched_id))
+            yield _reply("CREATED", store.written(watched)) if watched is not None else destroyed
         elif options.bootstrap_contents:
-            for resource in there:
+            for resource in existing:
                 if matches(resource, options):
                     yield _reply("CREATED", store.written(resource))
             if request.api_version >= 1:
                 yield _reply("BOOTSTRAPPED", _tombstone(request, ""))
         while True:
-            happening = await queue.get()
-            if single not in (None, happening.resource.metadata.id):
+            change = await queue.get()
+            if watched_id not in (None, change.resource.metadata.id):
                 continue
-            store.written(happening.resource)
-            if happening.old is not None:
-                store.written(happening.old)
-            reply = _selected(happening, options)
+            store.written(change.resource)
+            if change.old is not None:
+                store.written(change.old)
+            reply = _selected(change, options)
             if reply is not None:
                 yield reply
 
 
 def _selected(happening: Happening, options: Any) -> Any | None:
-    """Turn a change into what a watcher with a label query sees: things may come into its sight or leave it."""
-    now = matches(happening.resource, options)
-    before = happening.old is not None and matches(happening.old, options)
-    if happening.kind == "UPDATED" and now != before:
-        return _reply("CREATED" if now else "DESTROYED", happening.resource)
-    return _reply(happening.kind, happening.resource, happening.old) if now else None
+    """Apply a watch's queries to a change. Entering or leaving the selection appears as CREATED or DESTROYED."""
+    matches_now = matches(happening.resource, options)
+    matched_before = happening.old is not None and matches(happening.old, options)
+    if happening.kind == "UPDATED" and matches_now != matched_before:
+        return _reply("CREATED" if matches_now else "DESTROYED", happening.resource)
+    return _reply(happening.kind, happening.resource, happening.old) if matches_now else None
 
 
 def _reply(kind: str, resource: Any, old: Any = None) -> Any:

@@ -1,4 +1,4 @@
-"""Ids of events as Talos makes them: xids, which sort by the second and tell it (github.com/rs/xid)."""
+"""Talos event IDs: sortable xids that embed a timestamp in seconds (github.com/rs/xid)."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ _COUNTER_BITS = 24
 
 
 class Xids:
-    """Makes the ids of one source, each greater than the one before.
+    """Generates strictly increasing xids.
 
-    An id is 12 bytes - Unix seconds (4), who makes it (5), a counter (3) - written as 20 characters of base32hex in
-    lower case. The counter begins at a random number; where it comes round, and where the clock is put back, the
-    second counts on from the last id's, so that ids sort in the order in which they were made.
+    An ID has 12 bytes: Unix seconds (4), generator ID (5) and counter (3). It is encoded as 20 lower-case
+    base32hex characters. The counter starts at a random value. To preserve order, the timestamp never goes back
+    with the clock, and it advances when the counter wraps.
     """
 
     def __init__(self) -> None:
@@ -23,12 +23,11 @@ class Xids:
         self._second = 0
 
     def make(self) -> str:
-        """Give the next id."""
         self._second = max(self._second, int(time.time()))
         self._counter += 1
         if self._counter >> _COUNTER_BITS:
             self._counter = 0
             self._second += 1
         raw = self._second.to_bytes(4, "big") + self._maker + self._counter.to_bytes(3, "big")
-        number = int.from_bytes(raw, "big") << 4  # 96 bits in 20 characters of five
+        number = int.from_bytes(raw, "big") << 4  # pad 96 bits to 20 five-bit characters
         return "".join(ALPHABET[number >> shift & 31] for shift in range(95, -1, -5))

@@ -1,4 +1,4 @@
-"""The YAML that Talos shows for a resource's spec, made from its protobuf message (facts: §1.6, §2)."""
+"""Render a resource's protobuf spec as YAML in Talos's format."""
 
 from __future__ import annotations
 
@@ -37,21 +37,26 @@ ENUM_WORDS = {"CONTROL_PLANE": "controlplane", "SHUTTING_DOWN": "shutting down"}
 
 
 def spec_yaml(message: Any, *, keep_names: bool = False) -> str:
-    """Write a spec as Talos does: camelCase keys, addresses as text, enums as lower-case words.
+    """Render a spec with camelCase keys, addresses as text and enums as lower-case words.
 
-    ``keep_names`` keeps the proto's snake_case, as the disk resources and Omni's do in their own ways.
+    ``keep_names`` preserves the protobuf snake_case names, for disk and Omni resources.
     """
     return yaml_text.dump(spec_data(message, keep_names=keep_names))
 
 
 def literal(text: str) -> str:
-    """Write a text as one block of its own lines, as Talos writes a machine configuration."""
-    end = "-" if not text.endswith("\n") else "+" if text.endswith("\n\n") else ""
-    return f"|4{end}\n" + "\n".join(f"    {line}" if line else "" for line in text.split("\n"))
+    """Render text as a YAML literal block, the format that Talos uses for machine configurations."""
+    if not text.endswith("\n"):
+        chomping = "-"
+    elif text.endswith("\n\n"):
+        chomping = "+"
+    else:
+        chomping = ""
+    return f"|4{chomping}\n" + "\n".join(f"    {line}" if line else "" for line in text.split("\n"))
 
 
 def spec_data(message: Any, *, keep_names: bool = False) -> dict[str, Any]:
-    """Give the spec as plain data under Talos' keys."""
+    """Convert a spec to plain data with Talos's key names."""
     result: dict[str, Any] = {}
     for field in message.DESCRIPTOR.fields:
         value = getattr(message, field.name)
@@ -99,7 +104,7 @@ def _plain(value: Any, field: Any, keep_names: bool) -> Any:
 
 
 def enum_word(name: str) -> str:
-    """Give the word YAML has for an enum value: ``PEER_STATE_UP`` is ``up``."""
+    """Return the YAML form of an enum value, e.g. ``up`` for ``PEER_STATE_UP``."""
     for prefix in ENUM_PREFIXES:
         if name.startswith(prefix):
             name = name.removeprefix(prefix)
@@ -108,7 +113,7 @@ def enum_word(name: str) -> str:
 
 
 def endpoint_text(value: Any) -> str:
-    """Write a ``common.NetIPPort``; empty when it is not set."""
+    """Format a ``common.NetIPPort``. Return an empty string if it is unset."""
     if not value.ip:
         return ""
     address = ipaddress.ip_address(value.ip)

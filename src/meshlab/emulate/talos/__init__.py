@@ -1,1 +1,5 @@
-"""A Talos machine: its state, its etcd, its identity, and the world it lives in."""
+"""Emulated Talos machines.
+
+Start with `machine.Machine`, the boot state machine. `environment` holds the state that machines share, `hooks`
+starts their real processes, and `api` serves the Talos API.
+"""

@@ -1,4 +1,4 @@
-"""What an emulated machine keeps without power: its partitions, and which image it boots."""
+"""Persistent state of an emulated machine: its partitions and boot image."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ BASE62 = string.digits + string.ascii_letters
 
 
 class Disk:
-    """The disk of one machine, as a directory that outlives it."""
+    """A machine's disk, stored as a directory that survives power-off."""
 
     def __init__(self, directory: Path, hardware: Hardware) -> None:
         self._directory = directory
@@ -38,27 +38,27 @@ class Disk:
         return self._directory / "EPHEMERAL"
 
     def user_volume(self, name: str) -> Path:
-        """Give the directory of a user volume (``/var/mnt/<name>``); it survives a wipe of EPHEMERAL."""
+        """Return the directory of a user volume (``/var/mnt/<name>``). It survives a wipe of EPHEMERAL."""
         return self._directory / f"u-{name}"
 
     def format(self) -> None:
-        """Make the partitions that are not there."""
+        """Create any missing system partitions."""
         for partition in (self.state, self.ephemeral):
             partition.mkdir(parents=True, exist_ok=True, mode=0o700)
 
     def wipe(self, partitions: frozenset[str]) -> None:
-        """Empty the partitions that are named, or both and the image with them where none is."""
+        """Wipe the named partitions. An empty set wipes STATE, EPHEMERAL and the boot image."""
         for label, partition in (("STATE", self.state), ("EPHEMERAL", self.ephemeral)):
             if not partitions or label in partitions:
                 shutil.rmtree(partition, ignore_errors=True)
         self.format()
         if not partitions:
-            self.user_partitions = [one for one in self.user_partitions if one.disk != self.device]
+            self.user_partitions = [volume for volume in self.user_partitions if volume.disk != self.device]
             self._record.unlink(missing_ok=True)
 
     @property
     def node_id(self) -> str:
-        """The machine's identity in its cluster: 32 random bytes in base 62, kept in STATE."""
+        """The machine's cluster identity: 32 random bytes in base 62, stored in STATE."""
         path = self.state / "node-identity"
         if not path.exists():
             number = int.from_bytes(secrets.token_bytes(32), "big")
@@ -84,17 +84,17 @@ class Disk:
 
     @property
     def installed(self) -> bool:
-        """Whether there is an image on it."""
+        """Whether Talos is installed."""
         return bool(self._image())
 
     @property
     def version(self) -> str:
-        """The Talos that is booted: the image's, or that of the medium where there is none."""
+        """The Talos version of the installed image, or of the boot medium before installation."""
         return str(self._image().get("version", self._hardware.talos))
 
     @property
     def schematic(self) -> str:
-        """The id of the extensions that are booted; nothing where there are none."""
+        """The schematic ID of the booted image; empty if it has none."""
         return str(self._image().get("schematic", ""))
 
     @property
@@ -112,30 +112,32 @@ class Disk:
         record = self._directory / "DEVICE"
         if not (self.installed and names):
             return ""
-        return name if record.exists() and (name := record.read_text()) in names else names[0]
+        if record.exists() and (name := record.read_text()) in names:
+            return name
+        return names[0]
 
     def install(self, version: str, schematic: str = "", device: str = "") -> None:
-        """Write the first image, to the first disk unless ``device`` is the path of another."""
+        """Install Talos on the disk at path ``device``, by default the first disk."""
         (self._directory / "DEVICE").write_text(device.removeprefix("/dev/"))
         private_file.write(self._record, json.dumps({"version": version, "schematic": schematic}))
 
     def stage(self, version: str, schematic: str = "") -> None:
-        """Write another image beside the booted one, for the next boot."""
+        """Stage an image for the next boot."""
         private_file.write(self._record, json.dumps(self._image() | {"next": [version, schematic]}))
 
     def revert(self) -> bool:
-        """Let the next boot be of the image before the last upgrade; False when there is none."""
+        """Stage the image that ran before the last upgrade. Return False if there is none."""
         image = self._image()
         if "previous" in image:
             self.stage(*image["previous"])
         return "previous" in image
 
     def boot(self) -> None:
-        """Take the staged image, if there is one."""
+        """Activate the staged image, if any."""
         image = self._image()
         if "next" in image:
             version, schematic = image["next"]
-            before = [self.version, self.schematic]
+            previous = [self.version, self.schematic]
             private_file.write(
-                self._record, json.dumps({"version": version, "schematic": schematic, "previous": before})
+                self._record, json.dumps({"version": version, "schematic": schematic, "previous": previous})
             )

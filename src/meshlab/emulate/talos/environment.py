@@ -1,4 +1,4 @@
-"""What emulated machines share: each other, the network between them, the discovery service, and who starts things."""
+"""State shared by emulated machines (`Site`), and the protocols through which their components interact."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ Stage = Literal[
 
 
 class Api(Protocol):
-    """The Talos API of a machine; `api.server.TalosApi` is it."""
+    """The interface of `api.server.TalosApi`."""
 
     @property
     def in_maintenance(self) -> bool: ...
@@ -59,7 +59,11 @@ class Api(Protocol):
 
 
 class Flaw(NamedTuple):
-    """What is wrong with a certificate: its signer's clock is ahead, it is for another address, or of a stranger."""
+    """Defects to inject into an etcd certificate.
+
+    ``ahead`` is the issuer's clock skew. ``misnamed`` issues the certificate for the wrong address. ``foreign``
+    signs it with an untrusted CA.
+    """
 
     ahead: timedelta = timedelta(0)
     misnamed: bool = False
@@ -67,7 +71,7 @@ class Flaw(NamedTuple):
 
 
 class Etcd(Protocol):
-    """The etcd service of a control plane; `etcd.EtcdService` is it."""
+    """The interface of `etcd.EtcdService`."""
 
     initial_cluster: dict[str, str]
     """Peer URL by member name, for the process that is about to start."""
@@ -93,7 +97,7 @@ class Etcd(Protocol):
 
 @dataclass(frozen=True)
 class Running:
-    """A process of a machine: a service's, or a container's of a pod (``namespace/name``), which may have `exited`."""
+    """The process of a service or container. For a container, `pod` is ``namespace/name``."""
 
     name: str
     pid: int
@@ -104,7 +108,7 @@ class Running:
 
 
 class Host(Protocol):
-    """A machine as its parts, its API and its neighbours see it; `machine.Machine` is one."""
+    """The interface of `machine.Machine` that its components and other machines use."""
 
     hardware: Hardware
 
@@ -149,7 +153,7 @@ class Host(Protocol):
     def disk(self) -> Disk: ...
     @property
     def images(self) -> set[tuple[int, int, str]]:
-        """What was pulled: containerd's driver and namespace, and the image's name."""
+        """The pulled images, as (containerd driver, containerd namespace, image name)."""
 
     @property
     def hostname(self) -> str: ...
@@ -182,53 +186,53 @@ class MachineHooks(Protocol):
     """Starts and stops the real processes and services of a machine."""
 
     async def start_etcd(self, machine: Host, bootstrap: bool) -> None:
-        """Start etcd: with ``bootstrap`` a new cluster, else on its data or as the member just added.
+        """Start etcd: as a new cluster if ``bootstrap``, otherwise from existing data or as a newly added member.
 
-        The members to name are in ``machine.etcd.initial_cluster`` (peer URL by name).
+        ``machine.etcd.initial_cluster`` holds the initial members.
         """
 
     async def stop_etcd(self, machine: Host, wipe: bool) -> None:
-        """Stop etcd if it runs; with ``wipe`` its data goes too."""
+        """Stop etcd if it is running. With ``wipe``, also delete its data."""
 
     def etcd_ended(self, machine: Host) -> bool:
-        """Say whether the process of an etcd that was started has ended by itself."""
+        """Return whether the etcd process has exited unexpectedly."""
 
     def etcd(self, machine: Host) -> EtcdClient | None:
-        """Give a client of the machine's running member, or None. The hooks keep and close it."""
+        """Return a client for the machine's running member, or None. The caller must not close it."""
 
     async def start_control_plane(self, machine: Host) -> None:
-        """Start the API server and the controllers of a control plane; etcd serves."""
+        """Start the API server, controller manager and scheduler. etcd must already be serving."""
 
     async def stop_control_plane(self, machine: Host) -> None:
-        """Stop them if they run."""
+        """Stop the control-plane components if they are running."""
 
     async def listed(self, machine: Host, plural: str, namespace: str = "") -> list[dict[str, Any]] | None:
-        """Give the objects of a kind as a control plane is told them; None where these machines have no Kubernetes."""
+        """List Kubernetes objects from a control-plane node. Return None if these hooks run no Kubernetes."""
 
     async def start_kubelet(self, machine: Host) -> None:
-        """Start the kubelet; the API server may not be there yet."""
+        """Start the kubelet. The API server may not be available yet."""
 
     async def restart_kubelet(self, machine: Host) -> None:
-        """Stop and start the kubelet; pods run on."""
+        """Restart the kubelet without stopping its pods."""
 
     def running(self, machine: Host) -> list[Running]:
-        """Give the real processes of the machine."""
+        """Return the machine's real processes."""
 
     def node_changed(self, machine: Host) -> None:
-        """Let the node say what the machine's configuration now makes of it."""
+        """Update the Kubernetes Node from the current machine configuration."""
 
     async def stop_kubelet(self, machine: Host) -> None:
-        """Stop it, and the pods with it."""
+        """Stop the kubelet and its pods."""
 
     def service_log(self, machine: Host, service: str) -> Path | None:
-        """Give the file that a service's own process logs to, which need not be there yet.
+        """Return the log file of a service's process. The file may not exist yet.
 
-        None: the service has no such process, its log is what the machine says of it.
+        Return None for a service without a real process, whose log is kept in memory.
         """
 
 
 class NoHooks:
-    """Hooks that start nothing: a machine alone."""
+    """Hooks that start no processes, for running a machine without etcd or Kubernetes."""
 
     async def start_etcd(self, machine: Host, bootstrap: bool) -> None:
         """Do nothing."""
@@ -237,11 +241,9 @@ class NoHooks:
         """Do nothing."""
 
     def etcd_ended(self, machine: Host) -> bool:
-        """Say no."""
         return False
 
     def etcd(self, machine: Host) -> EtcdClient | None:
-        """Give None."""
         return None
 
     async def start_control_plane(self, machine: Host) -> None:
@@ -251,7 +253,6 @@ class NoHooks:
         """Do nothing."""
 
     async def listed(self, machine: Host, plural: str, namespace: str = "") -> list[dict[str, Any]] | None:
-        """Give None."""
         return None
 
     async def start_kubelet(self, machine: Host) -> None:
@@ -261,7 +262,6 @@ class NoHooks:
         """Do nothing."""
 
     def running(self, machine: Host) -> list[Running]:
-        """Give none."""
         return []
 
     def node_changed(self, machine: Host) -> None:
@@ -271,27 +271,26 @@ class NoHooks:
         """Do nothing."""
 
     def service_log(self, machine: Host, service: str) -> Path | None:
-        """Give None."""
         return None
 
 
 @dataclass
 class Site:
-    """All machines of an embedded cluster and what is between them.
+    """All machines of an emulated cluster, with the network and services that connect them.
 
     Attributes
     ----------
-    reachable
-        Whether the underlay carries packets from one machine (by name) to another, one direction.
-    switched_off
-        Told of a machine that switched itself off, as it was asked to; its cloud then counts it as stopped.
+    reachable_by
+        Whether the underlay carries packets from one named machine to another, in that direction.
+    on_shutdown
+        Called when a machine powers itself off on request, so that its cloud can mark it as stopped.
     join
-        How a machine joins Omni: it is given the machine, the URL and the join token, and gives an address.
+        Registers a machine with Omni. Takes the machine, URL and join token; returns the SideroLink address.
     exposure
-        The fabric, which serves hidden ports at the machines' addresses; None: machines listen there themselves.
+        The fabric that forwards machine addresses to internal ports. If None, machines bind their addresses directly.
     etcd_membership
-        Taken for each change of etcd's members: etcd drops a second change proposed while one is under way, and its
-        proposer waits for nothing.
+        Serializes etcd membership changes. etcd drops a change proposed while another is pending, and its proposer
+        gets no reply.
     """
 
     hooks: MachineHooks
@@ -312,19 +311,20 @@ class Site:
         return [*self.planned_addresses, *(machine.hardware.address for machine in self.machines.values())]
 
     def reachable(self, source: str, target: str) -> bool:
-        """Whether packets of ``source`` reach ``target``, which has to have power."""
+        """Return whether ``target`` is powered on and receives packets from ``source``."""
         machine = self.machines.get(target)
         return machine is not None and machine.powered and self.reachable_by(source, target)
 
     def both_ways(self, one: str, other: str) -> bool:
-        """Whether a connection between two machines can live."""
+        """Return whether packets flow between two machines in both directions."""
         return self.reachable(one, other) and self.reachable(other, one)
 
     def known_to(self, machine: Host) -> list[Host]:
-        """Give the control planes whose address a machine has: itself, by discovery, or as the cluster's endpoint.
+        """Return the control-plane nodes that a machine knows: itself, discovered members and the cluster endpoint.
 
-        Nobody resolves a name here, so that nothing counts on a zone that is late, or private to another network
-        (v1.13.9 ``controllers/k8s/kubeprism_endpoints.go``, ``controllers/cluster/endpoint.go``).
+        Names are never resolved, so that nothing depends on a DNS zone that is slow to update or private to
+        another network (v1.13.9 ``controllers/k8s/kubeprism_endpoints.go``,
+        ``controllers/cluster/endpoint.go``).
         """
         config = machine.config
         if config is None:
@@ -340,7 +340,10 @@ class Site:
         ]
 
     def finds_api(self, machine: Host) -> bool:
-        """Whether a kubelet has an address of the API: by KubePrism any control plane's, else the endpoint's alone."""
+        """Return whether the kubelet has an API server address.
+
+        With KubePrism, any known control-plane node counts. Without it, only the cluster endpoint does.
+        """
         config = machine.config
         if config is None or not config.at("machine.features.kubePrism.enabled"):
             return config is not None and self._at_endpoint(config) is not None
@@ -348,10 +351,10 @@ class Site:
 
     def _at_endpoint(self, config: ConfigView) -> Host | None:
         host = urlsplit(str(config.at("cluster.controlPlane.endpoint"))).hostname
-        there = self.machines.values()
-        return next(
-            (one for one in there if host in (one.hardware.address, one.hardware.external_address)), None
-        )
+        for machine in self.machines.values():
+            if host in (machine.hardware.address, machine.hardware.external_address):
+                return machine
+        return None
 
     def find(self, target: str) -> Host | None:
         """Find a machine by address, name or hostname."""
@@ -366,29 +369,29 @@ class Site:
         return None
 
     def endpoint_owner(self, source: str, endpoint: str) -> MeshNode | None:
-        """Give the mesh node that packets from ``source`` to ``endpoint`` reach."""
-        here = self.machines.get(source)
+        """Return the mesh node that receives packets from ``source`` to ``endpoint``, if any."""
+        sender = self.machines.get(source)
         for machine in self.machines.values():
-            if here is None or machine.mesh is None:
+            if sender is None or machine.mesh is None:
                 continue
-            if endpoint in self._endpoints(here, machine) and self.reachable(source, machine.name):
+            if endpoint in self._endpoints(sender, machine) and self.reachable(source, machine.name):
                 return machine.mesh
         return None
 
     def observed_endpoint(self, source: str, target: str) -> str:
-        """Give where ``target`` sees ``source``'s mesh port."""
-        one = self.machines[source].hardware
-        other = self.machines[target].hardware
-        inside = one.location == other.location or one.external_address is None
-        return mesh_endpoint(one.address if inside else str(one.external_address))
+        """Return the KubeSpan endpoint of ``source`` as seen by ``target``."""
+        sender = self.machines[source].hardware
+        receiver = self.machines[target].hardware
+        is_direct = sender.location == receiver.location or sender.external_address is None
+        return mesh_endpoint(sender.address if is_direct else str(sender.external_address))
 
     def _endpoints(self, here: Host, there: Host) -> list[str]:
-        one = here.hardware
-        other = there.hardware
+        sender = here.hardware
+        receiver = there.hardware
         announced = there.config.extra_announced_endpoints if there.config is not None else []
-        result = list(announced)
-        if other.external_address is not None:
-            result.append(mesh_endpoint(other.external_address))
-        if one.location == other.location or other.external_address is None:
-            result.append(mesh_endpoint(other.address))
-        return result
+        endpoints = list(announced)
+        if receiver.external_address is not None:
+            endpoints.append(mesh_endpoint(receiver.external_address))
+        if sender.location == receiver.location or receiver.external_address is None:
+            endpoints.append(mesh_endpoint(receiver.address))
+        return endpoints

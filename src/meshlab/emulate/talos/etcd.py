@@ -1,4 +1,4 @@
-"""etcd as a service of a machine: bootstrap, joining as a learner, promotion, leaving (facts: §5.3, §5.5)."""
+"""The Talos etcd service: bootstrap, joining as a learner, promotion and leaving."""
 
 from __future__ import annotations
 
@@ -30,14 +30,16 @@ class EtcdNotHere(Exception):
 
 
 class EtcdService:
-    """The etcd service of one control plane.
+    """The etcd service of one control-plane node.
 
     Attributes
     ----------
     initial_cluster
         Peer URL by member name, for the process that is about to start.
-    promoted, flaw
-        Whether it gets its vote when it is a learner; what is wrong with the certificate that it gets.
+    allow_promotion
+        Whether a learner gets promoted to a voting member. Used for fault injection.
+    certificate_defect
+        The defects to inject into this member's certificate.
     """
 
     def __init__(self, machine: Host) -> None:
@@ -53,16 +55,15 @@ class EtcdService:
 
     @property
     def peer_url(self) -> str:
-        """Where peers reach this member."""
         return f"https://{loopback(self._machine.hardware.address)}:{PEER_PORT}"
 
     @property
     def flags(self) -> dict[str, str]:
-        """The flags that the configuration names, beside those that are Talos' own affair."""
-        given = (
+        """The etcd flags from ``cluster.etcd.extraArgs``."""
+        extra_args = (
             self._machine.config.at("cluster.etcd.extraArgs") if self._machine.config is not None else None
         )
-        return {str(flag): str(value) for flag, value in (given or {}).items()}
+        return {str(flag): str(value) for flag, value in (extra_args or {}).items()}
 
     @property
     def data_dir(self) -> Path:
@@ -71,43 +72,37 @@ class EtcdService:
 
     @property
     def has_data(self) -> bool:
-        """Whether the data directory holds anything: the member has been part of a cluster."""
+        """Whether the data directory is non-empty, meaning that the member has been part of a cluster."""
         return self.data_dir.is_dir() and any(self.data_dir.iterdir())
 
     def client(self) -> EtcdClient:
-        """Give the client of the running member.
-
-        Raises
-        ------
-        EtcdNotHere
-            It does not run.
-        """
+        """Return a client for the local member. Raise `EtcdNotRunningError` if it is not running."""
         client = self._machine.site.hooks.etcd(self._machine) if self.running else None
         if client is None:
             raise EtcdNotHere("etcd is not running on this machine")
         return client
 
     def any_client(self) -> EtcdClient:
-        """Give the client of whichever member answers a call that does not insist on this machine's own.
+        """Return a client for a call that any member may serve.
 
-        Talos shuffles the control planes that it knows. Here it is another one wherever there is one, so that who means
-        this machine and does not say so is always wrong.
+        Talos shuffles the known control-plane nodes. The emulator always prefers a remote member, to expose
+        callers that wrongly assume the local one.
         """
         for _, client in self._candidates():
             return client
         return self.client()
 
     def start(self) -> None:
-        """Begin: start on existing data, else wait for a bootstrap here or a cluster to join."""
+        """Start from existing data, or else wait for a bootstrap request or a cluster to join."""
         self._task = asyncio.create_task(self._run(), name=f"etcd-{self._machine.name}")
 
     @property
     def snapshot(self) -> Path:
-        """Where an uploaded snapshot waits to be recovered from."""
+        """The path of the snapshot uploaded for recovery."""
         return self.data_dir.with_name("etcd.snapshot")
 
     def bootstrap(self, *, recover: bool = False, skip_hash_check: bool = False) -> None:
-        """Let this machine found the cluster: an empty one, or one with the keys of the uploaded snapshot."""
+        """Bootstrap the cluster on this machine, from the uploaded snapshot if ``recover`` is set."""
         self._bootstrap = True
         self._recover = recover
         self._skip_hash_check = skip_hash_check
@@ -159,20 +154,20 @@ class EtcdService:
         self._machine.services.set("etcd", "Running", "Started task etcd")
 
     def _candidates(self) -> list[tuple[Host, EtcdClient]]:
-        """Other control planes of this cluster, known by discovery, whose etcd can be reached and votes.
+        """Return the discovered, reachable control-plane nodes that run a voting member, with their clients.
 
-        A learner refuses nearly everything; etcd's own client then tries the next member.
+        Learners reject nearly every request, and the real etcd client then tries the next member.
         """
         machine = self._machine
         site = self._machine.site
-        known = {
+        discovered = {
             spec.hostname for spec in machine.store.specs(types.MEMBER).values() if spec.machine_type == 2
         }
-        found = []
+        peers = []
         for other in sorted(site.machines.values(), key=lambda other: other.name):
             if (
                 other is machine
-                or other.hostname not in known
+                or other.hostname not in discovered
                 or other.etcd is None
                 or not other.etcd.running
                 or not other.etcd.voting.is_set()
@@ -180,8 +175,8 @@ class EtcdService:
                 continue
             client = site.hooks.etcd(other) if site.both_ways(machine.name, other.name) else None
             if client is not None:
-                found.append((other, client))
-        return found
+                peers.append((other, client))
+        return peers
 
     async def _join(self) -> bool:
         for _, client in self._candidates():
@@ -199,14 +194,15 @@ class EtcdService:
         members = await client.member_list()
         for member in members:
             if member.name == self._machine.name or self.peer_url in member.peer_urls:
-                await client.member_remove(member.id)  # a stale member of the same name goes first
+                await client.member_remove(member.id)  # stale entry for this machine
         added = await client.member_add([self.peer_url], learner=True)
         members = await client.member_list()
-        self.initial_cluster = {
-            (member.name or self._machine.name if member.id == added.id else member.name): member.peer_urls[0]
-            for member in members
-            if member.peer_urls and (member.name or member.id == added.id)
-        }
+        peer_urls = {}
+        for member in members:
+            if member.peer_urls and (member.name or member.id == added.id):
+                # The new member has no name until it starts.
+                peer_urls[member.name or self._machine.name] = member.peer_urls[0]
+        self.initial_cluster = peer_urls
 
     async def _watch_health(self) -> None:
         timings = self._machine.site.timings
@@ -226,9 +222,9 @@ class EtcdService:
             await asyncio.sleep(timings.etcd_health_period_s if healthy else timings.etcd_promote_retry_s)
 
     async def _start_anew(self) -> None:
-        """Start the process again after it ended by itself, as Talos does for ever."""
-        said = 'Error running Containerd(etcd), going to restart forever: task "etcd" failed'
-        self._machine.services.set("etcd", "Waiting", said, healthy=False)
+        """Restart the process after an unexpected exit. Talos retries indefinitely."""
+        message = 'Error running Containerd(etcd), going to restart forever: task "etcd" failed'
+        self._machine.services.set("etcd", "Waiting", message, healthy=False)
         self.running = False
         await self._machine.site.hooks.stop_etcd(self._machine, False)
         await asyncio.sleep(self._machine.site.timings.service_restart_s)
@@ -243,7 +239,7 @@ class EtcdService:
         if status.is_learner:
             await self._promote(status.member_id)
             return False
-        await client.range(b"health")  # as Talos asks: a full etcd, which /health calls ill, is well
+        await client.range(b"health")  # Talos's check: unlike /health, it passes on a full database
         return True
 
     async def _promote(self, member_id: int) -> None:
@@ -257,22 +253,22 @@ class EtcdService:
                 self._machine.kernel.write(f"etcd promotion: {error}")
 
     async def leave(self) -> None:
-        """Leave the cluster: be removed from it, stop, drop the data.
+        """Remove this member from the cluster, stop it and delete its data.
 
         Raises
         ------
-        EtcdNotHere
-            etcd does not run here.
+        EtcdNotRunningError
+            etcd is not running on this machine.
         EtcdUnavailable
-            The cluster could not be told in time.
+            The member could not be removed before the deadline.
         """
         client = self.client()
-        own = (await client.status()).member_id
+        member_id = (await client.status()).member_id
         deadline = asyncio.get_running_loop().time() + self._machine.site.timings.etcd_leave_deadline_s
         while True:
             try:
                 if len(await client.member_list()) > 1:
-                    await client.member_remove(own)
+                    await client.member_remove(member_id)
                 break
             except (EtcdUnavailable, EtcdError) as error:
                 if asyncio.get_running_loop().time() > deadline:
@@ -283,7 +279,7 @@ class EtcdService:
 
 
 def cluster_url(url: str, known: Iterable[str] = ()) -> str:
-    """Give a URL of the embedded cluster as the machines publish it, with one of their `known` addresses."""
+    """Replace a loopback host in a URL with the matching cluster address from `addresses`."""
     scheme, _, rest = url.partition("://")
     host, colon, port = rest.partition(":")
     return f"{scheme}://{cluster_address(host, known)}{colon}{port}" if host.startswith("127.") else url

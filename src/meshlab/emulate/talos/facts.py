@@ -1,4 +1,4 @@
-"""The resources in which a machine describes itself (facts: talos-omni-kubespan §2)."""
+"""Publish the COSI resources that describe a machine's hardware, network, configuration and status."""
 
 from __future__ import annotations
 
@@ -46,19 +46,19 @@ v1alpha1_pb: Any = talos_v1alpha1_pb2
 VOLUME_FAILED = 1
 VOLUME_READY = 6
 RESOLVERS = ("1.1.1.1", "8.8.8.8")
-"""Talos' own default."""
+"""The Talos default."""
 REQUIRED_EVERYWHERE = ("apid", "machined", "kubelet")
 REQUIRED_ON_CONTROL_PLANES = ("etcd", "trustd")
 
 
 def publish_config(store: ResourceStore, id: str, text: str) -> None:
-    """Publish a machine configuration as it was sent; the annotation says that its YAML is one text, as Talos' does."""
+    """Publish a machine configuration verbatim. As in Talos, an annotation marks the spec as a YAML string."""
     spec = config_pb.MachineConfigSpec(yaml_marshalled=text.encode())
     store.put(types.MACHINE_CONFIG, id, spec, annotations={"talos.dev/yaml-spec": "1"})
 
 
 def publish(machine: Host) -> None:
-    """Publish what follows from hardware and configuration."""
+    """Publish the resources derived from the machine's hardware and configuration."""
     store = machine.store
     hardware = machine.hardware
     config = machine.config
@@ -121,15 +121,15 @@ def time_servers(machine: Host) -> list[str]:
 
 
 def publish_control_plane_pods(machine: Host, *, ready: bool) -> None:
-    """Publish the status of the control plane's pods as the machine's kubelet gives it."""
+    """Publish the status of the control-plane static pods."""
     assert machine.config is not None
-    made = k8s_pb.BootstrapManifestsConfigSpec(cni_name=cni_of(machine.config))
-    machine.store.put(types.BOOTSTRAP_MANIFESTS, "manifests", made)
-    for name, place in CONTROL_PLANE_PODS.items():
+    manifests_spec = k8s_pb.BootstrapManifestsConfigSpec(cni_name=cni_of(machine.config))
+    machine.store.put(types.BOOTSTRAP_MANIFESTS, "manifests", manifests_spec)
+    for name, image_path in CONTROL_PLANE_PODS.items():
         spec = k8s_pb.StaticPodStatusSpec()
-        image = str(machine.config.at(place) or "")
-        own = f"containerd://{uuid.uuid4().hex}"
-        container = {"name": name, "image": image, "ready": ready, "containerID": own}
+        image = str(machine.config.at(image_path) or "")
+        container_id = f"containerd://{uuid.uuid4().hex}"
+        container = {"name": name, "image": image, "ready": ready, "containerID": container_id}
         condition = {"type": "Ready", "status": str(ready)}
         spec.pod_status.update(
             {"phase": "Running", "conditions": [condition], "containerStatuses": [container]}
@@ -138,7 +138,7 @@ def publish_control_plane_pods(machine: Host, *, ready: bool) -> None:
 
 
 def withdraw_control_plane_pods(machine: Host) -> None:
-    """Publish that they are gone."""
+    """Remove all static pod statuses."""
     for id in machine.store.specs(types.STATIC_POD_STATUS):
         machine.store.remove(types.STATIC_POD_STATUS, id)
 
@@ -146,10 +146,12 @@ def withdraw_control_plane_pods(machine: Host) -> None:
 def publish_disks(machine: Host) -> None:
     """Publish the disks of a machine, and the volumes on them."""
     store = machine.store
-    system = machine.disk.device
-    found = volumes(machine)
+    system_disk = machine.disk.device
+    all_volumes = volumes(machine)
     if machine.config is not None:
-        machine.disk.user_partitions = [one for one in found if one.id.startswith("u-") and one.disk]
+        machine.disk.user_partitions = [
+            volume for volume in all_volumes if volume.id.startswith("u-") and volume.disk
+        ]
     discovered = {}
     statuses = {}
     devices = {}
@@ -166,17 +168,17 @@ def publish_disks(machine: Host) -> None:
             **common,
         )
         store.put(types.DISK, disk.name, spec)
-        signature = "gpt" if any(volume.disk == disk.name for volume in found) else disk.signature
+        signature = "gpt" if any(volume.disk == disk.name for volume in all_volumes) else disk.signature
         discovered[disk.name] = block_pb.DiscoveredVolumeSpec(type="disk", name=signature, **common)
         devices[disk.name] = block_pb.DeviceSpec(type="disk")
         # A new GPT replaces the MBR.
-        children = [volume for volume in found if volume.disk == disk.name] or [
+        children = [volume for volume in all_volumes if volume.disk == disk.name] or [
             Volume("", disk.name, number + 1) for number in range(disk.mbr_partitions)
         ]
         for child in children:
             name = child.partition.removeprefix("/dev/")
             devices[name] = block_pb.DeviceSpec(type="partition", parent=disk.name)
-    for volume in found:
+    for volume in all_volumes:
         if volume.error:
             statuses[volume.id] = block_pb.VolumeStatusSpec(phase=VOLUME_FAILED, error_message=volume.error)
             continue
@@ -189,7 +191,7 @@ def publish_disks(machine: Host) -> None:
             offset=volume.offset,
             **_sizes(volume.size),
         )
-        if volume.mounted_at or (volume.disk == system and volume.id in ("META", "STATE")):
+        if volume.mounted_at or (volume.disk == system_disk and volume.id in ("META", "STATE")):
             statuses[volume.id] = block_pb.VolumeStatusSpec(
                 phase=VOLUME_READY,
                 location=volume.partition,
@@ -201,8 +203,8 @@ def publish_disks(machine: Host) -> None:
     store.replace(types.BLOCK_DEVICE, devices)
     store.replace(types.DISCOVERED_VOLUME, discovered)
     store.replace(types.VOLUME_STATUS, statuses)
-    if system:
-        spec = block_pb.SystemDiskSpec(disk_id=system, dev_path=f"/dev/{system}")
+    if system_disk:
+        spec = block_pb.SystemDiskSpec(disk_id=system_disk, dev_path=f"/dev/{system_disk}")
         store.put(types.SYSTEM_DISK, "system-disk", spec)
 
 
@@ -211,22 +213,24 @@ def _sizes(size: int) -> dict[str, Any]:
 
 
 def publish_addresses(store: ResourceStore, hardware: Hardware, identity: KubeSpanIdentity | None) -> None:
-    """Publish NodeAddresses: ``routed`` keeps the machine's own mesh address, ``current`` also has the external one."""
-    length = ipaddress.ip_network(hardware.network).prefixlen
-    own = f"{hardware.address}/{length}"
+    """Publish NodeAddress resources. ``routed`` includes the mesh address; ``current`` adds the external one."""
+    prefix_length = ipaddress.ip_network(hardware.network).prefixlen
+    primary = f"{hardware.address}/{prefix_length}"
     mesh = [f"{identity.address}/128"] if identity is not None else []
     external = [f"{address}/32" for address in hardware.told_addresses]
     for name, addresses in (
-        ("default", [own]),
-        ("current", [own, *external, *mesh]),
-        ("routed", [own, *mesh]),
-        ("accumulative", [own, *external, *mesh]),
+        ("default", [primary]),
+        ("current", [primary, *external, *mesh]),
+        ("routed", [primary, *mesh]),
+        ("accumulative", [primary, *external, *mesh]),
     ):
         spec = network_pb.NodeAddressSpec(addresses=[prefix_message(address) for address in addresses])
         store.put(types.NODE_ADDRESS, name, spec)
         if name != "default":
             store.put(types.NODE_ADDRESS, f"{name}-no-k8s", spec)
-    _publish_link(store, 2, "eth0", own, hardware_addr=bytes.fromhex(hardware.mac.replace(":", "")), mtu=1500)
+    _publish_link(
+        store, 2, "eth0", primary, hardware_addr=bytes.fromhex(hardware.mac.replace(":", "")), mtu=1500
+    )
     for address in mesh:
         _publish_link(store, 3, "kubespan", address, type="LINK_NONE", kind="wireguard", mtu=1420)
 
@@ -241,7 +245,7 @@ def _publish_link(
 
 
 def publish_kubespan(store: ResourceStore, config: ConfigView, identity: KubeSpanIdentity) -> None:
-    """Publish the mesh's settings and this machine's identity in it."""
+    """Publish the KubeSpan configuration and this machine's KubeSpan identity."""
     settings = config.kubespan
     filters = settings.get("filters") or {}
     secret = config.secret("cluster.secret")
@@ -272,23 +276,23 @@ def publish_kubespan(store: ResourceStore, config: ConfigView, identity: KubeSpa
 
 
 def filtered(endpoints: Sequence[str], filters: Sequence[str]) -> list[str]:
-    """Keep the endpoints that the filters let through: CIDRs, a leading ``!`` excludes."""
+    """Return the endpoints that pass the CIDR filters. A filter with a leading ``!`` excludes."""
     if not filters:
         return list(endpoints)
-    wanted = [ipaddress.ip_network(entry) for entry in filters if not entry.startswith("!")]
-    refused = [ipaddress.ip_network(entry[1:]) for entry in filters if entry.startswith("!")]
-    kept = []
+    included = [ipaddress.ip_network(entry) for entry in filters if not entry.startswith("!")]
+    excluded = [ipaddress.ip_network(entry[1:]) for entry in filters if entry.startswith("!")]
+    accepted = []
     for endpoint in endpoints:
         address = ipaddress.ip_address(endpoint.rpartition(":")[0].strip("[]"))
-        if any(address in network for network in refused):
+        if any(address in network for network in excluded):
             continue
-        if not wanted or any(address in network for network in wanted):
-            kept.append(endpoint)
-    return kept
+        if not included or any(address in network for network in included):
+            accepted.append(endpoint)
+    return accepted
 
 
 def unmet_conditions(machine: Host) -> list[tuple[str, str]]:
-    """Give what keeps a machine from being ready: condition and reason."""
+    """Return the ``services`` condition and its reason, or nothing if all required services are healthy."""
     if machine.config is None:
         return []
     names = REQUIRED_EVERYWHERE + (REQUIRED_ON_CONTROL_PLANES if machine.config.is_control_plane else ())
@@ -296,16 +300,15 @@ def unmet_conditions(machine: Host) -> list[tuple[str, str]]:
     for name in names:
         service = machine.services.get(name)
         if service is None or service.state != "Running" or service.healthy is False:
-            waiting.append(
-                f"{name} {'not ' + 'healthy' if service and service.state == 'Running' else 'not running'}"
-            )
+            problem = "not healthy" if service and service.state == "Running" else "not running"
+            waiting.append(f"{name} {problem}")
         elif service.healthy is None:
             waiting.append(f"{name} health unknown")
     return [("services", ", ".join(waiting))] if waiting else []
 
 
 def unready_pods(machine: Host) -> list[tuple[str, str]]:
-    """Give the condition that static pods do not meet, with its reason; none where all are ready."""
+    """Return the ``staticPods`` condition and its reason, or nothing if all static pods are ready."""
     pods = sorted(machine.store.specs(types.STATIC_POD_STATUS).items())
     waiting = [f"{id} not ready" for id, pod in pods if pod.pod_status["conditions"][0]["status"] != "True"]
     return [("staticPods", ", ".join(waiting))] if waiting else []
@@ -314,7 +317,7 @@ def unready_pods(machine: Host) -> list[tuple[str, str]]:
 def publish_status(
     store: ResourceStore, stage: str, number: int, ready: bool, unmet: list[tuple[str, str]]
 ) -> bool:
-    """Publish MachineStatus; True when it changed."""
+    """Publish MachineStatus and return whether it changed."""
     before = store.get(types.MACHINE_STATUS, "machine")
     conditions = [{"name": name, "reason": reason} for name, reason in unmet]
     spec = runtime_pb.MachineStatusSpec(stage=number, status={"ready": ready, "unmet_conditions": conditions})
@@ -323,7 +326,7 @@ def publish_status(
 
 
 def publish_services(store: ResourceStore, services: ServiceTable) -> None:
-    """Publish each service that runs."""
+    """Publish the state and health of every service."""
     specs = {
         service.id: v1alpha1_pb.ServiceSpec(
             running=service.state == "Running", healthy=bool(service.healthy), unknown=service.healthy is None
@@ -334,14 +337,14 @@ def publish_services(store: ResourceStore, services: ServiceTable) -> None:
 
 
 def mesh_settings(config: ConfigView) -> tuple[object, ...]:
-    """Give what of a configuration the mesh depends on."""
+    """Return the configuration values that the mesh depends on."""
     kubespan = dict(config.kubespan)
     announced = config.extra_announced_endpoints
     return (kubespan, config.cluster_id, config.discovery_enabled, config.role, config.hostname, announced)
 
 
 def affiliate_of(machine: Host, config: ConfigView, identity: KubeSpanIdentity | None) -> Affiliate:
-    """Give what a machine says of itself to the discovery service."""
+    """Build the record that a machine announces to the discovery service."""
     hardware = machine.hardware
     addresses = [hardware.address]
     endpoints = [mesh_endpoint(hardware.address)]

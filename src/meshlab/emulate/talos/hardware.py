@@ -1,4 +1,4 @@
-"""What a machine is before any configuration: its disks, addresses, place."""
+"""Hardware of an emulated machine: its disks, addresses and location."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from meshlab.live.talos.settings import TALOS_VERSION
 
 @dataclass(frozen=True)
 class DiskSpec:
-    """A disk of a machine: kernel name, size in bytes, transport (``nvme``, ``sata``, ``virtio``), model.
+    """A physical disk: kernel name, size in bytes, transport (``nvme``, ``sata``, ``virtio``) and model.
 
-    ``holds`` are the labels of partitions that somebody left there, until Talos is installed on it. They fill the disk
-    but for ``free`` bytes. ``signature`` is a format of the whole disk, such as ``xfs`` or ``lvm2-pv``.
+    ``holds`` labels the pre-existing partitions, which remain until Talos is installed on the disk. They
+    fill all but ``free`` bytes. ``signature`` is a whole-disk format, such as ``xfs`` or ``lvm2-pv``.
     ``mbr_partitions`` is the number of MBR partitions, which the kernel lists but Talos does not recognize.
     """
 
@@ -33,29 +33,29 @@ class DiskSpec:
 
 @dataclass(frozen=True)
 class Hardware:
-    """What a machine is before any configuration.
+    """The properties of a machine that do not depend on its configuration.
 
     Attributes
     ----------
     address
-        Its cluster address (10.x).
+        The cluster address (10.x).
     network
-        Prefix of its link, e.g. ``10.20.1.0/24``.
+        The link's prefix, e.g. ``10.20.1.0/24``.
     location
-        Name of the network it is in (a VPC, a data centre): addresses are reached directly only inside one.
+        The name of the VPC or data centre. Cluster addresses are directly reachable only within one location.
     other_addresses
-        What else its links have, behind ``address``: told, and reached by nobody.
+        Additional link addresses. They are reported after ``address`` but are not reachable.
     external_address
-        Public address that leads to it from elsewhere, None: there is none (the mesh then tries ``address``).
+        The public address. If None, the mesh tries ``address``.
     external_told
-        Whether it had that address as it started. Talos reads it from the platform once (platform/aws,
-        ``NetworkConfiguration``): a later one it learns from the discovery service, for the mesh alone.
+        Whether the public address was assigned at boot. Talos reads it from the platform only once (platform/aws,
+        ``NetworkConfiguration``). It learns a later one from the discovery service and uses that only for the mesh.
     installed
-        Whether the image it boots from is an installed one, as an AMI is.
+        Whether Talos is preinstalled, as on an AMI.
     talos
-        The version of that image.
+        The Talos version of the boot image.
     kernel_arguments
-        Of the medium or the image, as ``siderolink.api=…``.
+        The kernel arguments of the boot image, such as ``siderolink.api=…``.
     extensions
         The system extensions of the preinstalled image.
     """
@@ -83,10 +83,10 @@ class Hardware:
 
     @property
     def told_addresses(self) -> list[str]:
-        """The external addresses that it has from its platform."""
+        """The external addresses that the platform reported at boot."""
         return [self.external_address] if self.external_address and self.external_told else []
 
     @property
     def provider_id(self) -> str:
-        """As the cloud's controller writes it."""
+        """The Node's provider ID in the cloud controller manager's format; empty outside AWS."""
         return f"aws:///{self.zone}/{self.instance_id}" if self.platform == "aws" and self.instance_id else ""

@@ -1,4 +1,4 @@
-"""What emulated machines start and stop: real etcd, API servers with their managers, kubelets with real pods."""
+"""Start and stop the etcd members, control-plane components and kubelets of emulated machines."""
 
 from __future__ import annotations
 
@@ -51,29 +51,29 @@ if TYPE_CHECKING:
 
 KUBELET_PORT = 10250
 SHUTDOWN_GRACE_S = 5.0
-"""How long pods get to end when their machine goes down in order (Talos: 30 s)."""
+"""The pods' grace period during a graceful machine shutdown (30 s in Talos)."""
 _LEAVING = ("shutting down", "resetting")
 """The stages in which Talos cordons its node (v1.13.9 ``controllers/k8s/node_cordoned_spec.go``); not a reboot."""
 
 
 class ClusterHooks:
-    """Starts the real parts of each machine; one object for the whole embedded cluster.
+    """The `MachineHooks` implementation shared by all machines of an emulated cluster.
 
     Parameters
     ----------
     service_network
-        Service network of the cluster (CIDR).
+        The cluster's service CIDR.
     cores
-        Of each machine, by name.
+        CPU cores by machine name.
     extra_manifests
         Objects that control-plane nodes create in kube-system in addition to those of Talos.
 
     Attributes
     ----------
     api_server
-        Which API server the control planes run: ``kube-apiserver`` with its version, or ``stand-in``.
+        The implementation in use: ``kube-apiserver`` with its version, or ``stand-in`` for the emulator.
     controller_manager, scheduler
-        Likewise; they are real only beside a real API server of their minor release.
+        As for `api_server`. Real binaries run only with a real API server of the same minor version.
     """
 
     def __init__(
@@ -102,7 +102,7 @@ class ClusterHooks:
         self._networks: dict[str, PodNetwork] = {}
         self._node_settings: dict[str, NodeApply] = {}
         self._node_certificates: dict[str, CertificateAndKey] = {}
-        self._real = real.available()  # once: real servers and stand-ins write etcd in different ways
+        self._real = real.available()  # chosen once: real and emulated servers use different etcd formats
         self._real_managers = beside(self._real)
         self.api_server = real.described(self._real)
         self.controller_manager = real.described(self._real_managers.get(MANAGER))
@@ -145,7 +145,7 @@ class ClusterHooks:
             member.wipe()
 
     async def offer_etcd_metrics(self, machine: Host, offered: bool) -> None:
-        """Lets the machine's etcd show its metrics, or not; it does whenever it starts."""
+        """Enable or disable etcd's metrics endpoint. Restarting etcd enables it again."""
         if (member := self._members.get(machine.name)) is not None:
             await member.offer_metrics(offered)
 
@@ -157,11 +157,11 @@ class ClusterHooks:
         return self._clients.get(machine.name)
 
     def etcd_log(self, machine: Host) -> Path:
-        """Gives the log of a machine's etcd; it is on the machine's disk, and goes with it."""
+        """Return the path of the etcd log, which is wiped with the machine's disk."""
         return folder_of(machine, "/var/log") / "etcd.log"
 
     def service_log(self, machine: Host, service: str) -> Path | None:
-        """Gives the log of a service that runs as a process: etcd."""
+        """Return the log file for etcd, and None for any other service."""
         return self.etcd_log(machine) if service == "etcd" else None
 
     # --- control plane
@@ -169,16 +169,20 @@ class ClusterHooks:
     async def start_control_plane(self, machine: Host) -> None:
         tls = self._control_plane_tls(machine)
         server = self._api_server(machine, tls.serving)
-        plane = ControlPlane(machine.name, server, self._managers(machine, server, tls), self._fabric)
-        self._control_planes[machine.name] = plane
-        await plane.start()
+        control_plane = ControlPlane(machine.name, server, self._managers(machine, server, tls), self._fabric)
+        self._control_planes[machine.name] = control_plane
+        await control_plane.start()
         assert machine.config is not None
         self._static[machine.name] = static_pods(machine.config)
-        making = make_missing(self.admin(machine), [*manifests(machine.config), *self._extra_manifests])
-        self._making[machine.name] = asyncio.create_task(making, name=f"manifests of {machine.name}")
+        create_manifests = make_missing(
+            self.admin(machine), [*manifests(machine.config), *self._extra_manifests]
+        )
+        self._making[machine.name] = asyncio.create_task(
+            create_manifests, name=f"manifests of {machine.name}"
+        )
 
     def _api_server(self, machine: Host, tls: ServingTls) -> Server:
-        """The API server of a machine on its own etcd member: a real one where there is one, else the stand-in."""
+        """Create an API server backed by the local etcd member. Use the real binary if available."""
         member = self._members[machine.name]
         address = machine.hardware.address
         if self._real is not None:
@@ -196,13 +200,13 @@ class ClusterHooks:
             EtcdStorage(member.client(loopback(address))),
             tls,
             advertise=address,
-            endpoints=[m.hardware.address for m in self._control_plane_machines(machine)],
+            endpoints=[peer.hardware.address for peer in self._control_plane_machines(machine)],
             service_network=self._service_network,
             weather=machine.site.weather,
         )
 
     def _managers(self, machine: Host, server: Server, tls: ControlPlaneTls) -> Programs:
-        """The controller manager and scheduler of a machine: real ones where there are, else the stand-ins."""
+        """Create the controller manager and scheduler. Use the real binaries if available."""
         if not self._real_managers:
             return emulated_managers(machine.name, machine.hardware.address, tls)
         config = machine.config
@@ -237,7 +241,7 @@ class ClusterHooks:
             await (plane.stop() if machine.powered else plane.kill())
 
     async def listed(self, machine: Host, plural: str, namespace: str = "") -> list[dict[str, Any]] | None:
-        """Gives the objects of a kind as a control plane is told them; none while no API server answers it."""
+        """List Kubernetes objects from a control-plane node. Return an empty list if the request fails."""
         client = self.admin(machine)
         try:
             return list((await client.list(resource_named(plural), namespace))["items"])
@@ -247,7 +251,7 @@ class ClusterHooks:
             await client.close()
 
     async def delete_node(self, machine: Host) -> None:
-        """Deletes a machine's Node object, as an administrator."""
+        """Delete a machine's Node object as an administrator."""
         client = self.admin(machine)
         try:
             await client.delete(resource_named("nodes"), "", machine.hostname)
@@ -255,20 +259,27 @@ class ClusterHooks:
             await client.close()
 
     def api_servers(self) -> tuple[str, ...]:
-        """Gives the machines whose API server runs."""
+        """Return the names of the machines that run an API server."""
         return tuple(sorted(self._control_planes))
 
     def _control_plane_machines(self, machine: Host) -> list[Host]:
-        """The control planes of the cluster of a machine, by name."""
+        """Return the control-plane nodes of a machine's cluster, sorted by name."""
         assert self.site is not None
-        own = machine.config.cluster_id if machine.config else ""
-        same = (m for m in self.site.machines.values() if m.config and m.config.cluster_id == own)
-        return sorted((m for m in same if m.config and m.config.is_control_plane), key=lambda m: m.name)
+        cluster_id = machine.config.cluster_id if machine.config else ""
+        members = (
+            peer
+            for peer in self.site.machines.values()
+            if peer.config and peer.config.cluster_id == cluster_id
+        )
+        return sorted(
+            (peer for peer in members if peer.config and peer.config.is_control_plane),
+            key=lambda peer: peer.name,
+        )
 
     def _control_plane_tls(self, machine: Host) -> ControlPlaneTls:
         assert machine.config is not None
 
-        def client(user: str, *groups: str) -> Pair:
+        def issue_client_pair(user: str, *groups: str) -> Pair:
             return _pair(machine_pki.kubernetes_certificate(machine, user, list(groups), "client"))
 
         manager = f"system:{MANAGER}"
@@ -276,16 +287,16 @@ class ClusterHooks:
         return ControlPlaneTls(
             self._serving_tls(machine),
             (machine.config.certificate("cluster.ca") or "").encode(),
-            # emulated controllers act as one user, who needs the rights of their service accounts together
-            client(manager, manager if self._real_managers else "system:masters"),
-            client(scheduler, scheduler),
+            # Emulated controllers share one user, which needs the permissions of all their service accounts.
+            issue_client_pair(manager, manager if self._real_managers else "system:masters"),
+            issue_client_pair(scheduler, scheduler),
         )
 
     def _serving_tls(self, machine: Host) -> ServingTls:
         config = machine.config
         assert config is not None
         names, _ = machine_pki.names_and_addresses(
-            [str(n) for n in config.at("cluster.apiServer.certSANs") or []]
+            [str(name) for name in config.at("cluster.apiServer.certSANs") or []]
         )
         names = [
             *names,
@@ -301,13 +312,13 @@ class ClusterHooks:
         kubelet = machine_pki.kubernetes_certificate(
             machine, "apiserver-kubelet-client", ["system:masters"], "client"
         )
-        signing = config.pem_secret("cluster.serviceAccount.key")
-        assert signing is not None
+        signing_key = config.pem_secret("cluster.serviceAccount.key")
+        assert signing_key is not None
         return ServingTls(
             certificate=serving.certificate.encode(),
             key=serving.key.reveal().encode(),
             client_ca=self._trusted(machine),
-            service_account_key=signing.reveal().encode(),
+            service_account_key=signing_key.reveal().encode(),
             kubelet_certificate=kubelet.certificate.encode(),
             kubelet_key=kubelet.key.reveal().encode(),
         )
@@ -317,20 +328,20 @@ class ClusterHooks:
         return machine.config.trusted("cluster").encode()
 
     def _kube_client(self, machine: Host, user: str, issued: CertificateAndKey) -> KubeClient:
-        """A client of the API as a program on that machine has it: through its own balancer, from its own address."""
+        """Create a client that connects from the machine's address and may use any control-plane node."""
         urls = [
-            f"https://{loopback(m.hardware.address)}:{API_PORT}"
-            for m in self._control_plane_machines(machine)
+            f"https://{loopback(peer.hardware.address)}:{API_PORT}"
+            for peer in self._control_plane_machines(machine)
         ]
         context = client_context(self._trusted(machine), _pair(issued))
         return KubeClient(urls, context, local_addr=loopback(machine.hardware.address), agent=user)
 
     def admin(self, machine: Host) -> KubeClient:
-        """Gives a client of the API that may do everything, on a machine; who asks closes it."""
-        issued = machine_pki.kubernetes_certificate(
+        """Create a cluster-admin client on a machine. The caller must close it."""
+        certificate = machine_pki.kubernetes_certificate(
             self._issuer(machine), "admin", ["system:masters"], "client"
         )
-        return self._kube_client(machine, "admin", issued)
+        return self._kube_client(machine, "admin", certificate)
 
     # --- kubelet
 
@@ -344,10 +355,10 @@ class ClusterHooks:
                 lambda: self.admin(machine),
                 lambda: self._serving_tls(self._issuer(machine)).serving_context(),
             )
-        user, known = self._node_certificate(machine)
+        user, certificate = self._node_certificate(machine)
         kubelet = Kubelet(
             self._node_facts(machine),
-            self._kube_client(machine, user, known),
+            self._kube_client(machine, user, certificate),
             self._pods,
             lambda path: folder_of(machine, path),
             self._kubelet_tls(machine),
@@ -360,79 +371,82 @@ class ClusterHooks:
         await self._fabric.expose(machine.name, KUBELET_PORT, ("127.0.0.1", kubelet.port))
         if machine.config.is_control_plane:
             user = "admin"
-            known = machine_pki.kubernetes_certificate(machine, user, ["system:masters"], "client")
+            certificate = machine_pki.kubernetes_certificate(machine, user, ["system:masters"], "client")
         spec = NodeSpec.of(machine.config)
-        client = self._kube_client(machine, user, known)
-        settings = NodeApply(client, machine.hostname, spec, machine.kernel.write)
-        self._node_settings[machine.name] = settings
-        settings.start()
+        client = self._kube_client(machine, user, certificate)
+        controller = NodeApply(client, machine.hostname, spec, machine.kernel.write)
+        self._node_settings[machine.name] = controller
+        controller.start()
 
     def _network(self, machine: Host) -> PodNetwork:
-        """Gives the pod network of a machine, which outlives its kubelet."""
+        """Return the machine's pod network, creating it if needed. It survives kubelet restarts."""
         if machine.name not in self._networks:
             folder = folder_of(machine, "/etc/cni/net.d")
             admin = partial(self.admin, machine)
             network = PodNetwork(machine.name, self._pods, folder, admin, partial(machine.node_is, True))
-            self._networks[machine.name], self._fabric.filters[machine.name] = network, network.admits
+            self._networks[machine.name] = network
+            self._fabric.filters[machine.name] = network.admits
             machine.node_is(network.configured)
         return self._networks[machine.name]
 
     def _node_certificate(self, machine: Host) -> tuple[str, CertificateAndKey]:
-        """Gives the kubelet's name and certificate: the one that it has, while an authority that counts made it.
+        """Return the kubelet's user name and certificate. Reissue the certificate if its CA is no longer trusted.
 
         Source: v1.13.9 ``controllers/k8s/kubelet_service.go``, refreshKubeletCerts.
         """
         user = f"system:node:{machine.hostname}"
-        known = self._node_certificates.get(user)
-        if known is None or not pki.made_by(known.certificate, self._trusted(machine).decode()):
-            known = machine_pki.kubernetes_certificate(
+        certificate = self._node_certificates.get(user)
+        if certificate is None or not pki.made_by(certificate.certificate, self._trusted(machine).decode()):
+            certificate = machine_pki.kubernetes_certificate(
                 self._issuer(machine), user, ["system:nodes"], "client"
             )
-            self._node_certificates[user] = known
-        return user, known
+            self._node_certificates[user] = certificate
+        return user, certificate
 
     async def restart_kubelet(self, machine: Host) -> None:
-        """Stops and starts the kubelet; pods run on."""
+        """Restart the kubelet without stopping its pods."""
         await self.end_kubelet(machine)
         await self.start_kubelet(machine)
 
     def running(self, machine: Host) -> list[Running]:
-        """Gives the real processes of a machine: its etcd, and those of its pods."""
+        """Return the machine's etcd and container processes."""
         pids = {child.name: child.pid for child in self._processes.running(machine.name)}
         member = self._members.get(machine.name)
-        own = [Running("etcd", pids[member.process_name])] if member and member.process_name in pids else []
-        return own + [
-            Running(one.name, pids.get(one.process_name, 0), pod, one.image, one.log, exited)
-            for exited in (False, True)
-            for pod, one in self._pods.containers(machine.name, exited=exited)
-        ]
+        processes = []
+        if member and member.process_name in pids:
+            processes.append(Running("etcd", pids[member.process_name]))
+        for exited in (False, True):
+            for pod, container in self._pods.containers(machine.name, exited=exited):
+                pid = pids.get(container.process_name, 0)
+                processes.append(Running(container.name, pid, pod, container.image, container.log, exited))
+        return processes
 
     def _node_facts(self, machine: Host) -> NodeFacts:
         return node_facts(machine, self._cores.get(machine.name) or 4)
 
     def node_changed(self, machine: Host) -> None:
-        """Lets the node be what the machine's configuration now makes of it: labels, taints, version."""
+        """Update the Node's labels, taints and version from the machine configuration."""
         kubelet = self._kubelets.get(machine.name)
-        settings = self._node_settings.get(machine.name)
+        controller = self._node_settings.get(machine.name)
         if kubelet is not None:
             kubelet.describe(self._node_facts(machine))
-        if settings is not None and machine.config is not None:
-            settings.describe(NodeSpec.of(machine.config, cordoned=machine.stage in _LEAVING))
+        if controller is not None and machine.config is not None:
+            controller.describe(NodeSpec.of(machine.config, cordoned=machine.stage in _LEAVING))
 
     async def end_kubelet(self, machine: Host) -> bool:
-        """Stops the kubelet alone; False when there was none."""
+        """Stop the kubelet but not its pods. Return False if it was not running."""
         kubelet = self._kubelets.pop(machine.name, None)
         if kubelet is None:
             return False
-        if (settings := self._node_settings.pop(machine.name, None)) is not None:
-            await settings.stop()
+        if (controller := self._node_settings.pop(machine.name, None)) is not None:
+            await controller.stop()
         await kubelet.stop()
         await self._fabric.withdraw(machine.name, KUBELET_PORT)
         return True
 
     async def stop_kubelet(self, machine: Host) -> None:
-        if (between := self._in_cluster.pop(machine.name, None)) is not None:
-            await between.close()
+        if (in_cluster := self._in_cluster.pop(machine.name, None)) is not None:
+            await in_cluster.close()
         if (network := self._networks.pop(machine.name, None)) is not None:
             del self._fabric.filters[machine.name]
             await network.close()
@@ -441,8 +455,8 @@ class ClusterHooks:
             await asyncio.gather(*(self._pods.stop(machine.name, key, SHUTDOWN_GRACE_S) for key in pods))
 
     async def _signer_known(self, machine: Host) -> None:
-        """Waits until a control plane is configured: before that nobody could sign a kubelet's certificate."""
-        while not self._control_plane_machines(machine):  # noqa: ASYNC110 - configurations come from outside
+        """Wait until a control-plane node is configured and can sign the kubelet's certificate."""
+        while not self._control_plane_machines(machine):  # noqa: ASYNC110 - polls external state
             await asyncio.sleep(machine.site.timings.trustd_retry_s)
 
     def _kubelet_tls(self, machine: Host) -> KubeletTls:
@@ -453,17 +467,17 @@ class ClusterHooks:
         return KubeletTls(pair.certificate.encode(), pair.key.reveal().encode(), self._trusted(machine))
 
     def _issuer(self, machine: Host) -> Host:
-        """Who signs for a machine: itself, or the first control plane of its cluster."""
-        own = machine.config is not None and machine.config.is_control_plane
-        return machine if own else self._control_plane_machines(machine)[0]
+        """Return the machine itself if it is a control-plane node, otherwise its cluster's first one."""
+        is_control_plane = machine.config is not None and machine.config.is_control_plane
+        return machine if is_control_plane else self._control_plane_machines(machine)[0]
 
     # --- power
 
     async def power_lost(self, machine: Host) -> None:
-        """Cuts a machine off and kills its processes, in that order: no process gets to say goodbye."""
+        """Disconnect a machine, then kill its processes, so that peers do not see connections close."""
         self._fabric.power(machine.name, False)
-        await self.stop_kubelet(machine)  # else it would ask for pods that are gone
-        await self._pods.lose_power(machine.name)  # before their processes, else they would be restarted
+        await self.stop_kubelet(machine)  # first, or it would query pods that no longer exist
+        await self._pods.lose_power(machine.name)  # before the kill below, to prevent restarts
         await self.stop_control_plane(machine)  # likewise
         for child in self._processes.running(machine.name):
             with contextlib.suppress(ProcessLookupError):

@@ -1,4 +1,4 @@
-"""What a machine tells about itself as it goes: events, services and their logs, the kernel log (facts: §1.3, §1.4)."""
+"""A machine's event log, service table and kernel log."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ ACTIONS = {
 
 
 class EventLog:
-    """A machine's events since it was switched on: the newest are kept, subscribers get each one."""
+    """A machine's events since boot. Retains the most recent ones and delivers new ones to subscribers."""
 
     def __init__(self) -> None:
         self._kept: deque[tuple[float, Any]] = deque(maxlen=KEPT_EVENTS)
@@ -43,7 +43,7 @@ class EventLog:
         self._ids = Xids()
 
     def publish(self, payload: Any, actor_id: str = "") -> None:
-        """Send an event; its type URL is the one Talos uses, not Google's."""
+        """Publish an event, with Talos's type URL prefix instead of the protobuf default."""
         event = pb.Event(id=self._ids.make(), actor_id=actor_id)
         event.data.type_url = f"talos/runtime/{payload.DESCRIPTOR.full_name}"
         event.data.value = payload.SerializeToString()
@@ -52,37 +52,39 @@ class EventLog:
             queue.put_nowait(event)
 
     def backlog(self, request: Any) -> list[Any]:
-        """Give the kept events that an ``EventsRequest`` asks for."""
+        """Return the retained events that an ``EventsRequest`` selects."""
         events = list(self._kept)
         if request.tail_seconds > 0:
-            events = [(at, event) for at, event in events if at >= time.time() - request.tail_seconds]
+            events = [
+                (time_s, event) for time_s, event in events if time_s >= time.time() - request.tail_seconds
+            ]
         elif request.tail_id:
-            events = [(at, event) for at, event in events if event.id > request.tail_id]
+            events = [(time_s, event) for time_s, event in events if event.id > request.tail_id]
         elif request.tail_events >= 0:
             events = events[-request.tail_events :] if request.tail_events else []
         return [event for _, event in events]
 
     @contextmanager
     def subscribed(self) -> Iterator[asyncio.Queue[Any | None]]:
-        """Give a queue of every event from now on; None ends it."""
-        number = self._next
+        """Yield a queue of future events. None marks the end of the stream."""
+        subscriber_id = self._next
         self._next += 1
         queue: asyncio.Queue[Any | None] = asyncio.Queue()
-        self._subscribers[number] = queue
+        self._subscribers[subscriber_id] = queue
         try:
             yield queue
         finally:
-            self._subscribers.pop(number, None)
+            self._subscribers.pop(subscriber_id, None)
 
     def end(self) -> None:
-        """End every subscription, as a machine that goes down does."""
+        """Close every subscription when the machine shuts down."""
         for queue in self._subscribers.values():
             queue.put_nowait(None)
 
 
 @dataclass
 class Service:
-    """One service of a machine."""
+    """The state, health and recent history of a Talos service."""
 
     id: str
     state: str = "Initialized"
@@ -92,11 +94,11 @@ class Service:
     health_changed: float = 0.0
 
     def info(self) -> Any:
-        """Give ``machine.ServiceInfo``."""
+        """Return the service as a ``machine.ServiceInfo`` message."""
         info = pb.ServiceInfo(id=self.id, state=self.state)
-        for message, state, at in self.history:
+        for message, state, time_s in self.history:
             event = info.events.events.add(msg=message, state=state)
-            event.ts.FromNanoseconds(round(at * 1e9))
+            event.ts.FromNanoseconds(round(time_s * 1e9))
         info.health.unknown = self.healthy is None
         info.health.healthy = bool(self.healthy)
         info.health.last_message = self.message
@@ -105,7 +107,7 @@ class Service:
 
 
 class ServiceTable:
-    """The services of a machine and their states; each change is an event and a line in the service's log."""
+    """A machine's services. Every state change emits an event and a line in the service's log."""
 
     def __init__(self, events: EventLog, changed: Callable[[], None]) -> None:
         self._events = events
@@ -117,11 +119,10 @@ class ServiceTable:
         return iter([self._services[name] for name in sorted(self._services)])
 
     def get(self, name: str) -> Service | None:
-        """Give a service, or None."""
         return self._services.get(name)
 
     def set(self, name: str, state: str, message: str, *, healthy: bool | None = None) -> None:
-        """Put a service into a state."""
+        """Set a service's state and health, registering the service if needed."""
         service = self._services.setdefault(name, Service(name))
         if (service.state, service.healthy) == (state, healthy) and service.history:
             return
@@ -137,13 +138,13 @@ class ServiceTable:
         health = service.info().health
         event = pb.ServiceStateEvent(service=name, action=ACTIONS[state], message=message, health=health)
         self._events.publish(event)
-        stamp = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-        line = f"{stamp} INFO service[{name}]({state}): {message}"
+        timestamp = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        line = f"{timestamp} INFO service[{name}]({state}): {message}"
         self.logs.setdefault(name, deque(maxlen=1000)).append(line)
         self._changed()
 
     def clear(self) -> None:
-        """Forget every service, as a boot does."""
+        """Remove all services."""
         self._services.clear()
 
 
@@ -158,20 +159,20 @@ class KernelLog:
     def controller(self, name: str, message: str) -> None:
         """Log a controller's message, which Talos also copies to the kernel log."""
         fields = {"component": "controller-runtime", "controller": name}
-        stamp = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-        self.controllers.append(f"{stamp} INFO {message} {json.dumps(fields)}")
+        timestamp = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        self.controllers.append(f"{timestamp} INFO {message} {json.dumps(fields)}")
         self.write(f"{message} {json.dumps(fields)}", level="warning")
 
     def write(self, message: str, facility: str = "user", level: str = "info") -> None:
-        """Add a line of Talos."""
+        """Append a message with the ``[talos]`` prefix."""
         self.put(f"[talos] {message}", facility, level)
 
     def put(self, message: str, facility: str, level: str) -> None:
-        """Add a line as it is."""
-        stamp = datetime.now(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
-        self.lines.append(f"{facility}: {level:>7}: [{stamp}]: {message}\n")
+        """Append a message without a prefix."""
+        timestamp = datetime.now(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
+        self.lines.append(f"{facility}: {level:>7}: [{timestamp}]: {message}\n")
 
 
 def actor_id() -> str:
-    """Make an id by which the events of one request are told from others."""
+    """Generate the ID that correlates the events of one request."""
     return secrets.token_hex(16)

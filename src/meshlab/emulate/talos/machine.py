@@ -1,6 +1,6 @@
-"""One emulated Talos machine: power, stages, partitions, configuration and services (facts: §1.7, §2.3, §5.2).
+"""An emulated Talos machine: power, boot stages, configuration and services.
 
-It is a state that calls hooks when a real process must start or stop; its API is in `api.server`.
+`Machine` is a state machine that calls hooks to start and stop real processes. `api.server` serves its API.
 """
 
 from __future__ import annotations
@@ -52,23 +52,21 @@ _LOG = logging.getLogger(__name__)
 
 
 class Machine:
-    """A machine, from power-on to power-off; its disk stays in ``directory`` in between.
+    """An emulated Talos machine. Its disk persists in ``directory`` across power cycles.
 
     Parameters
     ----------
-    hardware
-        What it is.
     site
-        What it shares with the others; it enters itself there.
+        The state shared with other machines. The machine registers itself there.
     directory
-        Holds its partitions, ``STATE`` and ``EPHEMERAL``.
+        Holds the ``STATE`` and ``EPHEMERAL`` partitions.
     user_data
-        A configuration that the platform hands to it, as EC2 does.
+        A configuration supplied by the platform, as on EC2.
 
     Attributes
     ----------
     tunnel_cut
-        Whether the packets of its tunnel to Omni are lost. It is let in all the same: that goes by HTTPS.
+        Whether the SideroLink tunnel drops all packets. Registration with Omni uses HTTPS and still succeeds.
     """
 
     def __init__(
@@ -107,7 +105,7 @@ class Machine:
         self._moved = asyncio.Event()
         self._programs = asyncio.Lock()
         self.called = ""
-        """The name that Omni gave it while it has no configuration, until the next boot."""
+        """The hostname assigned by Omni to an unconfigured machine. Cleared at boot."""
         self.images: set[tuple[int, int, str]] = set()
         site.machines[self.name] = self
 
@@ -118,13 +116,13 @@ class Machine:
 
     @property
     def hostname(self) -> str:
-        """The hostname: the configured one, else a stable one made of the machine's id."""
+        """The configured hostname, else the one from Omni, else a stable name derived from the UUID."""
         configured = self.config.hostname if self.config is not None else None
         return configured or self.called or f"talos-{self.hardware.uuid[:3]}-{self.hardware.uuid[-3:]}"
 
     @property
     def restarting(self) -> bool:
-        """Whether its kubelet or its control plane starts anew for another configuration."""
+        """Whether the kubelet or control plane is restarting after a configuration change."""
         return self._programs.locked()
 
     @property
@@ -134,13 +132,13 @@ class Machine:
 
     @property
     def talos_version(self) -> str:
-        """The version that is booted."""
+        """The running Talos version."""
         return self.disk.version
 
     # --- power
 
     async def power_on(self) -> None:
-        """Give it power; it boots in the background. Nothing happens when it has power."""
+        """Power on and boot in the background. Do nothing if already powered on."""
         if self.powered:
             return
         self.powered = True
@@ -151,7 +149,7 @@ class Machine:
         self._life = asyncio.create_task(self._live(), name=f"machine-{self.name}")
 
     async def power_off(self) -> None:
-        """Cut the power: nothing is ended in order, whatever runs is stopped at once."""
+        """Cut the power, stopping all processes without a graceful shutdown."""
         if not self.powered:
             return
         self.powered = False
@@ -163,62 +161,44 @@ class Machine:
         self._move("off")
 
     async def _end_life(self) -> None:
-        life, self._life = self._life, None
-        await end(life)
+        task, self._life = self._life, None
+        await end(task)
 
     async def wait_for(self, stage: Stage, deadline_s: float = 30.0) -> None:
-        """Wait until it is in a stage.
-
-        Raises
-        ------
-        TimeoutError
-            It is in another one after ``deadline_s``; the message says which.
-        """
+        """Wait until the machine reaches a stage. Raise `TimeoutError` after ``deadline_s``."""
         try:
             async with asyncio.timeout(deadline_s):
                 while self.stage != stage:
                     self._moved.clear()
                     await self._moved.wait()
         except TimeoutError:
-            why = f" ({self.problem})" if self.problem else ""
+            detail = f" ({self.problem})" if self.problem else ""
             raise TimeoutError(
-                f"{self.name} is {self.stage} after {deadline_s:g} s, not {stage}{why}"
+                f"{self.name} is {self.stage} after {deadline_s:g} s, not {stage}{detail}"
             ) from None
 
     # --- requests
 
     @property
     def busy(self) -> str | None:
-        """What it is doing that excludes another request, None when it is free."""
+        """The kind of the pending request, which blocks other requests; None if idle."""
         return self._pending.kind if self._pending is not None else None
 
     def request(self, request: Request) -> None:
-        """Queue something that ends the present boot."""
+        """Queue a lifecycle request, such as a reboot or reset."""
         self._pending = request
         self._requests.put_nowait(request)
 
     def validated(self, text: str) -> ConfigView:
-        """Read a configuration as the Talos that is booted does.
-
-        Raises
-        ------
-        ConfigError
-            It is not valid.
-        """
+        """Parse and validate a configuration for the running Talos version. Raise `ConfigError` if it is invalid."""
         return validate(text, mode="cloud" if self.disk.installed else "metal", version=self.talos_version)
 
     def configure(self, text: str, *, save: bool = True) -> None:
-        """Take a valid configuration over, now.
-
-        Raises
-        ------
-        ConfigError
-            It is not valid; nothing changes.
-        """
+        """Apply a configuration immediately. If it is invalid, raise `ConfigError` and change nothing."""
         view = self.validated(text)
         if save:
             self.save_config(text)
-        before = self.config
+        previous = self.config
         self._activate(view, text)
         if self.stage == "maintenance":
             self.request(Request("configured"))
@@ -226,14 +206,14 @@ class Machine:
             machine_facts.publish(self)
             self.site.hooks.node_changed(self)
             self._keep(self._certify())
-            if before is not None:
-                self._keep(self._run_anew(before, view))
-            if before is None or machine_facts.mesh_settings(before) != machine_facts.mesh_settings(view):
-                self._keep(self._join_mesh())  # anything else leaves the tunnels alone
+            if previous is not None:
+                self._keep(self._run_anew(previous, view))
+            if previous is None or machine_facts.mesh_settings(previous) != machine_facts.mesh_settings(view):
+                self._keep(self._join_mesh())  # other changes must not interrupt the tunnels
 
     def try_out(self, text: str, seconds: float) -> None:
-        """Take a valid configuration over for a while; the present one then comes back, unless the boot ends before."""
-        before = self.config_text
+        """Apply a configuration in try mode: roll it back after ``seconds``, unless the machine reboots first."""
+        previous = self.config_text
         self.end_trial()
         self.configure(text, save=False)
 
@@ -241,11 +221,11 @@ class Machine:
             await asyncio.sleep(seconds)
             self.configure(text, save=False)
 
-        if before is not None:
-            self._trial = self._keep(restore(before.reveal()))
+        if previous is not None:
+            self._trial = self._keep(restore(previous.reveal()))
 
     def end_trial(self) -> None:
-        """Let a configuration that is tried out stay until the next boot."""
+        """Keep a configuration applied in try mode until the next boot."""
         if self._trial is not None:
             self._trial.cancel()
             self._trial = None
@@ -261,7 +241,7 @@ class Machine:
         self.config, self.config_text = view, Secret(text, name="machine configuration")
         machine_facts.publish_config(self.store, ACTIVE_CONFIG, text)
 
-    # --- life
+    # --- lifecycle
 
     async def _live(self) -> None:
         try:
@@ -276,7 +256,7 @@ class Machine:
         self._move("off")
 
     async def _boot(self) -> bool:
-        """One boot, from reset to reset; True to boot again."""
+        """Run one boot cycle. Return True if the machine should boot again."""
         self._fresh_boot()
         await asyncio.sleep(self.site.timings.boot_s)
         self.disk.boot()
@@ -315,12 +295,12 @@ class Machine:
 
     def _load_config(self) -> None:
         path = self.disk.state / "config.yaml"
-        kept = path.exists()
-        text = path.read_text() if kept else None
+        is_persisted = path.exists()
+        text = path.read_text() if is_persisted else None
         if text is None and self.user_data is not None:
             text = self.user_data.reveal() if isinstance(self.user_data, Secret) else self.user_data
             if not is_complete(text):
-                return  # it says how to join Omni, say; the rest is waited for
+                return  # partial configuration, e.g. SideroLink only: wait for the rest
         if text is None:
             return
         try:
@@ -330,16 +310,16 @@ class Machine:
             self.events.publish(pb.ConfigValidationErrorEvent(error=str(error)))
             return
         self._activate(view, text)
-        if not kept:  # a machine that has it from its own disk alone does not persist it again
+        if not is_persisted:
             self.save_config(text)
 
     @property
     def joined(self) -> str:
-        """Its address in Omni's network since this boot; empty where Omni does not reach it there."""
+        """The address on Omni's network for this boot; empty if not registered or the tunnel is down."""
         return "" if self.tunnel_cut else self._omni_address
 
     async def _join(self, link: SideroLink) -> None:
-        """Ask Omni to be let in until it does; each boot has a new key, and so has to be let in anew."""
+        """Register with Omni, retrying until it succeeds. Every boot has a new key and must register again."""
         while self.site.join is not None and not self._omni_address:
             try:
                 self._omni_address = await self.site.join(self, link.url, link.token)
@@ -348,9 +328,9 @@ class Machine:
                 await asyncio.sleep(self.site.timings.siderolink_retry_s)
 
     async def _maintain(self, *, hidden: bool) -> Request:
-        """Wait for a configuration.
+        """Wait in maintenance mode for a configuration or another request.
 
-        A machine that joins Omni is `hidden`: it listens on its tunnel only (v1.13.9 maintenance_config.go).
+        A machine that joins Omni listens only on its SideroLink tunnel (v1.13.9 maintenance_config.go).
         """
         if not hidden:
             self.api.show_maintenance()
@@ -375,19 +355,19 @@ class Machine:
         await self._stop_everything()
 
     async def _pull(self, *places: str) -> str:
-        """Gives the last of the images that the configuration names at these places, once all can be pulled."""
+        """Wait until the images at these configuration paths can be pulled, and return the last one."""
         while True:
-            named = [str(self.config.at(place) or "") for place in places if self.config is not None]
-            lacking = [why for image in named if image and (why := missing(image))]
-            if not lacking:
-                return named[-1]
-            self.kernel.write(f"failed to pull image {lacking[0]}", level="err")
+            images = [str(self.config.at(path) or "") for path in places if self.config is not None]
+            errors = [error for image in images if image and (error := missing(image))]
+            if not errors:
+                return images[-1]
+            self.kernel.write(f"failed to pull image {errors[0]}", level="err")
             await asyncio.sleep(self.site.timings.trustd_retry_s)
 
     async def _run(self) -> None:
         config = self.config
         assert config is not None
-        machine_facts.publish(self)  # a machine that was configured in maintenance mode has another name now
+        machine_facts.publish(self)  # the hostname may have changed since maintenance mode
         self._move("booting")
         self._sequence("boot", "START")
         for name in ("machined", "containerd", "udevd", "syslogd", "auditd", "cri"):
@@ -407,14 +387,14 @@ class Machine:
             self.start_control_plane(self.etcd)
 
     async def _certify(self) -> None:
-        """Show the certificate of the API: a control plane's own, a worker's from a control plane's trustd."""
+        """Issue and serve the Talos API certificate. A worker waits for trustd on a control-plane node."""
         while True:
             config = self.config
-            authority = config.authority("machine.ca") if config is not None else None
-            if config is not None and authority is None:
-                authority = machine_pki.authority_by_trustd(self, config)
-            if config is not None and authority is not None:
-                certificate = machine_pki.api_certificate(self, authority)
+            ca = config.authority("machine.ca") if config is not None else None
+            if config is not None and ca is None:
+                ca = machine_pki.authority_by_trustd(self, config)
+            if config is not None and ca is not None:
+                certificate = machine_pki.api_certificate(self, ca)
                 self.api.show(certificate, client_ca=config.trusted("machine"))
                 self.services.set("apid", "Running", "Service started", healthy=True)
                 return
@@ -447,20 +427,20 @@ class Machine:
 
     async def _start_kubelet(self) -> None:
         await self._pull("machine.kubelet.image")
-        while not self.site.finds_api(self):  # noqa: ASYNC110 - other machines come from outside
+        while not self.site.finds_api(self):  # noqa: ASYNC110 - polls external state
             await asyncio.sleep(self.site.timings.trustd_retry_s)
         await self.site.hooks.start_kubelet(self)
         self.services.set("kubelet", "Running", "Health check successful", healthy=True)
 
     async def restart_kubelet(self) -> None:
-        """Restart the kubelet; pods run on."""
+        """Restart the kubelet without stopping its pods."""
         self.services.set("kubelet", "Stopping", "Sending SIGTERM to task kubelet")
         await self._pull("machine.kubelet.image")
         await self.site.hooks.restart_kubelet(self)
         self.services.set("kubelet", "Running", "Health check successful", healthy=True)
 
     def start_control_plane(self, etcd: EtcdService) -> None:
-        """Start the static pods as soon as the machine's etcd votes."""
+        """Start the static pods once the local etcd is a voting member."""
         self._keep(self._start_control_plane(etcd))
 
     async def _start_control_plane(self, etcd: EtcdService) -> None:
@@ -471,48 +451,50 @@ class Machine:
         self.control_plane_is(ready=True)
 
     async def _run_anew(self, before: ConfigView, now: ConfigView) -> None:
-        """Restart what has another image or other authorities now; the control plane's three pods are one here."""
+        """Restart components whose image or trusted CAs changed. The three static pods restart together."""
         async with self._programs:
-            others = before.trusted("cluster") != now.trusted("cluster")
-            if others or before.kubernetes_version != now.kubernetes_version:
+            cas_changed = before.trusted("cluster") != now.trusted("cluster")
+            if cas_changed or before.kubernetes_version != now.kubernetes_version:
                 await self.restart_kubelet()
-            places = CONTROL_PLANE_PODS.values()
-            if self.etcd is not None and (others or any(before.at(at) != now.at(at) for at in places)):
-                # The former ones are ready until the kubelet notices.
+            image_paths = CONTROL_PLANE_PODS.values()
+            if self.etcd is not None and (
+                cas_changed or any(before.at(path) != now.at(path) for path in image_paths)
+            ):
+                # The old pods stay ready until the kubelet notices the change.
                 await asyncio.sleep(self.site.timings.boot_s)
                 machine_facts.withdraw_control_plane_pods(self)
                 await self.site.hooks.stop_control_plane(self)
                 await self._start_control_plane(self.etcd)
 
     async def _finish(self, request: Request) -> bool:
-        """End the present boot in order; True to boot again."""
-        names: dict[str, tuple[str, Stage]] = {
+        """Run the reboot, shutdown or reset sequence. Return True if the machine should boot again."""
+        sequences: dict[str, tuple[str, Stage]] = {
             "reboot": ("reboot", "rebooting"),
             "shutdown": ("shutdown", "shutting down"),
             "reset": ("reset", "resetting"),
         }
-        sequence, stage = names[request.kind]
+        sequence, stage = sequences[request.kind]
         self._move(stage)
         self.site.hooks.node_changed(self)
         self._sequence(sequence, "START", request.actor_id)
         if request.kind == "reset" and request.graceful:
             await self._leave()
-        pause = self.site.timings.shutdown_s / 2
-        await asyncio.sleep(pause)  # pods end first; who asked follows the events by then
-        # what `talosctl shutdown` and `talosctl reset` wait for
+        pause_s = self.site.timings.shutdown_s / 2
+        await asyncio.sleep(pause_s)  # pods stop first, which gives the client time to subscribe to events
+        # `talosctl shutdown` and `talosctl reset` wait for this event.
         self.events.publish(pb.TaskEvent(task="stopAllServices", action="START"), request.actor_id)
         self._sequence(sequence, "STOP", request.actor_id)
-        await asyncio.sleep(pause)  # time for the events to get out
-        wiped = request.kind == "reset" and (not request.wipe or "EPHEMERAL" in request.wipe)
-        await self._stop_everything(wipe_etcd=wiped)
+        await asyncio.sleep(pause_s)  # let the events reach subscribers
+        wipe_etcd = request.kind == "reset" and (not request.wipe or "EPHEMERAL" in request.wipe)
+        await self._stop_everything(wipe_etcd=wipe_etcd)
         if request.kind == "reset":
             self.disk.wipe(request.wipe)
             if not request.wipe and self.hardware.platform != "metal":
-                return False  # the whole disk of a cloud machine is gone: nothing to boot
-        again = request.kind == "reboot" or (request.kind == "reset" and request.then == "reboot")
-        if not again:
+                return False  # a fully wiped cloud instance has nothing to boot from
+        should_reboot = request.kind == "reboot" or (request.kind == "reset" and request.then == "reboot")
+        if not should_reboot:
             self.site.switched_off(self)
-        return again
+        return should_reboot
 
     async def _leave(self) -> None:
         if self.etcd is not None:
@@ -562,12 +544,12 @@ class Machine:
         self._moved.set()
 
     def node_is(self, ready: bool) -> None:
-        """Hear whether its node is Ready: without that the machine runs, and is not ready (``nodeReadyCheck``)."""
+        """Record the Node's Ready condition, which machine readiness depends on (``nodeReadyCheck``)."""
         self._node_ready = ready
         self._status_changed()
 
     def control_plane_is(self, *, ready: bool) -> None:
-        """Hear whether its static pods are ready: without that it is not (``staticPodsCheck``)."""
+        """Record static pod readiness, which machine readiness depends on (``staticPodsCheck``)."""
         machine_facts.publish_control_plane_pods(self, ready=ready)
         self._status_changed()
 
@@ -593,7 +575,10 @@ class Machine:
             or told
         ):
             self.ready = ready and self.stage != "maintenance"
-            status = {"ready": ready, "unmet_conditions": [{"name": n, "reason": r} for n, r in unmet]}
+            status = {
+                "ready": ready,
+                "unmet_conditions": [{"name": name, "reason": reason} for name, reason in unmet],
+            }
             self.events.publish(pb.MachineStatusEvent(stage=STAGE_NUMBERS[self.stage], status=status))
         machine_facts.publish_services(self.store, self.services)
 

@@ -1,4 +1,4 @@
-"""What the kubelet of an emulated machine says of its node, and where the machine's paths are on this disk."""
+"""Inputs for an emulated machine's kubelet: its Node properties and the host location of its files."""
 
 from __future__ import annotations
 
@@ -15,25 +15,29 @@ if TYPE_CHECKING:
 
 
 def node_facts(machine: Host, cores: int) -> NodeFacts:
-    """Gives the node as its kubelet registers it; what the configuration says of it comes by `NodeApply`.
+    """Return the properties that the kubelet registers. `NodeApplyController` adds the configured ones later.
 
-    A control plane has its taint from the beginning, so that nothing is put there meanwhile (Talos,
-    ``kubelet_spec.go``). What the system's own pods would ask for is not for pods either: they do not run here.
+    A control-plane node registers with its taint, so that no pod is scheduled on it in between (Talos
+    ``kubelet_spec.go``). System pods do not run in the emulator, so their requests are subtracted from the
+    allocatable resources.
     """
     config = machine.config
     assert config is not None
     hardware = machine.hardware
     labels = {"node.kubernetes.io/instance-type": hardware.instance_type} if hardware.instance_type else {}
-    kept_free = CONTROL_PLANE in NodeSpec.of(config).taints and config.is_control_plane
+    has_control_plane_taint = CONTROL_PLANE in NodeSpec.of(config).taints and config.is_control_plane
     registered = config.at("machine.kubelet.extraConfig.registerWithTaints") or []
-    taints = [(f"{one['key']}={one.get('value', '')}".removesuffix("="), one["effect"]) for one in registered]
-    own_cores, own_memory = kept_back(config.is_control_plane)
+    taints = [
+        (f"{taint['key']}={taint.get('value', '')}".removesuffix("="), taint["effect"])
+        for taint in registered
+    ]
+    reserved_cores, reserved_memory = kept_back(config.is_control_plane)
     disk = max((disk.size for disk in hardware.disks), default=100 * 10**9)
     return NodeFacts(
         machine.hostname,
         hardware.address,
         labels=labels,
-        taints=(*taints, *([(CONTROL_PLANE, "NoSchedule")] if kept_free else [])),
+        taints=(*taints, *([(CONTROL_PLANE, "NoSchedule")] if has_control_plane_taint else [])),
         capacity={
             "cpu": str(cores),
             "memory": f"{hardware.memory_bytes // 1024}Ki",
@@ -41,8 +45,8 @@ def node_facts(machine: Host, cores: int) -> NodeFacts:
             "pods": "110",
         },
         allocatable={
-            "cpu": f"{round(1000 * (cores - own_cores))}m",
-            "memory": f"{(hardware.memory_bytes - own_memory) // 1024:.0f}Ki",
+            "cpu": f"{round(1000 * (cores - reserved_cores))}m",
+            "memory": f"{(hardware.memory_bytes - reserved_memory) // 1024:.0f}Ki",
         },
         provider_id=hardware.provider_id,
         boot_id=machine.boot_id,
@@ -52,12 +56,9 @@ def node_facts(machine: Host, cores: int) -> NodeFacts:
 
 
 def folder_of(machine: Host, path: str) -> Path:
-    """Gives the directory on this disk for a path of the machine: user volumes, ``/var``, else below EPHEMERAL.
+    """Map a path on the machine to the host: ``/var/mnt/<name>`` to a user volume, anything else to EPHEMERAL.
 
-    Raises
-    ------
-    ValueError
-        The path has ``..`` in it: a machine's disk is not left.
+    Raise `ValueError` if the path contains ``..``, which could escape the machine's disk.
     """
     parts = PurePosixPath(path).parts
     if ".." in parts:

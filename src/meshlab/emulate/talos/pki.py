@@ -1,4 +1,4 @@
-"""Certificates a machine issues to itself from the authorities of its configuration."""
+"""Issue a machine's certificates from the CAs in its configuration."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ YEAR = timedelta(days=365)
 
 
 def addresses(machine: Host) -> list[str]:
-    """Give the addresses a certificate of the machine must bear: the cluster's and the one it is served at."""
-    own = [machine.hardware.address, loopback(machine.hardware.address)]
-    return own + machine.hardware.told_addresses
+    """Return the IP SANs for a machine: its cluster, loopback and platform addresses."""
+    internal = [machine.hardware.address, loopback(machine.hardware.address)]
+    return internal + machine.hardware.told_addresses
 
 
 def names_and_addresses(entries: list[str]) -> tuple[list[str], list[str]]:
@@ -37,37 +37,37 @@ def names_and_addresses(entries: list[str]) -> tuple[list[str], list[str]]:
     import ipaddress
 
     names = []
-    found = []
+    ips = []
     for entry in entries:
         try:
-            found.append(str(ipaddress.ip_address(entry)))
+            ips.append(str(ipaddress.ip_address(entry)))
         except ValueError:
             names.append(entry)
-    return names, found
+    return names, ips
 
 
 def maintenance_certificate(machine: Host) -> CertificateAndKey:
-    """Make the self-signed certificate of a machine without configuration."""
+    """Issue the self-signed certificate used in maintenance mode."""
     return pki.self_signed(MAINTENANCE_NAME, addresses=addresses(machine), names=[MAINTENANCE_NAME])
 
 
 def announcement(certificate: CertificateAndKey) -> str:
-    """Give what the console says of it: a controller's line with its fields (v1.13.9, MaintenanceServiceController)."""
-    named = {
+    """Return the console line with the certificate's fingerprint (v1.13.9 MaintenanceServiceController)."""
+    fields = {
         "component": "controller-runtime",
         "controller": "runtime.MaintenanceServiceController",
         "fingerprint": fingerprint(ssl.PEM_cert_to_DER_cert(certificate.certificate)),
     }
-    return f"server certificate issued {json.dumps(named)}"
+    return f"server certificate issued {json.dumps(fields)}"
 
 
 def know(one: ConfigView, other: ConfigView) -> bool:
-    """Tell whether two machines take each other's certificates on the Talos API."""
+    """Return whether two machines accept each other's Talos API certificates."""
     return _takes(one, other) and _takes(other, one)
 
 
 def trustd_serves(master: ConfigView, worker: ConfigView) -> bool:
-    """Tell whether a master's trustd gives a worker a certificate: the token is its own, and each knows the other."""
+    """Return whether trustd would issue the worker a certificate. This needs a matching token and mutual trust."""
     return master.secret("machine.token") == worker.secret("machine.token") and know(master, worker)
 
 
@@ -76,14 +76,14 @@ def _takes(one: ConfigView, other: ConfigView) -> bool:
 
 
 def api_certificate(machine: Host, authority: CertificateAndKey) -> CertificateAndKey:
-    """Issue the server certificate of the Talos API, 24 h."""
+    """Issue the Talos API server certificate, valid for 24 hours."""
     config = machine.config
-    names, more = names_and_addresses(config.cert_sans if config is not None else [])
+    names, extra_addresses = names_and_addresses(config.cert_sans if config is not None else [])
     return pki.issue(
         authority,
         usage="server",
         common_name=machine.hostname,
-        addresses=[*addresses(machine), *more],
+        addresses=[*addresses(machine), *extra_addresses],
         names=[machine.hostname, *names],
     )
 
@@ -101,17 +101,14 @@ def write_files(directory: Path, authority: str, pair: CertificateAndKey) -> Tls
 
 
 def etcd_tls(machine: Host, directory: Path) -> TlsFiles:
-    """Issue and write a certificate for the machine's etcd, for clients and peers alike.
+    """Issue and write one etcd certificate for both client and peer connections.
 
-    Raises
-    ------
-    ValueError
-        The machine is no configured control plane.
+    Raise `ValueError` unless the machine is a configured control-plane node.
     """
-    authority = _authority(machine, "cluster.etcd.ca")
+    ca = _authority(machine, "cluster.etcd.ca")
     ahead, misnamed, foreign = machine.etcd.flaw if machine.etcd is not None else Flaw()
     pair = pki.issue(
-        pki.new_authority("ecdsa", organization="etcd") if foreign else authority,
+        pki.new_authority("ecdsa", organization="etcd") if foreign else ca,
         usage="both",
         organizations=["etcd"],
         common_name=machine.hostname,
@@ -120,7 +117,7 @@ def etcd_tls(machine: Host, directory: Path) -> TlsFiles:
         lifetime=YEAR,
         now=datetime.now(UTC) + ahead,
     )
-    return write_files(directory, authority.certificate, pair)
+    return write_files(directory, ca.certificate, pair)
 
 
 def kubernetes_certificate(
@@ -131,7 +128,7 @@ def kubernetes_certificate(
     *,
     names: tuple[str, ...] = (),
 ) -> CertificateAndKey:
-    """Issue a certificate of the Kubernetes authority; only a control plane can."""
+    """Issue a certificate from the Kubernetes CA. Only control-plane nodes have its key."""
     return pki.issue(
         _authority(machine, "cluster.ca"),
         usage=usage,
@@ -144,7 +141,7 @@ def kubernetes_certificate(
 
 
 def admin_kubeconfig(machine: Host) -> Secret[str]:
-    """Write a kubeconfig of the group system:masters, valid for a year, for the cluster's endpoint."""
+    """Return a ``system:masters`` kubeconfig for the cluster endpoint, valid for one year."""
     config = _config(machine)
     pair = kubernetes_certificate(machine, "admin", ["system:masters"], "client")
     name = config.cluster_name
@@ -187,14 +184,14 @@ def _config(machine: Host) -> ConfigView:
 
 
 def _authority(machine: Host, path: str) -> CertificateAndKey:
-    authority = _config(machine).authority(path)
-    if authority is None:
+    ca = _config(machine).authority(path)
+    if ca is None:
         raise ValueError(f"{machine.name} does not have the CA {path}")
-    return authority
+    return ca
 
 
 def authority_by_trustd(machine: Host, config: ConfigView) -> CertificateAndKey | None:
-    """Give the authority of a control plane whose trustd a worker reaches and is served by."""
+    """Return the CA of the first reachable control-plane node whose trustd accepts this worker."""
     for other in sorted(machine.site.known_to(machine), key=lambda other: other.name):
         trustd = other.services.get("trustd")
         if trustd is None or trustd.state != "Running" or other.config is None:

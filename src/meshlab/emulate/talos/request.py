@@ -1,4 +1,4 @@
-"""What a machine can be told that ends its present boot."""
+"""Lifecycle requests for an emulated machine."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from typing import Literal
 
 @dataclass(frozen=True)
 class Request:
-    """Something a machine was told to do that ends its present boot."""
+    """A request to reboot, shut down, reset or leave maintenance mode (``configured``).
+
+    `graceful`, `then` (the action after wiping) and `wipe` (partition labels) apply only to a reset.
+    """
 
     kind: Literal["reboot", "shutdown", "reset", "configured"]
     actor_id: str = ""

@@ -1,4 +1,4 @@
-"""What tells a machine to join Omni: arguments of its kernel, or documents in the data of its platform."""
+"""Read the SideroLink settings for joining Omni from kernel arguments or user data."""
 
 from __future__ import annotations
 
@@ -14,21 +14,25 @@ ARGUMENT = "siderolink.api="
 
 @dataclass(frozen=True)
 class SideroLink:
-    """Where Omni is, and the token that lets a machine in."""
+    """Omni's SideroLink URL and join token."""
 
     url: str
     token: Secret[str]
 
 
 def sidero_link(arguments: Iterable[str], user_data: Secret[str] | str | None) -> SideroLink | None:
-    """Give how a machine joins Omni; None where nothing tells it to."""
-    said = [one.removeprefix(ARGUMENT) for one in arguments if one.startswith(ARGUMENT)]
+    """Return the SideroLink settings, or None if there are none. Kernel arguments take precedence."""
+    urls = [argument.removeprefix(ARGUMENT) for argument in arguments if argument.startswith(ARGUMENT)]
     if user_data is not None:
         text = user_data.reveal() if isinstance(user_data, Secret) else user_data
-        said += [str(one["apiUrl"]) for one in _documents(text) if one.get("kind") == "SideroLinkConfig"]
-    if not said:
+        urls += [
+            str(document["apiUrl"])
+            for document in _documents(text)
+            if document.get("kind") == "SideroLinkConfig"
+        ]
+    if not urls:
         return None
-    parts = urlsplit(said[0])
+    parts = urlsplit(urls[0])
     token = parse_qs(parts.query).get("jointoken", [""])[0]
     return SideroLink(
         urlunsplit((parts.scheme, parts.netloc, parts.path, "", "")), Secret(token, name="join token")
@@ -36,13 +40,13 @@ def sidero_link(arguments: Iterable[str], user_data: Secret[str] | str | None) -
 
 
 def is_complete(text: str) -> bool:
-    """Whether a configuration is enough to boot with: one of documents alone leaves a machine in maintenance mode."""
-    found = _documents(text)
-    return not found or any("kind" not in one for one in found)
+    """Return whether a configuration can boot a machine. Without the v1alpha1 document it stays in maintenance mode."""
+    documents = _documents(text)
+    return not documents or any("kind" not in document for document in documents)
 
 
 def _documents(text: str) -> list[dict[str, object]]:
     try:
-        return [one for one in yaml_text.load_all(text) if isinstance(one, dict)]
+        return [document for document in yaml_text.load_all(text) if isinstance(document, dict)]
     except ValueError:
         return []

@@ -47,18 +47,28 @@ def volumes(machine: Host) -> list[Volume]:
     table = _Partitions(machine)
     config = machine.config
     if not table.system or config is None:
-        left = [replace(one, mounted_at="") for one in machine.disk.user_partitions] if table.system else []
-        return [*table.found, *(one for one in left if one not in table.found)]
+        leftover = (
+            [replace(volume, mounted_at="") for volume in machine.disk.user_partitions]
+            if table.system
+            else []
+        )
+        return [*table.found, *(volume for volume in leftover if volume not in table.found)]
 
-    def settings(kind: str) -> dict[str, Mapping[str, Any]]:
-        return {str(one.get("name")): one.get("provisioning") or {} for one in config.documents_of(kind)}
+    def read_provisioning(kind: str) -> dict[str, Mapping[str, Any]]:
+        return {
+            str(volume.get("name")): volume.get("provisioning") or {} for volume in config.documents_of(kind)
+        }
 
-    if offsets := [one.offset for one in machine.disk.user_partitions if one.disk == table.system]:
+    if offsets := [volume.offset for volume in machine.disk.user_partitions if volume.disk == table.system]:
         table.fill_up_to("EPHEMERAL", min(offsets))
-    table.provision("EPHEMERAL", "/var", {"minSize": "2GiB", **settings("VolumeConfig").get("EPHEMERAL", {})})
-    wanted = settings("UserVolumeConfig")
-    for name in sorted(wanted, key=lambda name: (_size(wanted[name].get("maxSize"), 0) or 2**64, name)):
-        table.provision(f"u-{name}", f"/var/mnt/{name}", wanted[name])
+    table.provision(
+        "EPHEMERAL", "/var", {"minSize": "2GiB", **read_provisioning("VolumeConfig").get("EPHEMERAL", {})}
+    )
+    user_volumes = read_provisioning("UserVolumeConfig")
+    for name in sorted(
+        user_volumes, key=lambda name: (_size(user_volumes[name].get("maxSize"), 0) or 2**64, name)
+    ):
+        table.provision(f"u-{name}", f"/var/mnt/{name}", user_volumes[name])
     return table.found
 
 
@@ -71,19 +81,18 @@ class _Partitions:
         self.found: list[Volume] = []
         for disk in self.disks:
             if disk.name == self.system:
-                for label, size in (
-                    _INSTALLED if machine.hardware.platform == "metal" else _DISK_IMAGE
-                ).items():
+                layout = _INSTALLED if machine.hardware.platform == "metal" else _DISK_IMAGE
+                for label, size in layout.items():
                     self._add(disk, label, size * MIB)
             else:
                 for label in disk.holds:
                     self._add(disk, label, (disk.size - 2 * MIB - disk.free) // len(disk.holds))
 
     def _free(self, disk: DiskSpec) -> int:
-        return disk.size - 2 * MIB - sum(one.size for one in self.found if one.disk == disk.name)
+        return disk.size - 2 * MIB - sum(volume.size for volume in self.found if volume.disk == disk.name)
 
     def _add(self, disk: DiskSpec, label: str, size: int, path: str = "") -> None:
-        number = 1 + sum(one.disk == disk.name for one in self.found)
+        number = 1 + sum(volume.disk == disk.name for volume in self.found)
         self.found.append(Volume(label, disk.name, number, disk.size - MIB - self._free(disk), size, path))
 
     def fill_up_to(self, label: str, offset: int) -> None:
@@ -94,8 +103,10 @@ class _Partitions:
 
     def provision(self, label: str, path: str, wanted: Mapping[str, Any]) -> None:
         """Mount the partition with this label, or create it on the first matching disk that has space."""
-        if any(one.id == label for one in self.found):
-            self.found = [replace(one, mounted_at=path) if one.id == label else one for one in self.found]
+        if any(volume.id == label for volume in self.found):
+            self.found = [
+                replace(volume, mounted_at=path) if volume.id == label else volume for volume in self.found
+            ]
             return
         selector = str((wanted.get("diskSelector") or {}).get("match", "system_disk"))
         matched = [d for d in self.disks if not d.readonly and _matches(selector, d, d.name == self.system)]
@@ -117,14 +128,16 @@ def _matches(selector: str, disk: DiskSpec, system: bool) -> bool:
     values = {f"disk.{name}": value for name, value in vars(disk).items()}
     values |= {"system_disk": system, "disk.dev_path": f"/dev/{disk.name}"}
 
-    def holds(term: str) -> bool:
-        found = _TERM.fullmatch(term.strip())
-        if found is None or found[2] not in values:
+    def evaluate_term(term: str) -> bool:
+        match = _TERM.fullmatch(term.strip())
+        if match is None or match[2] not in values:
             return True
-        negated, name, operator, text = found.groups()
-        return bool(values[name] == text if operator else values[name]) != ("!" in (negated, operator))
+        negated, name, operator, text = match.groups()
+        result = values[name] == text if operator else values[name]
+        inverted = "!" in (negated, operator)
+        return bool(result) != inverted
 
-    return any(all(map(holds, clause.split("&&"))) for clause in selector.split("||"))
+    return any(all(map(evaluate_term, clause.split("&&"))) for clause in selector.split("||"))
 
 
 def _size(value: object, free: int) -> int:

@@ -1,1 +1,4 @@
-"""The Talos API of one machine: a gRPC server with mTLS, one file per group of calls."""
+"""The Talos API of an emulated machine: a gRPC server with mutual TLS.
+
+Start with `server`, which authorizes and routes calls. `services` maps each gRPC service to its handler class.
+"""

@@ -1,4 +1,4 @@
-"""The calls of ``machine.MachineService`` on an emulated machine (facts: talos-omni-kubespan §1.3, §1.4, §1.8)."""
+"""Handlers for the machine, storage and time services of the Talos API."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ DISK_TYPES = {"nvme": 3, "sata": 1, "virtio": 1}
 class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
     """``machine.MachineService`` of one machine."""
 
-    # --- life
+    # --- lifecycle
 
     def _insist_on_peace(self) -> None:
         machine = self._machine
@@ -50,11 +50,9 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
         return request.actor_id
 
     async def Reboot(self, request: Any, caller: Caller) -> Any:
-        """Reboot."""
         return pb.RebootResponse(messages=[pb.Reboot(actor_id=self._end_boot(Request("reboot", actor_id())))])
 
     async def Shutdown(self, request: Any, caller: Caller) -> Any:
-        """Switch off."""
         return pb.ShutdownResponse(
             messages=[pb.Shutdown(actor_id=self._end_boot(Request("shutdown", actor_id())))]
         )
@@ -69,7 +67,7 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
                 )
             if not statuses[label].location:
                 raise Fault("UNKNOWN", f'failed to reset: volume "{label}" is not located')
-        ended = self._end_boot(
+        actor = self._end_boot(
             Request(
                 "reset",
                 actor_id(),
@@ -78,30 +76,29 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
                 wipe=frozenset(part.label for part in request.system_partitions_to_wipe if part.wipe),
             )
         )
-        return pb.ResetResponse(messages=[pb.Reset(actor_id=ended)])
+        return pb.ResetResponse(messages=[pb.Reset(actor_id=actor)])
 
     async def Upgrade(self, request: Any, caller: Caller) -> Any:
-        """The older upgrade: install and reboot in one; a staged one reboots as well (v1.14 SequenceStageUpgrade)."""
+        """Install and reboot in one call (legacy API). A staged upgrade also reboots (v1.14 SequenceStageUpgrade)."""
         version = version_of(request.image)
         if not self._machine.disk.installed:
             raise Fault("FAILED_PRECONDITION", "the machine is not installed")
         self._insist_on_peace()
         self._machine.disk.stage(version, schematic_of(request.image))
-        ended = self._end_boot(Request("reboot", actor_id()))
-        return pb.UpgradeResponse(messages=[pb.Upgrade(ack="Upgrade request received", actor_id=ended)])
+        actor = self._end_boot(Request("reboot", actor_id()))
+        return pb.UpgradeResponse(messages=[pb.Upgrade(ack="Upgrade request received", actor_id=actor)])
 
     async def Rollback(self, request: Any, caller: Caller) -> Any:
-        """Boot what was booted before the last upgrade."""
+        """Reboot into the image that ran before the last upgrade."""
         self._insist_on_peace()
         if not self._machine.disk.revert():
             raise Fault("UNKNOWN", "previous UKI not found")
         self._end_boot(Request("reboot", actor_id()))
         return pb.RollbackResponse(messages=[pb.Rollback()])
 
-    # --- facts
+    # --- information and logs
 
     async def Version(self, request: Any, caller: Caller) -> Any:
-        """Give the version that is booted."""
         machine = self._machine
         version = pb.VersionInfo(
             tag=machine.talos_version, sha="emulated", os="linux", arch="amd64", go_version="go1.26.6"
@@ -113,17 +110,16 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
         return pb.VersionResponse(messages=[reply])
 
     async def Hostname(self, request: Any, caller: Caller) -> Any:
-        """Give the hostname."""
         return pb.HostnameResponse(messages=[pb.Hostname(hostname=self._machine.hostname)])
 
     async def Memory(self, request: Any, caller: Caller) -> Any:
-        """Give the memory, in KiB."""
+        """Return memory statistics in KiB."""
         total = self._machine.hardware.memory_bytes // 1024
         info = pb.MemInfo(memtotal=total, memfree=total // 2, memavailable=total * 3 // 4)
         return pb.MemoryResponse(messages=[pb.Memory(meminfo=info)])
 
     async def Events(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Give an empty hello, the backlog asked for, then each event."""
+        """Stream an empty initial event, the requested backlog, then new events."""
         log = self._machine.events
         with log.subscribed() as queue:
             yield pb.Event()
@@ -135,7 +131,7 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
                     yield event
 
     async def Dmesg(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Give the kernel log since boot, and with ``follow`` what comes."""
+        """Stream the kernel log since boot. With ``follow``, also stream new lines."""
         lines = self._machine.kernel.lines
         sent = 0
         while True:
@@ -147,45 +143,44 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
             await asyncio.sleep(0.2)
 
     async def LogsContainers(self, request: Any, caller: Caller) -> Any:
-        """Give the names of the services that have a log."""
+        """List the services that have a log."""
         machine = self._machine
         files = {name: machine.site.hooks.service_log(machine, name) for name in self._logs()}
         names = sorted(name for name, file in files.items() if file is None or file.exists())
         return pb.LogsContainersResponse(messages=[pb.LogsContainer(ids=names)])
 
     def _logs(self) -> dict[str, Iterable[str]]:
-        """The logs that Talos keeps in memory."""
         kernel = self._machine.kernel
-        own = {
+        system_logs = {
             "kernel": [line.rstrip("\n") for line in kernel.lines],
             "controller-runtime": kernel.controllers,
         }
-        return {**self._machine.services.logs, **own}
+        return {**self._machine.services.logs, **system_logs}
 
     def _log_of(self, request: Any) -> Path | None:
-        """The file of the log that is asked for: of a pod's container, or of a service that is a process."""
+        """Return the log file of the requested container or service, or None for an in-memory log."""
         machine = self._machine
         if request.namespace != KUBERNETES:
             return machine.site.hooks.service_log(machine, request.id)
-        found = self.container_logs().get(request.id)
-        if found is None:
+        path = self.container_logs().get(request.id)
+        if path is None:
             raise Fault("UNKNOWN", f'container "{request.id}" not found')
-        return found
+        return path
 
     async def Logs(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Give the log of a service: of its process if it has one, else what the machine says of the service."""
+        """Stream a container or service log, from its file if it has one and otherwise from memory."""
         machine = self._machine
         file = self._log_of(request)
         if file is not None and file.exists():
-            boot = machine.boot_id
+            boot_id = machine.boot_id
 
             def follow() -> bool:
-                return bool(request.follow) and machine.powered and machine.boot_id == boot
+                return bool(request.follow) and machine.powered and machine.boot_id == boot_id
 
-            async with contextlib.aclosing(log_file.pieces(file, request.tail_lines, follow)) as pieces:
-                async for piece in pieces:
-                    yield common.Data(bytes=piece)
-            if request.follow:  # it goes on for ever, so it was the machine that ended
+            async with contextlib.aclosing(log_file.pieces(file, request.tail_lines, follow)) as chunks:
+                async for chunk in chunks:
+                    yield common.Data(bytes=chunk)
+            if request.follow:  # a followed stream stops only when the machine goes down
                 raise Fault("UNAVAILABLE", "error reading from server: EOF")
             return
         log = self._logs().get(request.id) if file is None else None
@@ -205,7 +200,6 @@ class StorageCalls:
         self._machine = machine
 
     async def Disks(self, request: Any, caller: Caller) -> Any:
-        """Give the disks."""
         machine = self._machine
         disks = [
             storage.Disk(
@@ -223,13 +217,12 @@ class StorageCalls:
 
 
 class TimeCalls:
-    """``time.TimeService``: the machine's clock is this machine's; one that is off is so only in what is said here."""
+    """``time.TimeService``. Machines use the host clock; clock skew appears only in these replies."""
 
     def __init__(self, machine: Host) -> None:
         self._machine = machine
 
     async def Time(self, request: Any, caller: Caller) -> Any:
-        """Give the time."""
         reply = times.Time(server=time_servers(self._machine)[0])
         reply.remotetime.GetCurrentTime()
         reply.localtime.FromNanoseconds(

@@ -1,4 +1,4 @@
-"""The calls of ``machine.MachineService`` that are about a machine's configuration (facts: §1.4, §1.8)."""
+"""``machine.MachineService`` handlers for configuration, bootstrap and client credentials."""
 
 from __future__ import annotations
 
@@ -61,12 +61,15 @@ IMMEDIATE = frozenset(
 IMMEDIATE_FEATURES = frozenset(
     ["kubernetesTalosAPIAccess", "kubePrism", "hostDNS", "imageCache", "nodeAddressSortAlgorithm"]
 )
-"""What of `machine` and `machine.features` changes without a reboot, as `cluster` and every document of its own do
-(v1.13.9 internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go, CanApplyImmediate)."""
+"""The keys of `machine` and `machine.features` that can change without a reboot.
+
+So can all of `cluster` and every separate document (v1.13.9
+internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go, CanApplyImmediate).
+"""
 
 
 def needs_reboot(current: ConfigView | None, wanted: ConfigView) -> list[str]:
-    """Give the paths in which a configuration differs so that the machine must reboot for it."""
+    """Return the changed configuration paths that require a reboot."""
     old, new = (view.at("machine") or {} if view else {} for view in (current, wanted))
     return [
         *_changed(old, new, IMMEDIATE | {"features"}, "machine"),
@@ -77,7 +80,7 @@ def needs_reboot(current: ConfigView | None, wanted: ConfigView) -> list[str]:
 
 
 def _plainly(text: str) -> list[str]:
-    """The lines of a configuration as this program writes them, whoever wrote it before."""
+    """Reformat a YAML configuration so that a diff ignores formatting."""
     return yaml_text.dump_all(yaml_text.load_all(text)).splitlines()
 
 
@@ -90,12 +93,12 @@ def _changed(
 
 
 class ConfigCalls:
-    """What sends a machine its configuration, and what is issued from it."""
+    """Handlers that apply a configuration, bootstrap etcd and issue client credentials."""
 
     _machine: Host
 
     async def ApplyConfiguration(self, request: Any, caller: Caller) -> Any:
-        """Take a configuration over, now, at the next boot, or for a trial."""
+        """Apply a configuration immediately, at the next boot or in try mode."""
         machine = self._machine
         unconfigured = machine.api.in_maintenance
         if not unconfigured and talos_roles.ADMIN not in caller.roles:
@@ -108,9 +111,9 @@ class ConfigCalls:
             raise Fault("FAILED_PRECONDITION", f"the machine is {machine.stage}")
         mode = pb.ApplyConfigurationRequest.Mode.Name(request.mode)
         if mode != "TRY":
-            machine.end_trial()  # whatever then becomes of the call
-        older = unconfigured and minor(machine.talos_version).own_maintenance_api
-        if older:
+            machine.end_trial()  # even if the call then fails
+        legacy_api = unconfigured and minor(machine.talos_version).own_maintenance_api
+        if legacy_api:
             maintenance.admit_mode(mode)
         try:
             text = request.data.decode()
@@ -119,25 +122,25 @@ class ConfigCalls:
             raise Fault("INVALID_ARGUMENT", str(error)) from None
         if unconfigured:
             mode = "NO_REBOOT"
-            why = ""
+            reason = ""
         else:
-            mode, why = self._mode(mode, needs_reboot(machine.config, view))
+            mode, reason = self._mode(mode, needs_reboot(machine.config, view))
         reply = pb.ApplyConfiguration()
-        if not older:
-            reply.mode, reply.mode_details = MODES[mode], DETAILS[mode] + why
+        if not legacy_api:
+            reply.mode, reply.mode_details = MODES[mode], DETAILS[mode] + reason
         if request.dry_run:
-            reply.mode_details = self._dry_run(DETAILS[mode], text, older)
+            reply.mode_details = self._dry_run(DETAILS[mode], text, legacy_api)
         else:
             self._apply(mode, text, request)
         return pb.ApplyConfigurationResponse(messages=[reply])
 
     @staticmethod
     def _mode(mode: str, changed: list[str]) -> tuple[str, str]:
-        why = f"this config change can't be applied in immediate mode\ndiff: {', '.join(changed)}"
+        reason = f"this config change can't be applied in immediate mode\ndiff: {', '.join(changed)}"
         if mode in ("NO_REBOOT", "TRY") and changed:
-            raise Fault("INVALID_ARGUMENT", why)
+            raise Fault("INVALID_ARGUMENT", reason)
         if mode == "AUTO":
-            return ("REBOOT", f": {why}") if changed else ("NO_REBOOT", "")
+            return ("REBOOT", f": {reason}") if changed else ("NO_REBOOT", "")
         return mode, ""
 
     def _dry_run(self, details: str, text: str, older: bool) -> str:
@@ -146,8 +149,8 @@ class ConfigCalls:
         current = self._machine.config_text
         before = _plainly(current.reveal()) if current is not None else []
         lines = difflib.unified_diff(before, _plainly(text), "a", "b", lineterm="")
-        found = "\n".join(lines) or "No changes."
-        return f"Dry run summary:\n{details} (skipped in dry-run).\nConfig diff:\n\n{found}"
+        diff = "\n".join(lines) or "No changes."
+        return f"Dry run summary:\n{details} (skipped in dry-run).\nConfig diff:\n\n{diff}"
 
     def _apply(self, mode: str, text: str, request: Any) -> None:
         machine = self._machine
@@ -157,13 +160,13 @@ class ConfigCalls:
             machine.save_config(text)
             machine.request(Request("reboot", actor_id()))
         elif mode == "TRY":
-            wait = request.try_mode_timeout.ToTimedelta().total_seconds() or TRY_TIMEOUT_S
-            machine.try_out(text, wait)
+            timeout_s = request.try_mode_timeout.ToTimedelta().total_seconds() or TRY_TIMEOUT_S
+            machine.try_out(text, timeout_s)
         else:
             machine.configure(text)
 
     async def Bootstrap(self, request: Any, caller: Caller) -> Any:
-        """Found the cluster's etcd here: once, on a booted control plane whose data directory is empty."""
+        """Bootstrap etcd. Requires a booted control-plane node with an empty data directory."""
         machine = self._machine
         if machine.config is not None and not machine.config.is_control_plane:
             raise Fault("UNIMPLEMENTED", "bootstrap can only be performed on a control plane node")
@@ -176,18 +179,18 @@ class ConfigCalls:
         return pb.BootstrapResponse(messages=[pb.Bootstrap()])
 
     async def Kubeconfig(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Give an admin kubeconfig, packed as talosctl expects it."""
+        """Stream an admin kubeconfig as the gzipped tar archive that talosctl expects."""
         machine = self._machine
         if machine.config is None or not machine.config.is_control_plane:
             raise Fault("UNIMPLEMENTED", "kubeconfig is only available on control plane nodes")
         text = machine_pki.admin_kubeconfig(machine).reveal().encode()
         entry = tarfile.TarInfo("kubeconfig")
         entry.size, entry.mode, entry.mtime = len(text), 0o600, int(time.time())
-        # Talos closes the compression and not the archive: there is neither padding nor an end
+        # Talos closes the gzip stream but not the archive, so there is no padding or end-of-archive marker.
         yield common.Data(bytes=gzip.compress(entry.tobuf() + text))
 
     async def GenerateClientConfiguration(self, request: Any, caller: Caller) -> Any:
-        """Issue a client certificate with the roles asked for."""
+        """Issue a client certificate with the requested roles."""
         from meshlab.live.talos import pki
         from meshlab.live.talos.secrets_bundle import encode
 

@@ -1,4 +1,4 @@
-"""The status with which a call to an emulated machine ends (facts: talos-omni-kubespan §1.8)."""
+"""gRPC errors returned by the emulated Talos API."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.emulate.talos.etcd import EtcdNotHere
 
 
 class Fault(Exception):
-    """A call is refused or failed; ``code`` is the gRPC code by name."""
+    """A rejected or failed call. ``code`` is the name of the gRPC status code."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -33,7 +33,7 @@ class Fault(Exception):
 
 
 def from_exception(error: Exception) -> Fault:
-    """Say what an error means to the caller; one that nobody foresaw is UNKNOWN, as an unwrapped error of Go's."""
+    """Convert an exception to a gRPC error. Unexpected ones become UNKNOWN, like unwrapped errors in Go."""
     if isinstance(error, Fault):
         return error
     if isinstance(error, EtcdUnavailable):
@@ -46,12 +46,12 @@ def from_exception(error: Exception) -> Fault:
 
 
 async def in_weather(trouble: Trouble | None, answer: Callable[[], Awaitable[Any]]) -> Any:
-    """Give a call's answer, unless a trouble has struck it; then it may have been carried out all the same."""
+    """Run a handler, subject to an optional injected fault. A call that reports failure may still take effect."""
     if trouble is None:
         return await answer()
     if trouble is Trouble.THROTTLED:
         raise Fault("RESOURCE_EXHAUSTED", "too many requests")
     if trouble is not Trouble.FAILED:
-        with suppress(Exception):  # a refusal is not heard either
+        with suppress(Exception):  # an error response is lost too
             await answer()
     raise Fault("UNAVAILABLE", "error reading from server: EOF")

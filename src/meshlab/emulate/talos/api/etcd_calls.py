@@ -1,4 +1,4 @@
-"""The etcd calls of ``machine.MachineService``, answered by the machine's real etcd (facts: §1.3, §1.8)."""
+"""``machine.MachineService`` handlers backed by the machine's real etcd member."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ALARMS = {"NONE": 0, "NOSPACE": 1, "CORRUPT": 2}
 
 
 class EtcdCalls:
-    """The calls that begin with Etcd."""
+    """Handlers for the ``Etcd*`` methods."""
 
     def __init__(self, machine: Host) -> None:
         self._machine = machine
@@ -35,7 +35,7 @@ class EtcdCalls:
         return machine.etcd
 
     async def EtcdMemberList(self, request: Any, caller: Caller) -> Any:
-        """Give the members, with the addresses the machines publish: as this machine's etcd knows them if asked so."""
+        """List the members with their cluster addresses. ``query_local`` selects the local member's view."""
         etcd = self._etcd()
         client = etcd.client() if request.query_local else etcd.any_client()
         members = [
@@ -52,7 +52,7 @@ class EtcdCalls:
         return pb.EtcdMemberListResponse(messages=[pb.EtcdMembers(legacy_members=names, members=members)])
 
     async def EtcdStatus(self, request: Any, caller: Caller) -> Any:
-        """Give the state of this machine's member."""
+        """Return the status of the local member."""
         status = await self._etcd().client().status()
         reply = pb.EtcdMemberStatus(
             member_id=status.member_id,
@@ -70,7 +70,6 @@ class EtcdCalls:
         return pb.EtcdStatusResponse(messages=[pb.EtcdStatus(member_status=reply)])
 
     async def EtcdRemoveMemberByID(self, request: Any, caller: Caller) -> Any:
-        """Remove a member."""
         client = self._etcd().any_client()
         if request.member_id not in {member.id for member in await client.member_list()}:
             raise Fault("NOT_FOUND", f"etcd member {request.member_id:016x} not found")
@@ -78,25 +77,28 @@ class EtcdCalls:
         return pb.EtcdRemoveMemberByIDResponse(messages=[pb.EtcdRemoveMemberByID()])
 
     async def EtcdLeaveCluster(self, request: Any, caller: Caller) -> Any:
-        """Leave the cluster and drop the data."""
+        """Leave the cluster and delete the member's data."""
         await self._etcd().leave()
         return pb.EtcdLeaveClusterResponse(messages=[pb.EtcdLeaveCluster()])
 
     async def EtcdForfeitLeadership(self, request: Any, caller: Caller) -> Any:
-        """Hand leadership to the first other voting member."""
+        """Transfer leadership to the first other voting member."""
         client = self._etcd().client()
         status = await client.status()
-        others = [m for m in await client.member_list() if m.id != status.member_id and not m.is_learner]
+        others = [
+            member
+            for member in await client.member_list()
+            if member.id != status.member_id and not member.is_learner
+        ]
         if not others:
             raise Fault("UNKNOWN", "cannot forfeit leadership, only one member")
-        moved = ""
+        new_leader = ""
         if status.leader == status.member_id:
             await client.move_leader(others[0].id)
-            moved = others[0].name
-        return pb.EtcdForfeitLeadershipResponse(messages=[pb.EtcdForfeitLeadership(member=moved)])
+            new_leader = others[0].name
+        return pb.EtcdForfeitLeadershipResponse(messages=[pb.EtcdForfeitLeadership(member=new_leader)])
 
     async def EtcdAlarmList(self, request: Any, caller: Caller) -> Any:
-        """Give the alarms."""
         alarms = await self._etcd().client().alarms()
         reply = [
             pb.EtcdMemberAlarm(member_id=alarm.member_id, alarm=ALARMS.get(alarm.alarm, 0))
@@ -105,7 +107,7 @@ class EtcdCalls:
         return pb.EtcdAlarmListResponse(messages=[pb.EtcdAlarm(member_alarms=reply)])
 
     async def EtcdAlarmDisarm(self, request: Any, caller: Caller) -> Any:
-        """Take back all alarms that are raised."""
+        """Disarm all active alarms."""
         client = self._etcd().client()
         for alarm in await client.alarms():
             await client.disarm(alarm)
@@ -117,23 +119,23 @@ class EtcdCalls:
         return pb.EtcdDefragmentResponse(messages=[pb.EtcdDefragment()])
 
     async def EtcdSnapshot(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Give a snapshot in pieces."""
+        """Stream a snapshot in chunks."""
         try:
-            async for piece in self._etcd().client().snapshot():
-                yield common.Data(bytes=piece)
+            async for chunk in self._etcd().client().snapshot():
+                yield common.Data(bytes=chunk)
         except (EtcdUnavailable, EtcdError) as error:
             raise Fault("UNAVAILABLE", str(error)) from None
 
     async def EtcdRecover(self, request: AsyncIterator[Any], caller: Caller) -> Any:
-        """Take a snapshot that a bootstrap may recover from."""
+        """Store an uploaded snapshot for a later recovery bootstrap."""
         machine = self._machine
         if machine.config is None:
             raise Fault("FAILED_PRECONDITION", "etcd service is not ready for recovery yet")
         snapshot = self._etcd().snapshot
         snapshot.parent.mkdir(parents=True, exist_ok=True)
-        arriving = snapshot.with_suffix(".part")
-        with arriving.open("wb") as file:
-            async for piece in request:
-                file.write(piece.bytes)
-        arriving.replace(snapshot)
+        partial_path = snapshot.with_suffix(".part")
+        with partial_path.open("wb") as file:
+            async for chunk in request:
+                file.write(chunk.bytes)
+        partial_path.replace(snapshot)
         return pb.EtcdRecoverResponse(messages=[pb.EtcdRecover()])

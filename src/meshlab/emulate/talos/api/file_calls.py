@@ -1,4 +1,4 @@
-"""The calls of ``machine.MachineService`` about a machine's files: its volumes, and the few files outside of them."""
+"""``machine.MachineService`` handlers for reading files and listing mounts."""
 
 from __future__ import annotations
 
@@ -23,12 +23,15 @@ common: Any = common_pb2
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 DIRECTORY = 1 << 31
-"""The bit that Go's file modes have for a directory."""
+"""The directory bit of a Go file mode."""
 
 
 class FileCalls:
-    """What can be read on the machine. Its configuration cannot: STATE is mounted only while Talos itself uses it
-    (v1.13.9 internal/app/machined/pkg/controllers/config/persistence.go, and 1.12)."""
+    """Handlers for the files on a machine's volumes and a few virtual files.
+
+    The configuration is not readable, because Talos mounts STATE only while using it (v1.13.9
+    internal/app/machined/pkg/controllers/config/persistence.go; also in 1.12).
+    """
 
     _machine: Host
 
@@ -41,7 +44,7 @@ class FileCalls:
         }
 
     async def Read(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Give a file."""
+        """Stream a file's contents."""
         files = self._files()
         if request.path in files:
             yield common.Data(bytes=files[request.path].encode())
@@ -52,62 +55,62 @@ class FileCalls:
         if not path.is_file():
             raise Fault("UNKNOWN", "path must be a regular file")
         with path.open("rb") as file:
-            while piece := file.read(1 << 16):
-                yield common.Data(bytes=piece)
+            while chunk := file.read(1 << 16):
+                yield common.Data(bytes=chunk)
 
     def _volume_path(self, path: str) -> Path | None:
-        """The place on this disk of something below ``/var``; None where there is nothing."""
+        """Return the host path for a path under ``/var``, or None if it does not exist on the machine."""
         machine = self._machine
         pure = PurePosixPath(path)
         if pure.parts[:2] != ("/", "var") or ".." in pure.parts or machine.config is None:
             return None
-        found = folder_of(machine, path)
-        inside = found.resolve().is_relative_to(machine.directory.resolve())  # a pod may have made a link
-        return found if inside and found.exists() else None
+        host_path = folder_of(machine, path)
+        inside = host_path.resolve().is_relative_to(machine.directory.resolve())  # pods can create symlinks
+        return host_path if inside and host_path.exists() else None
 
     def _named(self) -> set[str]:
-        """Every path that is there whatever the volumes hold: the few files, the user volumes, what they are in."""
+        """Return the paths that always exist: virtual files, mount points and their parent directories."""
         mounted = {volume.mounted_at for volume in volumes(self._machine) if volume.mounted_at}
-        ends = self._files().keys() | mounted
-        return ends | {str(parent) for end in ends for parent in PurePosixPath(end).parents}
+        leaves = self._files().keys() | mounted
+        return leaves | {str(parent) for leaf in leaves for parent in PurePosixPath(leaf).parents}
 
     async def List(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Give a directory: itself, then what is in it, as deep as asked for."""
+        """Stream the root entry, then its contents down to the requested depth."""
         root = "/" + request.root.strip("/")
         depth = (request.recursion_depth or 1 << 30) if request.recurse else 1
-        found = False
+        exists = False
         for name in self._tree(root, depth, self._named()):
-            found = True
+            exists = True
             yield self._described(name, "." if name == root else name.removeprefix(root).lstrip("/"))
-        if not found:
+        if not exists:
             raise Fault("UNKNOWN", f"lstat {root}: no such file or directory")
 
     def _tree(self, name: str, depth: int, named: set[str]) -> Iterator[str]:
-        place = self._volume_path(name)
-        if place is None and name not in named:
+        host_path = self._volume_path(name)
+        if host_path is None and name not in named:
             return
         yield name
         if depth == 0:
             return
-        below = {PurePosixPath(path).name for path in named if path != name and _parent(path) == name}
-        if place is not None and place.is_dir():
-            below |= {entry.name for entry in place.iterdir()}
-        for child in sorted(below):
+        children = {PurePosixPath(path).name for path in named if path != name and _parent(path) == name}
+        if host_path is not None and host_path.is_dir():
+            children |= {entry.name for entry in host_path.iterdir()}
+        for child in sorted(children):
             yield from self._tree(f"{name.rstrip('/')}/{child}", depth - 1, named)
 
     def _described(self, name: str, relative: str) -> Any:
-        place = self._volume_path(name)
-        is_dir = name not in self._files() if place is None else place.is_dir()
+        host_path = self._volume_path(name)
+        is_dir = name not in self._files() if host_path is None else host_path.is_dir()
         info = pb.FileInfo(name=name, relative_name=relative, is_dir=is_dir)
         info.mode = (DIRECTORY | 0o755) if is_dir else 0o644
-        if place is not None:
-            found = place.lstat()
-            info.size, info.modified = found.st_size, int(found.st_mtime)
-            info.mode = (DIRECTORY if is_dir else 0) | (found.st_mode & 0o777)
+        if host_path is not None:
+            stat = host_path.lstat()
+            info.size, info.modified = stat.st_size, int(stat.st_mtime)
+            info.mode = (DIRECTORY if is_dir else 0) | (stat.st_mode & 0o777)
         return info
 
     async def Mounts(self, request: Any, caller: Caller) -> Any:
-        """Give the volumes that are mounted, with their sizes."""
+        """List the mounted volumes with their sizes."""
         stats = []
         for volume in volumes(self._machine):
             if volume.mounted_at:
@@ -124,12 +127,12 @@ class FileCalls:
 
 
 def _used(folder: Path) -> int:
-    """Gives the bytes of all files below a folder, by their lengths."""
+    """Return the total apparent size of the files under a directory."""
     total = 0
-    for place, _, names in os.walk(folder):
+    for host_path, _, names in os.walk(folder):
         for name in names:
-            with suppress(OSError):  # its process has removed it meanwhile
-                total += Path(place, name).lstat().st_size
+            with suppress(OSError):  # deleted during the walk
+                total += Path(host_path, name).lstat().st_size
     return total
 
 

@@ -1,4 +1,4 @@
-"""The machine's own check of the whole cluster, ``talosctl health`` (facts: talos-omni-kubespan §5.3)."""
+"""The server-side cluster health checks behind ``talosctl health``."""
 
 from __future__ import annotations
 
@@ -23,25 +23,28 @@ pb: Any = cluster_pb2
 POLL_S = 0.5
 DEFAULT_WAIT_S = 300.0
 LEAST_MIB = (1698, 874)
-"""Of memory, on a control plane and on a worker (``pkg/minimal``)."""
+"""For a control-plane node and a worker, respectively (``pkg/minimal``)."""
 LEAST_EPHEMERAL = int(3.8 * 2**30)
 
 Check = Callable[[list["Host"], list["Host"]], Awaitable[str]]
 
 
 class ClusterCalls:
-    """``cluster.ClusterService``: the checks of Talos (v1.13.9 ``pkg/cluster/check/default.go``)."""
+    """``cluster.ClusterService``, with the default checks of Talos (v1.13.9 ``pkg/cluster/check/default.go``).
+
+    Each check returns a description of the problem, or an empty string if it passes.
+    """
 
     def __init__(self, machine: Host) -> None:
         self._machine = machine
 
     async def HealthCheck(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Run the checks in order; each is repeated until it holds or the time is over."""
+        """Run the checks in order, retrying each until it passes or the timeout expires."""
         machine = self._machine
         if machine.config is None or not machine.config.is_control_plane:
             raise Fault("PERMISSION_DENIED", "health checks require a control-plane node")
-        wait = request.wait_timeout.ToTimedelta().total_seconds() or DEFAULT_WAIT_S
-        deadline = asyncio.get_running_loop().time() + wait
+        timeout_s = request.wait_timeout.ToTimedelta().total_seconds() or DEFAULT_WAIT_S
+        deadline = asyncio.get_running_loop().time() + timeout_s
         control_planes, workers = self._nodes(request)
         names = (
             [node.hardware.address for node in control_planes],
@@ -52,12 +55,12 @@ class ClusterCalls:
         )
         with_kubernetes = await machine.site.hooks.listed(machine, "nodes") is not None
         for title, check in (*self._checks(), *(self._of_kubernetes() if with_kubernetes else ())):
-            last = ""
+            last_problem = ""
             while True:
                 problem = await check(control_planes, workers)
-                if problem != last or not problem:
+                if problem != last_problem or not problem:
                     yield pb.HealthCheckProgress(message=f"waiting for {title}: {problem or 'OK'}")
-                last = problem
+                last_problem = problem
                 if not problem:
                     break
                 if asyncio.get_running_loop().time() > deadline:
@@ -75,14 +78,14 @@ class ClusterCalls:
                 [spec.hostname for spec in members if spec.machine_type == 2],
                 [spec.hostname for spec in members if spec.machine_type == 3],
             )
-        found: tuple[list[Host], list[Host]] = ([], [])
-        for kind, wanted in zip(found, names, strict=True):
-            for name in wanted:
+        groups: tuple[list[Host], list[Host]] = ([], [])
+        for group, group_names in zip(groups, names, strict=True):
+            for name in group_names:
                 machine = site.find(name)
                 if machine is None:
                     raise Fault("INVALID_ARGUMENT", f"unknown node {name}")
-                kind.append(machine)
-        return found
+                group.append(machine)
+        return groups
 
     def _checks(self) -> list[tuple[str, Check]]:
         return [
@@ -109,22 +112,24 @@ class ClusterCalls:
         ]
 
     async def _listed(self, plural: str, app: str = "") -> list[Any]:
-        found = await self._machine.site.hooks.listed(self._machine, plural, NAMESPACE if app else "") or []
-        return [one for one in found if not app or labels_of(one).get("k8s-app") == app]
+        objects = await self._machine.site.hooks.listed(self._machine, plural, NAMESPACE if app else "") or []
+        return [item for item in objects if not app or labels_of(item).get("k8s-app") == app]
 
     async def _ready(self, app: str, wanted: int) -> str:
         pods = [pod for pod in await self._listed("pods", app) if "deletionTimestamp" not in pod["metadata"]]
-        if late := [pod["metadata"]["name"] for pod in pods if not is_ready(pod)]:
-            return f"some pods are not ready: [{' '.join(late)}]"
+        if pending := [pod["metadata"]["name"] for pod in pods if not is_ready(pod)]:
+            return f"some pods are not ready: [{' '.join(pending)}]"
         return (
             "" if pods and len(pods) == wanted else f"expected {wanted} ready pods of {app}, got {len(pods)}"
         )
 
     def _all_ready(self, plural: str, app: str) -> Check:
         async def check(control_planes: list[Host], workers: list[Host]) -> str:
-            for one in await self._listed(plural, app):
-                wanted = one["spec"].get("replicas") or one.get("status", {}).get("desiredNumberScheduled", 0)
-                return await self._ready(app, wanted)
+            for workload in await self._listed(plural, app):
+                expected = workload["spec"].get("replicas") or workload.get("status", {}).get(
+                    "desiredNumberScheduled", 0
+                )
+                return await self._ready(app, expected)
             return ""
 
         return check
@@ -134,12 +139,12 @@ class ClusterCalls:
         return next(filter(None, problems), "")
 
     async def _memory(self, control_planes: list[Host], workers: list[Host]) -> str:
-        for machines, least in ((control_planes, LEAST_MIB[0]), (workers, LEAST_MIB[1])):
+        for machines, minimum_mib in ((control_planes, LEAST_MIB[0]), (workers, LEAST_MIB[1])):
             for machine in machines:
-                if (has := machine.hardware.memory_bytes // 2**20) < least:
+                if (actual_mib := machine.hardware.memory_bytes // 2**20) < minimum_mib:
                     return (
                         f'node "{machine.hardware.address}" does not meet memory requirements: expected at least'
-                        f" {least} MiB, actual {has} MiB"
+                        f" {minimum_mib} MiB, actual {actual_mib} MiB"
                     )
         return ""
 
@@ -151,15 +156,21 @@ class ClusterCalls:
         return ""
 
     async def _diagnostics(self, control_planes: list[Host], workers: list[Host]) -> str:
-        warned = [m.hardware.address for m in (*control_planes, *workers) if m.store.specs(types.DIAGNOSTIC)]
+        warned = [
+            machine.hardware.address
+            for machine in (*control_planes, *workers)
+            if machine.store.specs(types.DIAGNOSTIC)
+        ]
         return f"active diagnostics: {', '.join(warned)}" if warned else ""
 
     def _each_node(self, well: Callable[[Any], bool], otherwise: str) -> Check:
         async def check(control_planes: list[Host], workers: list[Host]) -> str:
             nodes = await self._listed("nodes")
-            good = {node["metadata"]["name"] for node in nodes if well(node)}
-            late = [m.hostname for m in (*control_planes, *workers) if m.hostname not in good]
-            return f"some nodes are {otherwise}: [{' '.join(late)}]" if late else ""
+            passing = {node["metadata"]["name"] for node in nodes if well(node)}
+            pending = [
+                machine.hostname for machine in (*control_planes, *workers) if machine.hostname not in passing
+            ]
+            return f"some nodes are {otherwise}: [{' '.join(pending)}]" if pending else ""
 
         return check
 
@@ -178,8 +189,8 @@ class ClusterCalls:
         for machine in machines:
             if self._silent(machine):
                 return f"{machine.hardware.address}: no answer"
-            found = machine.services.get(service)
-            if found is None or found.state != "Running" or not found.healthy:
+            status = machine.services.get(service)
+            if status is None or status.state != "Running" or not status.healthy:
                 return f"{machine.hardware.address}: service {service!r} is not healthy"
         return ""
 
@@ -205,9 +216,11 @@ class ClusterCalls:
             members = set(await self._members(self._machine))
         except (EtcdUnavailable, EtcdError, EtcdNotHere) as error:
             return str(error)
-        wanted = {machine.name for machine in control_planes}
+        expected = {machine.name for machine in control_planes}
         return (
-            "" if members == wanted else f"members are {sorted(members)}, control planes are {sorted(wanted)}"
+            ""
+            if members == expected
+            else f"members are {sorted(members)}, control planes are {sorted(expected)}"
         )
 
     async def _apid(self, control_planes: list[Host], workers: list[Host]) -> str:
@@ -217,10 +230,12 @@ class ClusterCalls:
         return self._services([*control_planes, *workers], "kubelet")
 
     async def _booted(self, control_planes: list[Host], workers: list[Host]) -> str:
-        late = [
-            m.hardware.address for m in (*control_planes, *workers) if self._silent(m) or m.stage != "running"
+        pending = [
+            machine.hardware.address
+            for machine in (*control_planes, *workers)
+            if self._silent(machine) or machine.stage != "running"
         ]
-        return f"{', '.join(late)} not running yet" if late else ""
+        return f"{', '.join(pending)} not running yet" if pending else ""
 
 
 def _schedulable(node: Any) -> bool:

@@ -1,4 +1,4 @@
-"""What the small server of Talos 1.12's maintenance mode refuses (v1.12.11 internal/app/maintenance/server.go)."""
+"""Restrictions of the separate maintenance server in Talos 1.12 (v1.12.11 internal/app/maintenance/server.go)."""
 
 from __future__ import annotations
 
@@ -6,19 +6,12 @@ from meshlab.emulate.talos.api.errors import Fault
 
 SERVICES = ("machine.MachineService", "storage.StorageService", "cosi.resource.State")
 FOR_ADMINISTRATORS = ("Version", "Upgrade", "Reset", "MetaWrite", "MetaDelete")
-"""Answered over SideroLink only; nobody comes that way here."""
+"""Always rejected, because SideroLink calls do not pass through this check."""
 MODES = ("AUTO", "REBOOT", "TRY")
-"""Ways of applying a configuration that it takes."""
 
 
 def admit(service: str, method: str) -> None:
-    """Let a call pass that such a machine answers.
-
-    Raises
-    ------
-    Fault
-        It does not.
-    """
+    """Raise `TalosRpcError` unless the maintenance server implements the method."""
     if service not in SERVICES:
         raise Fault("UNIMPLEMENTED", f"unknown service {service}")
     if method in FOR_ADMINISTRATORS:
@@ -28,15 +21,9 @@ def admit(service: str, method: str) -> None:
 
 
 def admit_mode(mode: str) -> None:
-    """Let a way of applying a configuration pass that such a machine knows.
-
-    Raises
-    ------
-    Fault
-        It does not.
-    """
+    """Raise `TalosRpcError` unless the maintenance server supports the apply mode."""
     if mode not in MODES:
-        word = mode.lower().replace("_", "-")
+        flag_value = mode.lower().replace("_", "-")
         raise Fault(
-            "UNIMPLEMENTED", f"apply configuration --mode='{word}' is not supported in maintenance mode"
+            "UNIMPLEMENTED", f"apply configuration --mode='{flag_value}' is not supported in maintenance mode"
         )

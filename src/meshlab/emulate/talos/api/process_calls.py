@@ -1,4 +1,4 @@
-"""The calls of ``machine.MachineService`` about what runs on a machine: services, containers, processes."""
+"""``machine.MachineService`` handlers for services, containers, processes and sockets."""
 
 from __future__ import annotations
 
@@ -27,38 +27,38 @@ IN_CONTAINERS = ("apid", "etcd", "kubelet", "trustd")
 """Services that Talos runs as containers (v1.13.9 internal/app/machined/pkg/system/services)."""
 
 STATES = {"CLOSE_WAIT": 8, "LAST_ACK": 9, "NONE": 7, **dict(pb.ConnectRecord.State.items())}
-"""State of a socket as the kernel's name for it is written, and its number."""
+"""Protobuf enum value by kernel socket state name."""
 
 
 class ProcessCalls:
-    """What runs on the machine, and the one service that may be restarted."""
+    """Handlers that inspect running processes and restart the kubelet."""
 
     _machine: Host
 
     async def ServiceList(self, request: Any, caller: Caller) -> Any:
-        """Give every service with its state, history and health."""
+        """List every service with its state, history and health."""
         services = [service.info() for service in self._machine.services]
         return pb.ServiceListResponse(messages=[pb.ServiceList(services=services)])
 
     def _service(self, name: str) -> Any:
-        found = self._machine.services.get(name)
-        if found is None:
+        service = self._machine.services.get(name)
+        if service is None:
             raise Fault("UNKNOWN", f'service "{name}" not defined')
-        return found
+        return service
 
     async def ServiceStart(self, request: Any, caller: Caller) -> Any:
-        """Start a service: all of them run always, so there is nothing to do."""
+        """Report success without doing anything, because services start automatically."""
         self._service(request.id)
         reply = pb.ServiceStart(resp=f'Service "{request.id}" started')
         return pb.ServiceStartResponse(messages=[reply])
 
     async def ServiceStop(self, request: Any, caller: Caller) -> Any:
-        """Refuse: of Talos' own services none may be stopped."""
+        """Reject the call: built-in Talos services cannot be stopped."""
         self._service(request.id)
         raise Fault("UNKNOWN", f'service "{request.id}" doesn\'t support stop operation via API')
 
     async def ServiceRestart(self, request: Any, caller: Caller) -> Any:
-        """Restart the kubelet; no other service of Talos' own allows it."""
+        """Restart the kubelet. Reject the call for any other service."""
         service = self._service(request.id)
         if request.id != "kubelet" or service.state != "Running":
             raise Fault("UNKNOWN", f'service "{request.id}" doesn\'t support restart operation via API')
@@ -67,16 +67,16 @@ class ProcessCalls:
         return pb.ServiceRestartResponse(messages=[reply])
 
     def _containers(self, request: Any) -> Iterator[Any]:
-        """The containers that are asked for: of services, or of pods, each pod first."""
+        """Yield the requested system containers, or the pod sandboxes followed by their containers."""
         machine = self._machine
         if machine.config is None and (request.namespace, request.driver) != (SYSTEM, CONTAINERD):
             raise Fault("UNAVAILABLE", "connection error: the CRI is not running")
         running = machine.site.hooks.running(machine)
         if request.namespace == SYSTEM and request.driver == CONTAINERD:
-            own = {process.name: process.pid for process in running if not process.pod}
+            service_pids = {process.name: process.pid for process in running if not process.pod}
             for service in machine.services:
                 if service.id in IN_CONTAINERS and service.state == "Running":
-                    pid = own.get(service.id, os.getpid())
+                    pid = service_pids.get(service.id, os.getpid())
                     yield self._container(request.namespace, service.id, service.id, service.id, pid)
         elif request.namespace == KUBERNETES:
             yield from self._of_pods([process for process in running if process.pod])
@@ -98,7 +98,7 @@ class ProcessCalls:
             )
 
     def container_logs(self) -> dict[str, Path]:
-        """The file with the log of each container of a pod, by the container's id."""
+        """Return the log files of pod containers by container ID."""
         running = self._machine.site.hooks.running(self._machine)
         return {_id(process): process.log for process in running if process.pod and process.log}
 
@@ -111,37 +111,37 @@ class ProcessCalls:
         )
 
     async def Containers(self, request: Any, caller: Caller) -> Any:
-        """Give the containers of a namespace of containerd."""
+        """List the containers in a containerd namespace."""
         return pb.ContainersResponse(messages=[pb.Container(containers=list(self._containers(request)))])
 
     async def Stats(self, request: Any, caller: Caller) -> Any:
-        """Give the memory (bytes) and processor time (microseconds) of each container."""
+        """Return each container's memory (bytes) and CPU time (microseconds)."""
         stats = []
         for container in self._containers(request):
-            used = _process(container.pid)
+            usage = _process(container.pid)
             stats.append(
                 pb.Stat(
                     namespace=container.namespace,
                     id=container.id,
                     pod_id=container.pod_id,
                     name=container.name,
-                    memory_usage=used.resident_memory if used else 0,
-                    cpu_usage=round(used.cpu_time * 1e6) if used else 0,
+                    memory_usage=usage.resident_memory if usage else 0,
+                    cpu_usage=round(usage.cpu_time * 1e6) if usage else 0,
                 )
             )
         return pb.StatsResponse(messages=[pb.Stats(stats=stats)])
 
     async def Processes(self, request: Any, caller: Caller) -> Any:
-        """Give the processes: the machine's own, which is the supervisor, and its children."""
+        """List the emulator's supervisor process and the machine's child processes."""
         machine = self._machine
         pids = [os.getpid(), *(process.pid for process in machine.site.hooks.running(machine))]
-        found = [info for pid in dict.fromkeys(pids) if (info := _process(pid)) is not None]
-        return pb.ProcessesResponse(messages=[pb.Process(processes=found)])
+        processes = [info for pid in dict.fromkeys(pids) if (info := _process(pid)) is not None]
+        return pb.ProcessesResponse(messages=[pb.Process(processes=processes)])
 
     async def Netstat(self, request: Any, caller: Caller) -> Any:
-        """Give the sockets at the machine's address; those of its pods' own networks are not the machine's."""
-        found = _sockets(loopback(self._machine.hardware.address), request, self._machine.site.addresses)
-        return pb.NetstatResponse(messages=[pb.Netstat(connectrecord=found)])
+        """List the sockets bound to the machine's address, excluding those on pod networks."""
+        records = _sockets(loopback(self._machine.hardware.address), request, self._machine.site.addresses)
+        return pb.NetstatResponse(messages=[pb.Netstat(connectrecord=records)])
 
 
 def _sockets(own: str, request: Any, known: list[str]) -> Iterator[Any]:
@@ -149,10 +149,11 @@ def _sockets(own: str, request: Any, known: list[str]) -> Iterator[Any]:
 
     filters = pb.NetstatRequest
     for socket in psutil.net_connections("inet4"):
-        (local, port), (remote, remote_port) = socket.laddr or ("", 0), socket.raddr or ("", 0)
+        local, port = socket.laddr or ("", 0)
+        remote, remote_port = socket.raddr or ("", 0)
         protocol = "tcp" if socket.type == SOCK_STREAM else "udp"
-        left_out = filters.LISTENING if remote else filters.CONNECTED
-        if local != own or not getattr(request.l4proto, protocol) or request.filter == left_out:
+        excluding_filter = filters.LISTENING if remote else filters.CONNECTED
+        if local != own or not getattr(request.l4proto, protocol) or request.filter == excluding_filter:
             continue
         if port == RESERVATION_PORT:
             continue
@@ -170,18 +171,18 @@ def _sockets(own: str, request: Any, known: list[str]) -> Iterator[Any]:
 
 
 def _shown(address: str, known: list[str]) -> str:
-    """An address as the cluster has it; what comes from this machine itself keeps its own."""
+    """Map a loopback address other than 127.0.0.1 to its cluster address."""
     return address if address == "127.0.0.1" else cluster_address(address, known)
 
 
 def _id(process: Running) -> str:
-    """The id of a pod's container as Talos shows it: ``namespace/pod:container:0123456789ab``."""
-    short = hashlib.sha256(f"{process.pod}/{process.name}/{process.pid}".encode()).hexdigest()[:12]
-    return f"{process.pod}:{process.name}:{short}"
+    """Return a container ID in Talos's format: ``namespace/pod:container:0123456789ab``."""
+    digest = hashlib.sha256(f"{process.pod}/{process.name}/{process.pid}".encode()).hexdigest()[:12]
+    return f"{process.pod}:{process.name}:{digest}"
 
 
 def _process(pid: int) -> Any | None:
-    """A process as Talos describes it, None when it is gone."""
+    """Return a ``ProcessInfo`` message, or None if the process has exited."""
     import psutil
 
     if not pid:

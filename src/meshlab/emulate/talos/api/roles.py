@@ -1,4 +1,4 @@
-"""Who may call what on the Talos API (facts: talos-omni-kubespan §1.5, §1.7)."""
+"""Role-based access rules of the Talos API."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _MACHINE = {
     "EtcdAlarmList": _READERS | {ETCD_BACKUP},
     "MetaWrite": _ADMINS | {META_WRITER},
     "MetaDelete": _ADMINS | {META_WRITER},
-    "ApplyConfiguration": _ADMINS | {READER},  # for a reader only in maintenance: the handler looks
+    "ApplyConfiguration": _ADMINS | {READER},  # the handler allows readers only in maintenance mode
     "Containers": _READERS,
     "Dmesg": _READERS,
     "Events": _READERS,
@@ -60,5 +60,5 @@ ALLOWED: dict[str, frozenset[str]] = {
 
 
 def may_call(path: str, roles: frozenset[str]) -> bool:
-    """Whether one of the roles allows a method; a method that is not listed is for admins."""
+    """Return whether any of the roles may call a method. Unlisted methods require ``os:admin``."""
     return bool(ALLOWED.get(path, _ADMINS) & roles)

@@ -1,7 +1,7 @@
-"""The API of an emulated machine: listening, authorisation, forwarding to other machines (facts: §1.2, §1.5, §1.7).
+"""The Talos API server of an emulated machine: listening, authorization and forwarding to other machines.
 
-The calls themselves are in :mod:`meshlab.emulate.talos.api.calls` and its neighbours; each is a method of the gRPC name
-that takes the request and the caller, and raises a Fault.
+The handlers are in :mod:`meshlab.emulate.talos.api.calls` and its sibling modules. Each is named after its gRPC
+method, takes the request and the caller, and raises `TalosRpcError` on failure.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ FAN_OUT_PACKAGES = ("machine.MachineService", "cluster.", "inspect.", "storage."
 
 @dataclass(frozen=True)
 class Call:
-    """One method of one service."""
+    """A gRPC method and its response message class."""
 
     service: str
     name: str
@@ -47,7 +47,7 @@ class Call:
 
 
 class TalosApi:
-    """What answers on port 50000 of a machine."""
+    """The server on a machine's port 50000, equivalent to apid."""
 
     def __init__(self, machine: Host) -> None:
         self._machine = machine
@@ -58,16 +58,16 @@ class TalosApi:
 
     @property
     def listening(self) -> bool:
-        """Whether it takes connections."""
+        """Whether the server accepts connections."""
         return self._front is not None
 
     @property
     def in_maintenance(self) -> bool:
-        """Whether callers come without a certificate."""
+        """Whether the server is in maintenance mode and requires no client certificate."""
         return self._maintenance
 
     async def start(self) -> None:
-        """Listen; until a certificate is shown, connections are closed."""
+        """Start listening. Connections are closed until a server certificate is set."""
         import grpc.aio
 
         options = [
@@ -87,12 +87,13 @@ class TalosApi:
         if machine.site.exposure is None:
             await self._front.start(loopback(machine.hardware.address), TALOS_PORT)
         else:
-            hidden = await self._front.start("127.0.0.1", 0)
-            await machine.site.exposure.expose(machine.name, TALOS_PORT, ("127.0.0.1", hidden))
+            internal_port = await self._front.start("127.0.0.1", 0)
+            await machine.site.exposure.expose(machine.name, TALOS_PORT, ("127.0.0.1", internal_port))
 
     async def stop(self) -> None:
-        """Stop listening; calls under way are cut."""
-        front, server, self._front, self._server = self._front, self._server, None, None
+        """Stop listening and abort calls in progress."""
+        front, self._front = self._front, None
+        server, self._server = self._server, None
         exposure = self._machine.site.exposure
         if front is not None:
             if exposure is not None:
@@ -102,7 +103,7 @@ class TalosApi:
             await server.stop(None)
 
     def show_maintenance(self) -> None:
-        """Show a self-signed certificate and ask callers for none; they are readers."""
+        """Serve a self-signed certificate and grant unauthenticated callers the reader role."""
         if self._front is not None:
             certificate = machine_pki.maintenance_certificate(self._machine)
             self._front.show(certificate, client_ca=None, roles=frozenset({talos_roles.READER}))
@@ -110,14 +111,13 @@ class TalosApi:
             self._machine.kernel.write(machine_pki.announcement(certificate))
 
     def show(self, certificate: CertificateAndKey, *, client_ca: str) -> None:
-        """Show the machine's certificate and ask callers for one of the cluster; ends connections without."""
+        """Serve this certificate and require client certificates. Drop any maintenance-mode connections."""
         if self._front is not None:
             self._front.show(certificate, client_ca=client_ca)
             if self._maintenance:
                 self._maintenance = False
-                asyncio.get_running_loop().call_later(
-                    0.2, self._front.drop
-                )  # the reply to the apply gets out first
+                # The delay lets the ApplyConfiguration response reach the client.
+                asyncio.get_running_loop().call_later(0.2, self._front.drop)
 
     # --- handlers
 
@@ -140,19 +140,19 @@ class TalosApi:
         return tuple(handlers)
 
     def _unary(self, call: Call) -> Any:
-        async def behaviour(request: Any, context: Any) -> Any:
+        async def handle(request: Any, context: Any) -> Any:
             try:
                 caller, metadata = self._admit(call, context)
-                trouble = self._machine.site.weather.strikes("talos")
-                return await in_weather(trouble, lambda: self.route(call, request, caller, metadata))
+                injected_fault = self._machine.site.weather.strikes("talos")
+                return await in_weather(injected_fault, lambda: self.route(call, request, caller, metadata))
             except Exception as error:
                 fault = from_exception(error)
                 await context.abort(fault.status, fault.message)
 
-        return behaviour
+        return handle
 
     def _streaming(self, call: Call) -> Any:
-        async def behaviour(request: Any, context: Any) -> AsyncIterator[Any]:
+        async def handle(request: Any, context: Any) -> AsyncIterator[Any]:
             try:
                 caller, metadata = self._admit(call, context)
                 async with contextlib.aclosing(self.route_stream(call, request, caller, metadata)) as items:
@@ -162,7 +162,7 @@ class TalosApi:
                 fault = from_exception(error)
                 await context.abort(fault.status, fault.message)
 
-        return behaviour
+        return handle
 
     def _admit(self, call: Call, context: Any) -> tuple[Caller, dict[str, list[str]]]:
         metadata: dict[str, list[str]] = {}
@@ -173,10 +173,10 @@ class TalosApi:
             raise Fault("UNAUTHENTICATED", "no client certificate")
         if talos_roles.IMPERSONATOR in caller.roles:
             caller = Caller(frozenset(metadata.get("talos-role", [])), caller.address)
-        known = minor(self._machine.talos_version)
-        if call.service in known.lacking_services:
+        release = minor(self._machine.talos_version)
+        if call.service in release.lacking_services:
             raise Fault("UNIMPLEMENTED", f"unknown service {call.service}")
-        if self._maintenance and known.own_maintenance_api:
+        if self._maintenance and release.own_maintenance_api:
             maintenance.admit(call.service, call.name)
         elif not talos_roles.may_call(call.path, caller.roles):
             raise Fault("PERMISSION_DENIED", "not authorized")
@@ -194,9 +194,9 @@ class TalosApi:
     # --- routing
 
     def _targets(self, call: Call, metadata: dict[str, list[str]]) -> tuple[list[str], bool]:
-        """Give whom to ask (nobody: this machine) and whether the reply is a collection.
+        """Return the target nodes (empty for this machine) and whether to aggregate their replies.
 
-        Without configuration a machine takes no notice of whom a call names (v1.13.9 apid, NodeRoutingDisabled).
+        An unconfigured machine ignores routing metadata (v1.13.9 apid, NodeRoutingDisabled).
         """
         if self._maintenance:
             return [], False
@@ -213,16 +213,15 @@ class TalosApi:
         return node, False
 
     def _target(self, name: str) -> Host:
-        """Find the machine to forward to; this one, or one that can be reached.
-
-        Raises
-        ------
-        Fault
-            This machine may not forward, or the other one does not answer.
-        """
+        """Return the named machine. Raise `TalosRpcError` if it is unreachable or this machine may not forward."""
         machine = self._machine
-        own = (machine.hardware.address, machine.hostname, loopback(machine.hardware.address), "127.0.0.1")
-        if name in own:
+        local_names = (
+            machine.hardware.address,
+            machine.hostname,
+            loopback(machine.hardware.address),
+            "127.0.0.1",
+        )
+        if name in local_names:
             return machine
         config = machine.config
         if config is None or not config.is_control_plane:
@@ -242,27 +241,29 @@ class TalosApi:
         try:
             return self._target(name)
         except Fault as fault:
-            if fault.code == "UNAVAILABLE":  # a silent machine costs the caller a wait, as it does apid
+            if fault.code == "UNAVAILABLE":  # like apid, time out on an unreachable machine
                 await asyncio.sleep(self._machine.site.timings.proxy_timeout_s)
             raise
 
     async def route(self, call: Call, request: Any, caller: Caller, metadata: dict[str, list[str]]) -> Any:
-        """Make a unary call on this machine, or on those that its metadata names."""
-        targets, collected = self._targets(call, metadata)
+        """Run a unary call locally, or on the nodes named in its metadata."""
+        targets, aggregate = self._targets(call, metadata)
         if not targets:
             return await self.perform(call, request, caller)
-        if not collected:
+        if not aggregate:
             target = await self._reach(targets[0])
             return await target.api.perform(call, request, caller)
         merged = call.reply()
 
-        async def ask(name: str) -> Any:
+        async def call_node(name: str) -> Any:
             try:
                 return await (await self._reach(name)).api.perform(call, request, caller)
             except Exception as error:
                 return from_exception(error)
 
-        for name, reply in zip(targets, await asyncio.gather(*(ask(name) for name in targets)), strict=True):
+        for name, reply in zip(
+            targets, await asyncio.gather(*(call_node(name) for name in targets)), strict=True
+        ):
             if isinstance(reply, Fault):
                 _mark_failed(merged.messages.add().metadata, name, reply)
                 continue
@@ -274,13 +275,13 @@ class TalosApi:
     async def route_stream(
         self, call: Call, request: Any, caller: Caller, metadata: dict[str, list[str]]
     ) -> AsyncGenerator[Any, None]:
-        """Make a streaming call likewise."""
-        targets, collected = self._targets(call, metadata)
+        """Run a streaming call locally, or on the nodes named in its metadata."""
+        targets, aggregate = self._targets(call, metadata)
         if not targets:
             async for item in self.perform_stream(call, request, caller):
                 yield item
             return
-        if not collected:
+        if not aggregate:
             target = await self._reach(targets[0])
             async for item in target.api.perform_stream(call, request, caller):
                 yield item
@@ -309,11 +310,11 @@ class TalosApi:
 
         tasks = [asyncio.create_task(follow(name)) for name in targets]
         try:
-            left = len(tasks)
-            while left:
+            remaining = len(tasks)
+            while remaining:
                 item = await queue.get()
                 if item is None:
-                    left -= 1
+                    remaining -= 1
                 else:
                     yield item
         finally:

@@ -1,4 +1,4 @@
-"""The services of the Talos API that emulated machines have."""
+"""Registry of the Talos API services that the emulator implements."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ ANSWERS: tuple[tuple[Any, Any], ...] = (
     (_service(time_pb2, "TimeService"), TimeCalls),
     (_service(cosi_resource_pb2, "State"), StateCalls),
 )
-"""The descriptor of each service, and what answers it on a machine."""
+"""Pairs of service descriptor and handler class."""
 
 
 def implementations(machine: Host) -> list[tuple[Any, Any]]:
-    """Give each service's descriptor and what answers it on this machine."""
-    return [(service, answers(machine)) for service, answers in ANSWERS]
+    """Return each service's descriptor with a handler instance for this machine."""
+    return [(service, handler_class(machine)) for service, handler_class in ANSWERS]

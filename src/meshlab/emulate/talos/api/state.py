@@ -1,4 +1,4 @@
-"""COSI resources of an emulated machine: read-only, with Talos' access rules (facts: talos-omni-kubespan §1.6)."""
+"""Read-only access to an emulated machine's COSI resources, with Talos's access rules."""
 
 from __future__ import annotations
 
@@ -31,17 +31,16 @@ class StateCalls:
             raise Fault("PERMISSION_DENIED", f'namespace "{request.namespace}" is not supported')
 
     async def Get(self, request: Any, caller: Caller) -> Any:
-        """Give one resource."""
         self._allow(request, caller)
         store = self._machine.store
-        found = store.get(store.kinds[request.type], request.id, request.namespace)
-        if found is None:
-            where = f"{request.namespace}/{request.id}"
-            raise Fault("NOT_FOUND", f"resource {request.type}({where}@undefined) doesn't exist")
-        return pb.GetResponse(resource=store.written(found))
+        resource = store.get(store.kinds[request.type], request.id, request.namespace)
+        if resource is None:
+            path = f"{request.namespace}/{request.id}"
+            raise Fault("NOT_FOUND", f"resource {request.type}({path}@undefined) doesn't exist")
+        return pb.GetResponse(resource=store.written(resource))
 
     async def List(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Give every resource of a type that the queries let through."""
+        """Stream the resources of a type that match the queries."""
         self._allow(request, caller)
         store = self._machine.store
         for resource in store.list(request.namespace, request.type):
@@ -49,7 +48,7 @@ class StateCalls:
                 yield pb.ListResponse(resource=store.written(resource))
 
     async def Watch(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Give what is there and every change; ends when the machine goes down."""
+        """Stream existing resources and subsequent changes until the machine goes down."""
         self._allow(request, caller)
         by_id = request.HasField("id")
         if by_id and (request.options.bootstrap_contents or request.options.label_query):
@@ -58,7 +57,7 @@ class StateCalls:
             yield reply
 
     async def Create(self, request: Any, caller: Caller) -> Any:
-        """Refuse."""
+        """Reject the call: the state is read-only."""
         raise Fault("PERMISSION_DENIED", "write access is not allowed")
 
     Update = Destroy = Create

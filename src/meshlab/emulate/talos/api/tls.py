@@ -1,7 +1,7 @@
-"""The TLS side of a machine's API: certificates as Talos has them (Ed25519, which gRPC's own TLS refuses), by OpenSSL.
+"""TLS termination for the Talos API. It uses OpenSSL because gRPC's TLS rejects Talos's Ed25519 certificates.
 
-Each connection is decrypted here and handed to a plain gRPC server behind a unix socket in a folder that only this user
-may enter; the server learns who is calling by the name of the socket that the hand-over came from.
+Decrypted connections are forwarded to a plaintext gRPC server on a Unix socket in a private directory. That
+server identifies the caller by the name of the peer socket.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ CLIENT_AUTH = "1.3.6.1.5.5.7.3.2"
 
 @dataclass(frozen=True)
 class Caller:
-    """Who makes a call: roles (the organizations of its certificate) and the address it comes from."""
+    """A client's roles (the organizations in its certificate) and source address."""
 
     roles: frozenset[str]
     address: str = ""
 
 
 class _Handshake(ssl.SSLObject):
-    """A handshake that, when it fails, leaves with its error what the caller is to be told: OpenSSL's alert."""
+    """Attaches OpenSSL's pending TLS alert to the error when a handshake fails."""
 
     outgoing: ssl.MemoryBIO
 
@@ -43,28 +43,28 @@ class _Handshake(ssl.SSLObject):
 
 
 class _Context(ssl.SSLContext):
-    """Go tells whose certificate it does not take, asyncio closes without a word: so the alert is kept here."""
+    """Captures TLS alerts. Go sends one when it rejects a certificate, whereas asyncio just closes the connection."""
 
     sslobject_class = _Handshake
 
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *more: Any, **named: Any) -> Any:
-        made = super().wrap_bio(incoming, outgoing, *more, **named)
-        made.outgoing = outgoing  # type: ignore[attr-defined]
-        return made
+        ssl_object = super().wrap_bio(incoming, outgoing, *more, **named)
+        ssl_object.outgoing = outgoing  # type: ignore[attr-defined]
+        return ssl_object
 
 
 class TlsFront:
-    """Accepts TLS connections at one address and hands them on, in the clear, to a gRPC server of this process.
+    """Accepts TLS connections and forwards them as plaintext to an in-process gRPC server.
 
     Parameters
     ----------
     folder
-        Where the folder of the gRPC server's socket is made; None: in the temporary folder.
+        The parent of the socket directory. Defaults to the temporary directory.
 
     Attributes
     ----------
     backend
-        Where the gRPC server is to listen.
+        The address on which the gRPC server must listen.
     """
 
     def __init__(self, folder: Path | None = None) -> None:
@@ -74,9 +74,9 @@ class TlsFront:
         self._maintenance_roles: frozenset[str] = frozenset()
 
     def caller(self, peer: str) -> Caller | None:
-        """Give who is behind a connection to the gRPC server, by gRPC's name of its peer; None if it has none."""
-        found = self._front.behind(peer.removeprefix("unix:"))
-        return found if isinstance(found, Caller) else None
+        """Return the caller for a gRPC peer name, or None if the peer is unknown."""
+        identity = self._front.behind(peer.removeprefix("unix:"))
+        return identity if isinstance(identity, Caller) else None
 
     def show(
         self,
@@ -85,10 +85,10 @@ class TlsFront:
         client_ca: str | None,
         roles: frozenset[str] = frozenset(),
     ) -> None:
-        """Choose the certificate for connections from now on.
+        """Set the server certificate for new connections.
 
-        ``client_ca`` (PEM) makes a client certificate of that authority necessary; None asks for none and gives every
-        caller ``roles``.
+        With ``client_ca`` (PEM), require a client certificate from that CA. Otherwise grant ``roles`` to every
+        caller.
         """
         context = _Context(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -103,15 +103,15 @@ class TlsFront:
         self._maintenance_roles = roles
 
     async def start(self, host: str, port: int) -> int:
-        """Listen; gives the port."""
+        """Start listening and return the bound port."""
         return self._front.start(host, port)
 
     async def stop(self) -> None:
-        """Stop listening and end every connection at once."""
+        """Stop listening and close all connections immediately."""
         await self._front.stop()
 
     def drop(self) -> None:
-        """End every connection."""
+        """Close all connections."""
         self._front.drop()
 
     async def _admit(
@@ -119,9 +119,8 @@ class TlsFront:
     ) -> Caller | None:
         if self._context is None:
             return None
-        with writer.get_extra_info(
-            "socket"
-        ).dup() as connection:  # the first is closed when a handshake fails
+        # asyncio closes the socket when the handshake fails, so keep a duplicate for sending the alert.
+        with writer.get_extra_info("socket").dup() as connection:
             try:
                 async with asyncio.timeout(10.0):
                     await writer.start_tls(self._context)
@@ -138,5 +137,5 @@ class TlsFront:
             return Caller(self._maintenance_roles, address)
         certificate = x509.load_der_x509_certificate(data)
         if pki.extended_usages(certificate) != [CLIENT_AUTH]:
-            return None  # apid: exactly one extended key usage, client
+            return None  # apid requires clientAuth as the only extended key usage
         return Caller(frozenset(pki.organizations(certificate)), address)

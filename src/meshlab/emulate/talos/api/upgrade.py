@@ -1,4 +1,4 @@
-"""Upgrade of an emulated machine as Talos 1.13 does it: pull, install beside, reboot (facts: §1.4, §5.4)."""
+"""The Talos 1.13 upgrade API: the client pulls an image, installs it for the next boot, then reboots."""
 
 from __future__ import annotations
 
@@ -23,18 +23,15 @@ PLAIN = EMPTY_SCHEMATIC
 
 
 def version_of(image: str) -> str:
-    """Give the Talos version in an installer image's tag.
+    """Return the Talos version in an installer image's tag.
 
-    Raises
-    ------
-    Fault
-        There is none, or no such Talos here.
+    Raise `TalosRpcError` if the tag has no version, the image does not exist or the version is unsupported.
     """
     tag = image.rpartition(":")[2].partition("@")[0]
     if not (tag.startswith("v") and tag[1:2].isdigit()):
         raise Fault("INVALID_ARGUMENT", f"image {image!r} has no version tag such as :v1.13.9")
-    if why := missing(image):
-        raise Fault("UNKNOWN", f"error validating installer image {why}")
+    if reason := missing(image):
+        raise Fault("UNKNOWN", f"error validating installer image {reason}")
     try:
         minor(tag)
     except UnknownTalos as error:
@@ -43,34 +40,33 @@ def version_of(image: str) -> str:
 
 
 class ImageCalls:
-    """``machine.ImageService``: images are names only."""
+    """``machine.ImageService``. It records image names and downloads nothing."""
 
     def __init__(self, machine: Host) -> None:
         self._images = machine.images
 
     async def Pull(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Pull an image."""
         if not request.image_ref:
             raise Fault("INVALID_ARGUMENT", "image reference is missing")
-        if why := missing(request.image_ref):  # v1.13.9 internal/app/images/images.go
-            raise Fault("NOT_FOUND", f"error pulling image: {why}")
+        if reason := missing(request.image_ref):  # v1.13.9 internal/app/images/images.go
+            raise Fault("NOT_FOUND", f"error pulling image: {reason}")
         self._images.add((request.containerd.driver, request.containerd.namespace, request.image_ref))
         yield pb.ImageServicePullResponse(name=request.image_ref)
 
     async def List(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """List what was pulled."""
+        """List the pulled images."""
         for name in sorted({name for _, _, name in self._images}):
             yield pb.ImageServiceListResponse(name=name)
 
 
 class LifecycleCalls:
-    """``machine.LifecycleService``: it looks at no quorum and takes no mutex; that is the caller's part."""
+    """``machine.LifecycleService``. The caller is responsible for checking quorum and for locking."""
 
     def __init__(self, machine: Host) -> None:
         self._machine = machine
 
     async def Upgrade(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
-        """Write another image beside the booted one."""
+        """Stage a pulled image for the next boot."""
         machine = self._machine
         if not request.source.image_name:
             raise Fault("INVALID_ARGUMENT", "image name is missing")
@@ -79,8 +75,8 @@ class LifecycleCalls:
         if machine.busy is not None:
             raise Fault("FAILED_PRECONDITION", f"the machine is busy: {machine.busy}")
         version = version_of(request.source.image_name)
-        where = request.containerd
-        if (where.driver, where.namespace, request.source.image_name) not in machine.images:
+        containerd = request.containerd
+        if (containerd.driver, containerd.namespace, request.source.image_name) not in machine.images:
             raise Fault("INTERNAL", f"upgrade failed: image {request.source.image_name!r}: not found")
         yield self._progress(message=f"installing {request.source.image_name}")
         await asyncio.sleep(machine.site.timings.install_s)
