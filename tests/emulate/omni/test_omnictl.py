@@ -1,4 +1,4 @@
-"""The vendor's own client drives the emulated Omni, and finds no difference to what our client made there."""
+"""Run the real omnictl against the emulated Omni, and compare its results with those of meshlab's client."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.vendor, pytest.mark.skipif(not OMNICTL, reason=needs.l
 
 
 class Omnictl:
-    """The program, signed in as the service account of an emulated Omni."""
+    """Runs omnictl as the emulated Omni's service account."""
 
     def __init__(self, here: Joined, home: Path) -> None:
         self.home = home
@@ -42,60 +42,60 @@ class Omnictl:
         }
 
     async def run(self, *arguments: str) -> str:
-        """Gives what it prints; fails where it fails."""
+        """Run a command, assert that it succeeds and return its output."""
         process = await asyncio.create_subprocess_exec(
             str(OMNICTL), *arguments, env=self._environment, stdout=asyncio.subprocess.PIPE, stderr=-2
         )
         async with asyncio.timeout(PATIENCE_S):
-            said, _ = await process.communicate()
-        assert process.returncode == 0, f"omnictl {' '.join(arguments)}: {said.decode()}"
-        return said.decode()
+            output, _ = await process.communicate()
+        assert process.returncode == 0, f"omnictl {' '.join(arguments)}: {output.decode()}"
+        return output.decode()
 
     async def template(self, verb: str, *more: str) -> str:
-        """Does something with the cluster template."""
+        """Run a ``cluster template`` subcommand on the template file."""
         return await self.run("cluster", "template", verb, "-f", str(self.file), *more)
 
 
 def test_omnictl_makes_a_cluster_lists_everything_and_gives_it_up(tmp_path: Path) -> None:
-    async def story() -> None:
-        async with joined(tmp_path, 45) as here:
-            omnictl = Omnictl(here, tmp_path)
+    async def scenario() -> None:
+        async with joined(tmp_path, 45) as env:
+            omnictl = Omnictl(env, tmp_path)
             await omnictl.template("validate")
             assert "+++ Clusters.omni.sidero.dev(default/reference)" in await omnictl.template("diff")
             await omnictl.template("sync")
-            assert await call(clusters.changes, here.client, here.template) == []
+            assert await call(clusters.changes, env.client, env.template) == []
             assert "Ready (2/2)" in await omnictl.template("status", "--wait", f"{PATIENCE_S:.0f}s")
             exported = await omnictl.run("cluster", "template", "export", "-c", "reference")
-            assert [one.id for one in template.read(exported)] == [
-                one.id for one in template.read(here.template)
+            assert [resource.id for resource in template.read(exported)] == [
+                resource.id for resource in template.read(env.template)
             ]
             for kind in sorted(set(KINDS) - {INSTALL_DISK.name}):  # which 1.10 does not have
                 await omnictl.run("get", kind.lower())
             assert "initial token" in await omnictl.run("jointoken", "list")
             await omnictl.run("talosconfig", str(tmp_path / "talosconfig"), "-c", "reference")
-            assert here.account.identity in (tmp_path / "talosconfig").read_text()
-            who = ("--service-account", "--user", "someone")
-            await omnictl.run("kubeconfig", str(tmp_path / "kubeconfig"), "-c", "reference", "--force", *who)
+            assert env.account.identity in (tmp_path / "talosconfig").read_text()
+            account_flags = ("--service-account", "--user", "someone")
+            await omnictl.run(
+                "kubeconfig", str(tmp_path / "kubeconfig"), "-c", "reference", "--force", *account_flags
+            )
             assert "token: " in (tmp_path / "kubeconfig").read_text()
             assert "ConfigPatches.omni.sidero.dev" in await omnictl.run("audit-log")
-            assert "talos-time" in await omnictl.run("machine-logs", here.worker.hardware.uuid)
+            assert "talos-time" in await omnictl.run("machine-logs", env.worker.hardware.uuid)
             await omnictl.template("delete")
-            await until(
-                lambda: here.worker.stage == "maintenance" and here.worker.config is None, "it is free"
-            )
+            await until(lambda: env.worker.stage == "maintenance" and env.worker.config is None, "it is free")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_omnictl_finds_no_difference_to_what_we_made(tmp_path: Path) -> None:
-    async def story() -> None:
-        async with joined(tmp_path, 46) as here:
-            omnictl = Omnictl(here, tmp_path)
-            wanted = await call(clusters.changes, here.client, here.template)
-            await call(clusters.sync, here.client, wanted, patiently)
+    async def scenario() -> None:
+        async with joined(tmp_path, 46) as env:
+            omnictl = Omnictl(env, tmp_path)
+            changes = await call(clusters.changes, env.client, env.template)
+            await call(clusters.sync, env.client, changes, patiently)
             assert await omnictl.template("diff") == ""
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("by", ["omnictl", "meshlab"])
@@ -104,63 +104,63 @@ def test_omnictl_and_we_make_the_same_of_classes_backups_extensions_and_strategi
 ) -> None:
     cluster = load(data_file("reference.yaml"))
     target = Target.for_loopback(tmp_path)
-    wishes = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
-    wishing = in_a_class(cluster).with_component(replace(cluster["omni"], **wishes))
-    settings = dict(plan_bringup(wishing, target, mode="omni", looked=False)["omni/cluster"].settings)
+    options = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
+    customized = in_a_class(cluster).with_component(replace(cluster["omni"], **options))
+    settings = dict(plan_bringup(customized, target, mode="omni", looked=False)["omni/cluster"].settings)
 
-    async def story() -> None:
-        async with joined(tmp_path, 46) as here:
-            machines = {one.name: one.hardware.uuid for one in (here.master, here.worker)}
+    async def scenario() -> None:
+        async with joined(tmp_path, 46) as env:
+            machines = {machine.name: machine.hardware.uuid for machine in (env.master, env.worker)}
             settings["nodes"] = {name: settings["nodes"][name] for name in machines}
             text = rendering.template(settings, machines)
-            more = rendering.beside(settings, machines)
-            omnictl = Omnictl(here, tmp_path)
+            extra = rendering.beside(settings, machines)
+            omnictl = Omnictl(env, tmp_path)
             omnictl.file.write_text(text)
             await omnictl.template("validate")
             if by == "omnictl":
-                (tmp_path / "classes.yaml").write_text(labelled.as_yaml(more))
+                (tmp_path / "classes.yaml").write_text(labelled.as_yaml(extra))
                 await omnictl.run("apply", "-f", str(tmp_path / "classes.yaml"))
                 await omnictl.template("sync")
             else:
                 await call(
                     clusters.sync,
-                    here.client,
-                    await call(clusters.changes, here.client, text, more),
+                    env.client,
+                    await call(clusters.changes, env.client, text, extra),
                     patiently,
                 )
-            await until(lambda: here.worker.ready and here.master.ready, "both run")
+            await until(lambda: env.worker.ready and env.master.ready, "both run")
             assert await omnictl.template("diff") == ""
-            assert await call(clusters.changes, here.client, text, more) == []
+            assert await call(clusters.changes, env.client, text, extra) == []
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_omnictl_makes_a_service_account_and_ends_it(tmp_path: Path) -> None:
-    async def story() -> None:
-        async with joined(tmp_path, 48) as here:
-            omnictl = Omnictl(here, tmp_path)
-            said = await omnictl.run("serviceaccount", "create", "ci")
+    async def scenario() -> None:
+        async with joined(tmp_path, 48) as env:
+            omnictl = Omnictl(env, tmp_path)
+            output = await omnictl.run("serviceaccount", "create", "ci")
             assert "meshlab" in await omnictl.run("serviceaccount", "list")
-            (key,) = re.findall(r"OMNI_SERVICE_ACCOUNT_KEY=(\S+)", said)
-            with OmniClient(here.omni.url, ServiceAccount.from_environment_value(key)) as as_ci:
+            (key,) = re.findall(r"OMNI_SERVICE_ACCOUNT_KEY=(\S+)", output)
+            with OmniClient(env.omni.url, ServiceAccount.from_environment_value(key)) as as_ci:
                 assert len(await call(as_ci.machines)) == 2
                 await omnictl.run("serviceaccount", "destroy", "ci")
                 with pytest.raises(OmniError) as refused:
                     await call(as_ci.machines)
             assert refused.value.code == "UNAUTHENTICATED"
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def test_omnictl_rotates_an_authority_and_waits_for_the_end(tmp_path: Path) -> None:
-    async def story() -> None:
-        async with joined(tmp_path, 46) as here:
-            await here.bring_up()
-            before = here.worker.config.trusted("machine")
-            said = await Omnictl(here, tmp_path).run(
+    async def scenario() -> None:
+        async with joined(tmp_path, 46) as env:
+            await env.bring_up()
+            before = env.worker.config.trusted("machine")
+            output = await Omnictl(env, tmp_path).run(
                 "cluster", "secret", "rotate", "talos-ca", "--name", "reference"
             )
-            assert "rotation for TALOS_CA is completed" in said
-            assert before not in here.worker.config.trusted("machine")
+            assert "rotation for TALOS_CA is completed" in output
+            assert before not in env.worker.config.trusted("machine")
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -1,1 +1,4 @@
-"""Omni: the resources, calls and machine life cycle of the service, for the calls we use."""
+"""An Omni emulator covering the resources, calls and machine lifecycle that meshlab uses.
+
+Start with `service`, which assembles the APIs and controllers. `clusters` reconciles cluster resources.
+"""

@@ -1,4 +1,4 @@
-"""Service accounts of Omni: who may call it, and the calls that make, renew and end them."""
+"""Omni service accounts, and the calls that create, renew, list and destroy them."""
 
 from __future__ import annotations
 
@@ -18,14 +18,10 @@ PUBLIC = "-----BEGIN PGP PUBLIC KEY BLOCK-----"
 
 
 class Accounts:
-    """The part of ``management.ManagementService`` about service accounts (v1.10.4 ``grpc/serviceaccount.go``).
+    """The service account methods of ``management.ManagementService`` (v1.10.4 ``grpc/serviceaccount.go``).
 
-    Each has one role and one key: a renewed one ends the old one at once.
-
-    Parameters
-    ----------
-    accounts
-        The initial accounts, with the role Admin.
+    Each account has one role and one key, so renewal revokes the old key immediately. The initial accounts have
+    the Admin role.
     """
 
     signed = True
@@ -38,32 +34,32 @@ class Accounts:
         role = self.roles[identity] if request.use_user_role else request.role
         if role not in ROLES:
             raise Fault("INVALID_ARGUMENT", f'unknown role to parse: "{role}"')
-        who = _identity(request.name)
-        if who in self.keys:
-            raise Fault("ALREADY_EXISTS", f'service account "{who}" already exists')
-        self.roles[who] = role
+        account_id = _identity(request.name)
+        if account_id in self.keys:
+            raise Fault("ALREADY_EXISTS", f'service account "{account_id}" already exists')
+        self.roles[account_id] = role
         return management.CreateServiceAccountResponse(
-            public_key_id=self._keep(who, request.armored_pgp_public_key)
+            public_key_id=self._keep(account_id, request.armored_pgp_public_key)
         )
 
     async def RenewServiceAccount(self, request: Any, context: Any, identity: str) -> Any:
-        who = self._known(request.name)
+        account_id = self._known(request.name)
         return management.RenewServiceAccountResponse(
-            public_key_id=self._keep(who, request.armored_pgp_public_key)
+            public_key_id=self._keep(account_id, request.armored_pgp_public_key)
         )
 
     async def ListServiceAccounts(self, request: Any, context: Any, identity: str) -> Any:
         import pysequoia
 
         reply = management.ListServiceAccountsResponse()
-        for who, armored in sorted(self.keys.items()):
+        for account_id, armored in sorted(self.keys.items()):
             certificate = pysequoia.Cert.from_bytes(armored.encode())
             key = {"id": certificate.fingerprint, "armored": armored}
-            listed = reply.service_accounts.add(
-                name=who.partition("@")[0], role=self.roles[who], pgp_public_keys=[key]
+            entry = reply.service_accounts.add(
+                name=account_id.partition("@")[0], role=self.roles[account_id], pgp_public_keys=[key]
             )
             if certificate.expiration is not None:
-                listed.pgp_public_keys[0].expiration.FromDatetime(certificate.expiration)
+                entry.pgp_public_keys[0].expiration.FromDatetime(certificate.expiration)
         return reply
 
     async def DestroyServiceAccount(self, request: Any, context: Any, identity: str) -> Any:
@@ -75,20 +71,20 @@ class Accounts:
         return Empty()
 
     def _known(self, name: str) -> str:
-        who = _identity(name)
-        if who not in self.keys:
+        account_id = _identity(name)
+        if account_id not in self.keys:
             raise Fault("NOT_FOUND", f'service account "{name}" not found')
-        return who
+        return account_id
 
     def _keep(self, who: str, armored: str) -> str:
-        """Take a key that ends within a year; gives its id."""
+        """Store a public key and return its fingerprint. The key must expire within a year."""
         import pysequoia
 
         if not armored.lstrip().startswith(PUBLIC):
             raise Fault("INVALID_ARGUMENT", "not an armored PGP public key")
         try:
             certificate = pysequoia.Cert.from_bytes(armored.encode())
-        except Exception:  # whatever the library says of a text from outside
+        except Exception:  # any parse error means invalid input
             raise Fault("INVALID_ARGUMENT", "not a PGP public key") from None
         if certificate.expiration is None:
             raise Fault("INVALID_ARGUMENT", "PGP key has no expiration")

@@ -20,16 +20,13 @@ _SHOWN = {
     types.MACHINE_SET_NODE.name: "machine_set_node",
     types.CONFIG_PATCH.name: "config_patch",
 }
-"""Of which resources an event says more than that they were changed."""
+"""The ``event_data`` key for each resource type whose events include details."""
 
 
 class AuditLog:
-    """What callers of Omni changed, in the order of time. What they asked of machines is not in it.
+    """A chronological log of resource changes. Proxied Talos calls are not recorded.
 
-    Parameters
-    ----------
-    clock
-        Seconds since 1970.
+    `clock` returns Unix time in seconds.
     """
 
     def __init__(self, clock: Callable[[], float] = time.time) -> None:
@@ -37,30 +34,27 @@ class AuditLog:
         self._events: list[dict[str, Any]] = []
 
     def note(self, verb: str, who: str, kind: str = "", id: str = "", **data: Any) -> None:
-        """Write an event down: ``create``, ``update``, ``teardown``, ``destroy`` or a reading of the log itself."""
+        """Record a ``create``, ``update``, ``teardown``, ``destroy`` or audit log access event."""
         session = {"user_agent": "grpc-go", "role": "Admin", "email": who}
         event: dict[str, Any] = {"event_type": verb, "resource_type": kind, "resource_id": id}
         event |= {"event_ts": int(self._clock() * 1000), "event_data": {**data, "session": session}}
         self._events.append({key: value for key, value in event.items() if value})
 
     def changed(self, verb: str, who: str, resource: Any) -> None:
-        """Write down that a resource was made or changed, and what it holds now."""
+        """Record the creation or update of a resource, with its new contents."""
         metadata = resource.metadata
-        said: dict[str, Any] = {"id": metadata.id, "labels": dict(metadata.labels)}
+        fields: dict[str, Any] = {"id": metadata.id, "labels": dict(metadata.labels)}
         if (cluster := metadata.labels.get(types.LABEL_CLUSTER)) is not None:
-            said["cluster_id"] = cluster
+            fields["cluster_id"] = cluster
         if metadata.type == types.CONFIG_PATCH.name:
-            said["data"] = pb.ConfigPatchSpec.FromString(resource.spec.proto_spec).data
+            fields["data"] = pb.ConfigPatchSpec.FromString(resource.spec.proto_spec).data
         name = _SHOWN.get(metadata.type)
-        self.note(verb, who, metadata.type, metadata.id, **({name: said} if name else {}))
+        self.note(verb, who, metadata.type, metadata.id, **({name: fields} if name else {}))
 
     def read(self, first: str, last: str, who: str) -> Iterator[bytes]:
-        """Give the events from the beginning of a day to that of another one, each as a line; that is an event too.
+        """Yield the events from `start_date` up to but excluding `end_date` as JSON lines, and record the access.
 
-        Raises
-        ------
-        Fault
-            One of them is no day (``2026-12-24``).
+        Raise `TalosRpcError` unless each date is empty or has the form ``2026-12-24``.
         """
         since = _day(first)
         until = _day(last)
@@ -80,16 +74,16 @@ def _day(text: str) -> float:
 
 
 def kernel_line(number: int, line: str) -> bytes:
-    """Give a line of a machine's kernel log as Talos sends it to Omni (v1.13.9 ``logging/sender_jsonlines.go``)."""
+    """Encode a kernel log line in the format that Talos sends to Omni (v1.13.9 ``logging/sender_jsonlines.go``)."""
     facility, level, rest = (part.strip() for part in line.split(":", 2))
-    stamp, _, message = rest.removeprefix("[").partition("]: ")
-    said: Mapping[str, Any] = {
+    timestamp, _, message = rest.removeprefix("[").partition("]: ")
+    fields: Mapping[str, Any] = {
         "clock": number,
         "facility": facility,
         "msg": message,
         "priority": level,
         "seq": number,
         "talos-level": {"warning": "warn", "err": "error"}.get(level, level),
-        "talos-time": stamp,
+        "talos-time": timestamp,
     }
-    return json.dumps(said, separators=(",", ":")).encode()
+    return json.dumps(fields, separators=(",", ":")).encode()

@@ -1,4 +1,4 @@
-"""How machines join Omni: what a machine asks (SideroLink's provisioning), and how Omni answers."""
+"""Client and server of SideroLink provisioning, through which machines join Omni."""
 
 from __future__ import annotations
 
@@ -17,27 +17,21 @@ link: Any = siderolink_pb2
 
 
 async def join(machine: Host, omni_url: str, token: Secret[str]) -> str:
-    """Let a machine join Omni as its kernel arguments tell a real one; gives its SideroLink address.
-
-    Raises
-    ------
-    Fault
-        Omni refuses it.
-    """
+    """Register a machine with Omni and return its SideroLink address. Raise `TalosRpcError` on rejection."""
     import grpc.aio
 
     target = omni_url.partition("://")[2]
     descriptor = siderolink_pb2.DESCRIPTOR.services_by_name["ProvisionService"]
-    unique = machine.directory / "META-unique-token"
+    token_path = machine.directory / "META-unique-token"
     # Without META the token lasts for one boot, and Talos 1.13.9 does not save it when Omni installs.
-    if machine.disk.installed and not unique.exists():
-        unique.parent.mkdir(parents=True, exist_ok=True)
-        private_file.write(unique, secrets.token_hex(16))
+    if machine.disk.installed and not token_path.exists():
+        token_path.parent.mkdir(parents=True, exist_ok=True)
+        private_file.write(token_path, secrets.token_hex(16))
     request = link.ProvisionRequest(
         node_uuid=machine.hardware.uuid,
         node_public_key=secrets.token_hex(16),
         join_token=token.reveal(),
-        node_unique_token=unique.read_text() if unique.exists() else machine.boot_id,
+        node_unique_token=token_path.read_text() if token_path.exists() else machine.boot_id,
         talos_version=machine.talos_version,
     )
     async with grpc.aio.insecure_channel(target) as channel:
@@ -49,7 +43,7 @@ async def join(machine: Host, omni_url: str, token: Secret[str]) -> str:
 
 
 class ProvisionService:
-    """``sidero.link.ProvisionService``: a join token lets a machine in, later on its own proof does."""
+    """``sidero.link.ProvisionService``. A machine authenticates with a join token first, then its unique token."""
 
     signed = False
 
@@ -61,16 +55,21 @@ class ProvisionService:
         if not self._machines.may_join(request.node_uuid, request.node_unique_token, request.join_token):
             raise Fault("PERMISSION_DENIED", "unauthorized")
         machine = next(
-            (m for m in self._site.machines.values() if m.hardware.uuid == request.node_uuid), None
+            (
+                candidate
+                for candidate in self._site.machines.values()
+                if candidate.hardware.uuid == request.node_uuid
+            ),
+            None,
         )
         if machine is None:
             raise Fault("FAILED_PRECONDITION", f"no machine {request.node_uuid} at this site")
         prefix = ula_prefix("", PURPOSE_SIDEROLINK)
-        node = f"{prefix.network_address + int.from_bytes(secrets.token_bytes(8), 'big')}/64"
-        self._machines.add(machine, request.node_unique_token, node)
+        node_prefix = f"{prefix.network_address + int.from_bytes(secrets.token_bytes(8), 'big')}/64"
+        self._machines.add(machine, request.node_unique_token, node_prefix)
         return link.ProvisionResponse(
             server_endpoint=["127.0.0.1:50180"],
             server_public_key=secrets.token_hex(16),
-            node_address_prefix=node,
+            node_address_prefix=node_prefix,
             server_address=str(prefix.network_address + 1),
         )

@@ -1,4 +1,4 @@
-"""The types of resources that the emulated Omni knows."""
+"""The resource types registered in the emulated Omni."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _NEVER_ANY = (
     "KubernetesManifestGroups",
     "LoadBalancerStatuses",
 )
-"""What omnictl looks at beside; there are none of them here."""
+"""Types that omnictl queries but the emulator never populates."""
 
 KINDS = {
     **OMNI_TYPES,

@@ -1,6 +1,6 @@
-"""The Kubernetes API of each cluster through Omni: a token says whose it is, and who asks.
+"""Omni's Kubernetes API proxy. A bearer token identifies the cluster and the user.
 
-After ``internal/backend/k8sproxy`` of v1.10.4.
+Based on v1.10.4 ``internal/backend/k8sproxy``.
 """
 
 from __future__ import annotations
@@ -28,28 +28,25 @@ if TYPE_CHECKING:
 
 HOP_BY_HOP = {"connection", "keep-alive", "transfer-encoding", "content-length", "host", "upgrade"}
 CONNECT_S, ANSWER_S = 3.0, 10.0
-"""How long Omni waits for an API server, and for an answer to a question of its own: one may hang."""
+"""Timeouts for connecting to an API server, which may hang, and for Omni's own requests."""
 HANDSHAKE_S = 10.0
-"""How long it waits for one that was late, where no other took a request: Go's ``TLSHandshakeTimeout`` there."""
+"""The timeout for retrying a slow server after all others failed (Omni's ``TLSHandshakeTimeout``)."""
 OURS = {"authorization", "impersonate-user", "impersonate-group"}
-"""Headers of a caller that Omni replaces by its own."""
+"""Client headers that Omni replaces."""
 
 
 @dataclass(frozen=True)
 class Behind:
-    """The API servers of one cluster: its control planes' addresses, and the authorities to speak to them with."""
+    """A cluster's control-plane addresses and the secrets needed to connect to them."""
 
     masters: Sequence[str]
     bundle: SecretsBundle
 
 
 class KubernetesDoor:
-    """Serves the Kubernetes API of every cluster at one port, over TLS.
+    """Serves the Kubernetes API of every cluster on one TLS port.
 
-    Parameters
-    ----------
-    behind
-        Gives the API servers of a cluster by its name; None where there is none.
+    `get_backend` looks up a cluster by name and returns None if it has no API server.
     """
 
     def __init__(self, behind: Callable[[str], Behind | None]) -> None:
@@ -64,11 +61,11 @@ class KubernetesDoor:
 
     @property
     def authority(self) -> str:
-        """The certificate to trust, PEM. Omni's own is signed by one that every machine knows."""
+        """The PEM certificate that clients must trust. Real Omni uses a publicly trusted CA."""
         return self._authority.certificate
 
     def token(self, cluster: str, user: str, groups: Sequence[str], seconds: float) -> str:
-        """Gives a token by which somebody reaches a cluster."""
+        """Issue a bearer token for a user of a cluster."""
         now = int(time.time())
         claims = {
             "iat": now,
@@ -80,7 +77,7 @@ class KubernetesDoor:
         return self._signing().token({"iss": "omni-meshlab-service-account-issuer", **claims})
 
     def _signing(self) -> Signer:
-        """Gives what signs tokens; its key is made when the first one is asked for."""
+        """Return the token signer, generating its key on first use."""
         if self._signer is None:
             from cryptography.hazmat.primitives import serialization
             from cryptography.hazmat.primitives.asymmetric import rsa
@@ -95,7 +92,7 @@ class KubernetesDoor:
         return self._signer
 
     async def start(self, host: str, port: int) -> None:
-        """Listens; `port` 0 takes a free one."""
+        """Start listening. Port 0 selects a free port."""
         import ssl
 
         from aiohttp import web
@@ -115,12 +112,12 @@ class KubernetesDoor:
         self.port = self._runner.addresses[0][1]
 
     async def stop(self) -> None:
-        """Stops listening and ends every connection."""
+        """Stop listening and close all connections."""
         runner, self._runner = self._runner, None
         if runner is not None:
-            for one in runner.server.connections:
-                if one.transport is not None:
-                    one.transport.abort()
+            for connection in runner.server.connections:
+                if connection.transport is not None:
+                    connection.transport.abort()
             await runner.cleanup()
         if self._session is not None:
             await self._session.close()
@@ -129,47 +126,45 @@ class KubernetesDoor:
     async def _pass_on(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
-        if self._runner is None and request.transport is not None:  # it was shaking hands when all were ended
+        # the handshake was in progress during stop()
+        if self._runner is None and request.transport is not None:
             request.transport.abort()
             raise web.HTTPServiceUnavailable
         scheme, _, token = request.headers.get("Authorization", "").partition(" ")
         claims = self._signing().claims(token) if scheme == "Bearer" else {}
         if not claims or claims["exp"] < time.time():
             return web.Response(status=401)
-        behind = self._behind(claims["cluster"])
-        if behind is None:
+        backend = self._behind(claims["cluster"])
+        if backend is None:
             return web.Response(status=502, text="proxy error")
         headers = [
             (name, value) for name, value in request.headers.items() if name.lower() not in HOP_BY_HOP | OURS
         ]
         headers.append(("Impersonate-User", claims["sub"]))
         headers += [("Impersonate-Group", group) for group in claims["groups"]]
-        return await self._answered(request, claims["cluster"], behind, headers)
+        return await self._answered(request, claims["cluster"], backend, headers)
 
     async def ask(
         self, cluster: str, method: str, path: str, body: Mapping[str, Any] | None = None
     ) -> tuple[int, dict[str, Any]]:
-        """Ask the first API server of a cluster that answers, as Omni itself; gives the status, 503 where none does."""
+        """Send Omni's own request to the first responsive API server. Return status and body; 503 if none responds."""
         import aiohttp
 
-        behind = self._behind(cluster)
-        headers = {
-            "Content-Type": "application/strategic-merge-patch+json"
-            if method == "PATCH"
-            else "application/json"
-        }
-        for address in behind.masters if behind is not None else ():
-            assert behind is not None
+        backend = self._behind(cluster)
+        content_type = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Content-Type": content_type}
+        for address in backend.masters if backend is not None else ():
+            assert backend is not None
             try:
                 async with self._http().request(
                     method,
                     _as_it_is(f"https://{loopback(address)}:{API_PORT}{path}"),
                     headers=headers,
                     json=body,
-                    ssl=self._context(cluster, behind),
+                    ssl=self._context(cluster, backend),
                     timeout=aiohttp.ClientTimeout(total=ANSWER_S, sock_connect=CONNECT_S),
-                ) as answer:
-                    return answer.status, await answer.json()
+                ) as response:
+                    return response.status, await response.json()
             except (aiohttp.ClientError, TimeoutError):
                 continue
         return 503, {"message": f"no API server of {cluster} is reachable"}
@@ -177,46 +172,49 @@ class KubernetesDoor:
     async def _answered(
         self, request: web.Request, cluster: str, behind: Behind, headers: list[tuple[str, str]]
     ) -> web.StreamResponse:
-        """Passes a request on to the first API server that takes it, and its answer back as it comes.
+        """Forward a request to the first API server that accepts it, and stream the response back.
 
-        One that hangs is asked last from then on, as Omni's load balancer leaves it out.
+        A server that times out is tried last afterwards, because Omni's load balancer would exclude it.
         """
         import aiohttp
         from aiohttp import web
 
         body = await request.read()
-        tries = [(address, CONNECT_S) for address in sorted(behind.masters, key=self._late.__contains__)]
-        while tries:
-            address, patience_s = tries.pop(0)
+        attempts = [(address, CONNECT_S) for address in sorted(behind.masters, key=self._late.__contains__)]
+        while attempts:
+            address, timeout_s = attempts.pop(0)
             url = f"https://{loopback(address)}:{API_PORT}{request.raw_path}"
             try:
                 if wanted(request):
-                    own = {name: value for name, value in headers if not name.lower().startswith("sec-")}
+                    websocket_headers = {
+                        name: value for name, value in headers if not name.lower().startswith("sec-")
+                    }
                     context = self._context(cluster, behind)
-                    return await passed_on(request, self._http(), _as_it_is(url), context, own)
-                answer = await self._http().request(
+                    return await passed_on(request, self._http(), _as_it_is(url), context, websocket_headers)
+                response = await self._http().request(
                     request.method,
                     _as_it_is(url),
                     headers=headers,
                     data=body,
                     ssl=self._context(cluster, behind),
                     allow_redirects=False,
-                    timeout=aiohttp.ClientTimeout(total=None, sock_connect=patience_s),
+                    timeout=aiohttp.ClientTimeout(total=None, sock_connect=timeout_s),
                 )
             except aiohttp.ConnectionTimeoutError:
                 self._late.add(address)
-                tries += [(address, HANDSHAKE_S)] if patience_s < HANDSHAKE_S else []
+                if timeout_s < HANDSHAKE_S:
+                    attempts.append((address, HANDSHAKE_S))
                 continue
             except (aiohttp.ClientConnectorError, aiohttp.ServerDisconnectedError):
                 continue
-            except aiohttp.ClientError:  # it may have been carried out: no other is asked
+            except aiohttp.ClientError:  # the request may have taken effect, so do not retry
                 break
             self._late.discard(address)
-            async with answer:
-                passed = [(n, v) for n, v in answer.headers.items() if n.lower() not in HOP_BY_HOP]
-                reply = web.StreamResponse(status=answer.status, headers=dict(passed))
+            async with response:
+                reply_headers = [(n, v) for n, v in response.headers.items() if n.lower() not in HOP_BY_HOP]
+                reply = web.StreamResponse(status=response.status, headers=dict(reply_headers))
                 await reply.prepare(request)
-                async for chunk in answer.content.iter_any():
+                async for chunk in response.content.iter_any():
                     await reply.write(chunk)
                 await reply.write_eof()
                 return reply
@@ -236,21 +234,21 @@ class KubernetesDoor:
         return self._session
 
     def _context(self, cluster: str, behind: Behind) -> ssl.SSLContext:
-        """Gives Omni's own proof to the API servers of a cluster: it is an administrator there."""
+        """Return a TLS context with Omni's admin client certificate for the cluster."""
         trusted = behind.bundle.trusted("kubernetes")
-        known = f"{cluster} {trusted}"
-        if known not in self._contexts:
+        cache_key = f"{cluster} {trusted}"
+        if cache_key not in self._contexts:
             pair = pki.issue(
                 behind.bundle.kubernetes,
                 usage="client",
                 common_name="omni",
                 organizations=("system:masters",),
             )
-            self._contexts[known] = client_context(
+            self._contexts[cache_key] = client_context(
                 trusted.encode(),
                 Pair(pair.certificate.encode(), pair.key.reveal_bytes()),
             )
-        return self._contexts[known]
+        return self._contexts[cache_key]
 
 
 def _as_it_is(url: str) -> Any:

@@ -1,4 +1,4 @@
-"""The machines that have joined Omni, and what it says of each."""
+"""Omni's registry of joined machines and their status resources."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from meshlab.live.omni import resources as types
 specs: Any = omni_specs_pb2
 ROLES = {"controlplane": 1, "worker": 2}
 HOLDER = "MeshlabController"
-"""Who holds what Omni still has to clean up after."""
+"""The finalizer on resources that need cleanup before they are destroyed."""
 
 
 ACTIVE = 1
@@ -35,9 +35,8 @@ _OF_MACHINE = (
 
 
 def _valid(token: Any) -> bool:
-    """Whether a join token lets machines in."""
-    ends = token.expiration_time if token.HasField("expiration_time") else None
-    return not token.revoked and (ends is None or ends.ToDatetime(tzinfo=UTC) > datetime.now(UTC))
+    expiration = token.expiration_time if token.HasField("expiration_time") else None
+    return not token.revoked and (expiration is None or expiration.ToDatetime(tzinfo=UTC) > datetime.now(UTC))
 
 
 def _answers(machine: Host) -> bool:
@@ -46,14 +45,14 @@ def _answers(machine: Host) -> bool:
 
 @lru_cache(maxsize=256)
 def _hostname(patch: str) -> str:
-    documents = (one for one in yaml_text.load_all(patch) if isinstance(one, Mapping))
-    return next(
-        (str(one.get("hostname", "")) for one in documents if one.get("kind") == "HostnameConfig"), ""
-    )
+    for document in yaml_text.load_all(patch):
+        if isinstance(document, Mapping) and document.get("kind") == "HostnameConfig":
+            return str(document.get("hostname", ""))
+    return ""
 
 
 class Machines(Mapping[str, Host]):
-    """Machines by UUID, from their first joining until their link is removed."""
+    """Joined machines by UUID. A machine stays registered until its Link resource is removed."""
 
     def __init__(self, store: ResourceStore) -> None:
         self._store = store
@@ -67,7 +66,7 @@ class Machines(Mapping[str, Host]):
         self.schematics: dict[str, tuple[str, ...]] = {}
         """The kernel arguments built into a machine's image, if it booted with others typed at the boot menu."""
         self.leaving: dict[str, str] = {}
-        """Machines that are still to be reset, with the cluster that has given them up."""
+        """The former cluster of each machine that is waiting to be reset."""
 
     def __getitem__(self, uuid: str) -> Host:
         return self._joined[uuid]
@@ -80,15 +79,16 @@ class Machines(Mapping[str, Host]):
 
     @property
     def clusters(self) -> dict[str, str]:
-        """The cluster of each machine that is in one."""
+        """The cluster name of each allocated machine, by UUID."""
         nodes = self._store.list("default", types.MACHINE_SET_NODE.name)
-        mine = {node.metadata.id: node.metadata.labels.get(types.LABEL_CLUSTER, "") for node in nodes}
-        return mine | self.leaving
+        allocated = {node.metadata.id: node.metadata.labels.get(types.LABEL_CLUSTER, "") for node in nodes}
+        return allocated | self.leaving
 
     def connected(self, uuid: str) -> bool:
-        """Whether Omni still calls a machine connected: for a while after its last sign of life it does.
+        """Return whether Omni reports a machine as connected, which lasts for a while after it was last seen.
 
-        After v1.10.4 ``internal/pkg/siderolink/manager.go``: by the constant of WireGuard that KubeSpan has, too.
+        The delay is the WireGuard peer timeout that KubeSpan also uses (v1.10.4
+        ``internal/pkg/siderolink/manager.go``).
         """
         machine = self._joined[uuid]
         now = time.monotonic()
@@ -97,15 +97,15 @@ class Machines(Mapping[str, Host]):
         return now - self._heard.get(uuid, float("-inf")) < machine.site.timings.kubespan.peer_down_s
 
     def may_join(self, uuid: str, proof: str, token: str) -> bool:
-        """Whether a machine is let in: by a join token that is valid, or by its unique token."""
-        known = self._proofs.get(uuid)
-        if proof == known or uuid in self.persistent:
-            return proof == known
-        found = self._store.spec(types.JOIN_TOKEN, token)
-        return found is not None and _valid(found)
+        """Return whether a machine authenticates with a valid join token or its unique token."""
+        stored_token = self._proofs.get(uuid)
+        if proof == stored_token or uuid in self.persistent:
+            return proof == stored_token
+        token_spec = self._store.spec(types.JOIN_TOKEN, token)
+        return token_spec is not None and _valid(token_spec)
 
     def add(self, machine: Host, proof: str, subnet: str) -> None:
-        """Let a machine in."""
+        """Register a machine."""
         uuid = machine.hardware.uuid
         self._proofs[uuid] = proof
         self._joined[uuid] = machine
@@ -115,18 +115,19 @@ class Machines(Mapping[str, Host]):
         self._store.put(types.NODE_TOKEN_STATUS, uuid, specs.NodeUniqueTokenStatusSpec(state=state))
         self._store.put(types.LINK, uuid, specs.SiderolinkSpec(node_subnet=subnet, connected=True))
         self._store.hold(types.LINK, uuid, HOLDER)
-        if (
-            self._store.get(types.MACHINE_LABELS, uuid) is None
-        ):  # v1.10.4 machine_status.go, reconcilePlatformTagLabels
-            noted = {f"{types.PREFIX}platform-tag-labels-initialized": ""}
-            self._store.put(types.MACHINE_LABELS, uuid, specs.MachineLabelsSpec(), annotations=noted)
+        # v1.10.4 machine_status.go, reconcilePlatformTagLabels
+        if self._store.get(types.MACHINE_LABELS, uuid) is None:
+            initial_annotations = {f"{types.PREFIX}platform-tag-labels-initialized": ""}
+            self._store.put(
+                types.MACHINE_LABELS, uuid, specs.MachineLabelsSpec(), annotations=initial_annotations
+            )
         self.publish(uuid)
 
     def refresh(self) -> None:
-        """Say how every machine and every join token is, and forget machines whose link is to go."""
+        """Publish the status of all machines and join tokens, and remove machines whose Link is being deleted."""
         for token, spec in self._store.specs(types.JOIN_TOKEN).items():
-            known = specs.JoinTokenStatusSpec(state=ACTIVE if _valid(spec) else REVOKED, name=spec.name)
-            self._store.put(types.JOIN_TOKEN_STATUS, token, known)
+            status = specs.JoinTokenStatusSpec(state=ACTIVE if _valid(spec) else REVOKED, name=spec.name)
+            self._store.put(types.JOIN_TOKEN_STATUS, token, status)
         for uuid in self:
             link = self._store.get(types.LINK, uuid)
             if link is not None and link.metadata.phase == "running":
@@ -142,22 +143,23 @@ class Machines(Mapping[str, Host]):
                 machine.request(Request("reset", "omni", wipe=frozenset({"STATE", "EPHEMERAL"})))
 
     def log(self, uuid: str) -> list[bytes]:
-        """Give the lines that a machine has sent, of all its boots; it may be silent now."""
+        """Return the kernel log received from a machine across all boots, even if it is now unreachable."""
         return list(self._logs.get(uuid, ()))
 
     def _listen(self, uuid: str, machine: Host) -> None:
-        """Take what a machine has written to its kernel's log since the last time."""
-        boot, known = self._read.get(uuid, ("", 0))
-        begin = known if boot == machine.boot_id else 0
-        lines = machine.kernel.lines[begin:]
-        kept = self._logs.setdefault(uuid, [])
-        kept += [kernel_line(begin + number, line) for number, line in enumerate(lines)]
-        self._read[uuid] = machine.boot_id, begin + len(lines)
+        """Collect the kernel log lines written since the last call."""
+        boot_id, position = self._read.get(uuid, ("", 0))
+        start = position if boot_id == machine.boot_id else 0
+        lines = machine.kernel.lines[start:]
+        log = self._logs.setdefault(uuid, [])
+        log += [kernel_line(start + number, line) for number, line in enumerate(lines)]
+        self._read[uuid] = machine.boot_id, start + len(lines)
 
     def _called(self, uuid: str) -> str:
-        """Give the name in a machine's own patches: it has their documents before it is in any cluster.
+        """Return the hostname from a machine's own patches, which apply before it joins a cluster.
 
-        After v1.10.4 ``maintenance_config_status.go``. The rules let no other document pass that would act by then.
+        Based on v1.10.4 ``maintenance_config_status.go``. Validation rejects other documents that take effect
+        that early.
         """
         name = ""
         for patch in self._store.list("default", types.CONFIG_PATCH.name):
@@ -166,7 +168,7 @@ class Machines(Mapping[str, Host]):
         return name
 
     def publish(self, uuid: str) -> None:
-        """Say how a machine is."""
+        """Publish a machine's Machine and MachineStatus resources."""
         machine = self._joined[uuid]
         hardware = machine.hardware
         connected = self.connected(uuid)
@@ -176,12 +178,12 @@ class Machines(Mapping[str, Host]):
             machine.called = self._called(uuid)
         cluster = self.clusters.get(uuid, "")
         role = ROLES.get(machine.config.role, 0) if machine.config is not None else 0
-        built_in = self.schematics.get(uuid, hardware.kernel_arguments)
+        kernel_arguments = self.schematics.get(uuid, hardware.kernel_arguments)
         spec = specs.MachineStatusSpec(
             schematic={
                 "invalid": bool(machine.disk.extensions.names) and not machine.disk.schematic,
-                "kernel_args": built_in,
-                "full_id": hashlib.sha256(repr(built_in).encode()).hexdigest(),
+                "kernel_args": kernel_arguments,
+                "full_id": hashlib.sha256(repr(kernel_arguments).encode()).hexdigest(),
             },
             talos_version=machine.talos_version,
             network={
@@ -196,7 +198,9 @@ class Machines(Mapping[str, Host]):
             },
             hardware={
                 "arch": "amd64",
-                "blockdevices": [{"linux_name": f"/dev/{d.name}", "size": d.size} for d in hardware.disks],
+                "blockdevices": [
+                    {"linux_name": f"/dev/{disk.name}", "size": disk.size} for disk in hardware.disks
+                ],
             },
             management_address=hardware.address,
             connected=connected,
@@ -212,9 +216,9 @@ class Machines(Mapping[str, Host]):
                 "provider_id": hardware.provider_id,
             },
         )
-        given = self._store.get(types.MACHINE_LABELS, uuid)
+        user_labels = self._store.get(types.MACHINE_LABELS, uuid)
         labels = {
-            **(given.metadata.labels if given is not None else {}),
+            **(user_labels.metadata.labels if user_labels is not None else {}),
             f"{types.PREFIX}{'connected' if connected else 'disconnected'}": "",
             f"{types.PREFIX}platform": hardware.platform,
             f"{types.PREFIX}hostname": machine.hostname,

@@ -1,4 +1,4 @@
-"""The part of Omni's ``management.ManagementService`` that meshlab and its users ask."""
+"""The methods of Omni's ``management.ManagementService`` that meshlab and its users call."""
 
 from __future__ import annotations
 
@@ -25,12 +25,11 @@ common: Any = common_pb2
 specs: Any = omni_specs_pb2
 EVENT_SINK = "[fdae:41e4:649b:9303::1]:8090"
 LONGEST_NAME = 16
-"""Of a join token."""
 LONGEST_TTL_S = 10 * 365 * 86400
 
 
 def new_token(store: ResourceStore, name: str, expiration: Any = None) -> Secret[str]:
-    """Make a join token; 32 random bytes, as Omni's are."""
+    """Create and store a join token. Like Omni's, it has 32 bytes of entropy."""
     token = "".join(secrets.choice(BASE62) for _ in range(43))
     spec = specs.JoinTokenSpec(name=name)
     if expiration is not None:
@@ -40,14 +39,9 @@ def new_token(store: ResourceStore, name: str, expiration: Any = None) -> Secret
 
 
 class ManagementService:
-    """Credentials and join tokens.
+    """Handlers for client credentials, join tokens, logs and configuration validation.
 
-    Parameters
-    ----------
-    url
-        Gives where Omni is reached.
-    default_token
-        By which machines join where no other is named.
+    `url` returns Omni's current URL. `default_token` is used for join configurations that specify no token.
     """
 
     signed = True
@@ -69,8 +63,8 @@ class ManagementService:
         self._machines = machines
 
     def _cluster(self, context: Any) -> str:
-        said = metadata_of(context)
-        name = (said.get("cluster") or said.get("context") or [""])[0]
+        metadata = metadata_of(context)
+        name = (metadata.get("cluster") or metadata.get("context") or [""])[0]
         if name and self._store.get(types.CLUSTER, name) is None:
             raise Fault("NOT_FOUND", f"cluster {name!r} does not exist")
         return name
@@ -94,13 +88,13 @@ class ManagementService:
             raise Fault("INVALID_ARGUMENT", "cluster name is not in context")
         if not user:
             raise Fault("INVALID_ARGUMENT", "service account user name is not set")
-        seconds = request.service_account_ttl.ToSeconds()
-        if not 0 < seconds <= LONGEST_TTL_S:
+        ttl_s = request.service_account_ttl.ToSeconds()
+        if not 0 < ttl_s <= LONGEST_TTL_S:
             raise Fault("INVALID_ARGUMENT", "service account ttl is not set, or too long")
         from meshlab.live.talos.secrets_bundle import encode
 
         name = f"meshlab-{cluster}-{user}"
-        token = self._door.token(cluster, user, list(request.service_account_groups), seconds)
+        token = self._door.token(cluster, user, list(request.service_account_groups), ttl_s)
         server = {
             "server": f"https://127.0.0.1:{self._door.port}",
             "certificate-authority-data": encode(self._door.authority),
@@ -120,8 +114,10 @@ class ManagementService:
             raise Fault("INVALID_ARGUMENT", "token name cannot be empty")
         if len(request.name) > LONGEST_NAME:
             raise Fault("INVALID_ARGUMENT", f"token name cannot be longer than {LONGEST_NAME} symbols")
-        ends = request.expiration_time if request.HasField("expiration_time") else None
-        return management.CreateJoinTokenResponse(id=new_token(self._store, request.name, ends).reveal())
+        expiration = request.expiration_time if request.HasField("expiration_time") else None
+        return management.CreateJoinTokenResponse(
+            id=new_token(self._store, request.name, expiration).reveal()
+        )
 
     async def GetMachineJoinConfig(self, request: Any, context: Any, identity: str) -> Any:
         url = f"{self._url()}?jointoken={request.join_token or self._default_token.reveal()}"

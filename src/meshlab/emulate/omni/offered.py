@@ -1,4 +1,4 @@
-"""Which versions of Talos and Kubernetes clusters of Omni may have, and where they may go from there."""
+"""The Talos and Kubernetes versions that Omni offers, and the allowed upgrade paths."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from meshlab.review.versions.compatibility import numbers
 
 
 def offered() -> Iterator[tuple[str, list[str]]]:
-    """Give each published version of Talos with those of Kubernetes that go with it, as ``1.13.9``."""
+    """Yield each supported Talos version, such as ``1.13.9``, with its compatible Kubernetes versions."""
     kubernetes = releases("kubernetes")
     for talos in releases("talos"):
         if numbers(talos)[:2] in MINORS:
-            yield talos, [one for one in kubernetes if not mismatch(talos, one)]
+            yield talos, [version for version in kubernetes if not mismatch(talos, version)]
 
 
 def may_follow(before: str, after: str) -> bool:
-    """Whether Kubernetes may go from one version to another: to the next minor release at most, and never back a minor.
+    """Return whether a Kubernetes version change stays on the same minor release or moves to the next.
 
     (siderolabs/go-kubernetes v0.2.41 ``kubernetes/upgrade/path.go``)
     """
-    there = numbers(before)[:2]
-    goal = numbers(after)[:2]
-    return goal in (there, (there[0], there[1] + 1))
+    current = numbers(before)[:2]
+    target = numbers(after)[:2]
+    return target in (current, (current[0], current[1] + 1))

@@ -1,4 +1,8 @@
-"""What Omni refuses to write (v1.10.4 runtime/omni/validations, client/pkg/omni/resources/omni/config_patch.go)."""
+"""Validate writes to Omni resources.
+
+Based on v1.10.4 ``runtime/omni/validations`` and ``client/pkg/omni/resources/omni/config_patch.go``. Each
+``_check_*`` function yields one message per problem.
+"""
 
 from __future__ import annotations
 
@@ -31,24 +35,19 @@ FORBIDDEN = (
     "machine.install.extensions",
     "machine.acceptedCAs",
 )
-"""What Omni alone sets in a machine's configuration."""
+"""Machine configuration fields that only Omni may set."""
 
 
 def has_install_disks(store: ResourceStore) -> bool:
     """Return whether the emulated release selects install disks by resource (commit 80c4a455)."""
     return any(
-        one.backend_api_version >= types.INSTALL_DISK_API for one in store.specs(types.SYS_VERSION).values()
+        version.backend_api_version >= types.INSTALL_DISK_API
+        for version in store.specs(types.SYS_VERSION).values()
     )
 
 
 def insist(store: ResourceStore, kind: Any, resource: Any) -> None:
-    """Let a resource pass that Omni would write.
-
-    Raises
-    ------
-    Fault
-        It would not; the text says why.
-    """
+    """Raise `TalosRpcError` with all problems if Omni would reject this resource."""
     spec = kind.spec_class.FromString(resource.spec.proto_spec)
     check = _CHECKS.get(kind.name)
     problems = list(check(store, resource.metadata, spec)) if check else []
@@ -58,8 +57,8 @@ def insist(store: ResourceStore, kind: Any, resource: Any) -> None:
 
 
 def _locked(store: ResourceStore, cluster: str) -> bool:
-    found = store.get(types.CLUSTER, cluster)
-    return found is not None and types.CLUSTER_LOCKED in found.metadata.annotations
+    resource = store.get(types.CLUSTER, cluster)
+    return resource is not None and types.CLUSTER_LOCKED in resource.metadata.annotations
 
 
 def _cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Iterator[str]:
@@ -76,7 +75,7 @@ def _cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Iterator[st
 
 
 def require_unlocked(store: ResourceStore, kind: Any, metadata: Any) -> None:
-    """Raise `Fault` instead of tearing down a locked cluster, its machine sets and nodes, or a locked node."""
+    """Reject the teardown of a locked cluster, its machine sets and nodes, or a locked node."""
     if kind not in (types.CLUSTER, types.MACHINE_SET, types.MACHINE_SET_NODE):
         return
     cluster = metadata.id if kind is types.CLUSTER else metadata.labels.get(types.LABEL_CLUSTER, "")
@@ -88,30 +87,30 @@ def require_unlocked(store: ResourceStore, kind: Any, metadata: Any) -> None:
 
 
 def insist_on_unused(store: ResourceStore, kind: Any, id: str) -> None:
-    """Let a resource be destroyed unless it is a class that a machine set takes from.
-
-    Raises
-    ------
-    Fault
-        It is.
-    """
+    """Raise `TalosRpcError` if the resource is a machine class that a machine set still uses."""
     sets = store.specs(types.MACHINE_SET) if kind is types.MACHINE_CLASS else {}
-    if using := [name for name, spec in sets.items() if spec.machine_allocation.name == id]:
-        said = f"can not delete the machine class as it is still in use by machine sets: {', '.join(using)}"
-        raise Fault("INVALID_ARGUMENT", f"failed to validate: {said}")
+    if users := [name for name, spec in sets.items() if spec.machine_allocation.name == id]:
+        message = (
+            f"can not delete the machine class as it is still in use by machine sets: {', '.join(users)}"
+        )
+        raise Fault("INVALID_ARGUMENT", f"failed to validate: {message}")
 
 
 def _machine_class(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     if not spec.match_labels:
         yield "machine class should either have auto provision or match labels set"
-    yield from (f"failed to parse matchLabels: {one}" for one in spec.match_labels if not understood(one))
+    yield from (
+        f"failed to parse matchLabels: {selector}"
+        for selector in spec.match_labels
+        if not understood(selector)
+    )
 
 
 def _cluster(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
-    known = store.spec(types.TALOS_VERSION, spec.talos_version)
-    if known is None:
+    talos_release = store.spec(types.TALOS_VERSION, spec.talos_version)
+    if talos_release is None:
         yield f'invalid talos version "{spec.talos_version}": resource doesn\'t exist'
-    elif spec.kubernetes_version not in known.compatible_kubernetes_versions:
+    elif spec.kubernetes_version not in talos_release.compatible_kubernetes_versions:
         yield (
             f'invalid kubernetes version "{spec.kubernetes_version}": is not compatible with talos version '
             f'"{spec.talos_version}"'
@@ -121,17 +120,17 @@ def _cluster(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
         and not 3600 <= spec.backup_configuration.interval.seconds <= 86400
     ):
         yield "backup interval must be greater than 1h0m0s and less than 24h0m0s"
-    there = store.spec(types.CLUSTER, metadata.id)
-    if there is None:
+    current = store.spec(types.CLUSTER, metadata.id)
+    if current is None:
         return
-    if numbers(spec.talos_version)[:2] < numbers(there.talos_version)[:2]:
-        yield f'downgrading from version "{there.talos_version}" to "{spec.talos_version}" is not supported'
+    if numbers(spec.talos_version)[:2] < numbers(current.talos_version)[:2]:
+        yield f'downgrading from version "{current.talos_version}" to "{spec.talos_version}" is not supported'
     upgrade = store.spec(types.KUBERNETES_UPGRADE_STATUS, metadata.id)
-    given_up = upgrade is not None and upgrade.last_upgrade_version == spec.kubernetes_version
-    if not given_up and not may_follow(there.kubernetes_version, spec.kubernetes_version):
+    is_revert = upgrade is not None and upgrade.last_upgrade_version == spec.kubernetes_version
+    if not is_revert and not may_follow(current.kubernetes_version, spec.kubernetes_version):
         yield (
             f'kubernetes version is not supported for upgrade to "{spec.kubernetes_version}" from'
-            f' "{there.kubernetes_version}"'
+            f' "{current.kubernetes_version}"'
         )
 
 
@@ -157,28 +156,28 @@ def _machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str
         yield f'machine set of cluster "{cluster}" ID must have "{cluster}-" as prefix'
     if (types.LABEL_CONTROL_PLANE in metadata.labels) != (metadata.id == f"{cluster}-control-planes"):
         yield f'only the machine set "{cluster}-control-planes" can, and must, be the control plane'
-    at_once = max(
+    parallelism = max(
         spec.update_strategy_config.rolling.max_parallelism,
         spec.upgrade_strategy_config.rolling.max_parallelism,
     )
-    if types.LABEL_CONTROL_PLANE in metadata.labels and at_once > 1:
+    if types.LABEL_CONTROL_PLANE in metadata.labels and parallelism > 1:
         yield "the emulated Omni only updates control-plane nodes one at a time"
-    chosen = spec.machine_allocation.name
-    before = store.spec(types.MACHINE_SET, metadata.id)
-    if chosen and store.get(types.MACHINE_CLASS, chosen) is None:
-        yield f'machine class with name "{chosen}" doesn\'t exist'
-    if before is not None and bool(before.machine_allocation.name) != bool(chosen):
+    class_name = spec.machine_allocation.name
+    current = store.spec(types.MACHINE_SET, metadata.id)
+    if class_name and store.get(types.MACHINE_CLASS, class_name) is None:
+        yield f'machine class with name "{class_name}" doesn\'t exist'
+    if current is not None and bool(current.machine_allocation.name) != bool(class_name):
         yield "machine set may not change between manual and machine class based node management"
 
 
 def _machine_set_node(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     yield from _of_cluster(store, metadata)
-    wanted = metadata.labels.get(types.LABEL_MACHINE_SET, "")
-    machine_set = store.spec(types.MACHINE_SET, wanted)
+    set_id = metadata.labels.get(types.LABEL_MACHINE_SET, "")
+    machine_set = store.spec(types.MACHINE_SET, set_id)
     if machine_set is None:
-        yield f'adding machine set node to the machine set "{wanted}" is not allowed: the machine set does not exist'
+        yield f'adding machine set node to the machine set "{set_id}" is not allowed: the machine set does not exist'
     elif machine_set.machine_allocation.name and not store.get(types.MACHINE_SET_NODE, metadata.id):
-        yield f'the machine set "{wanted}" is using automated machine allocation'
+        yield f'the machine set "{set_id}" is using automated machine allocation'
     conflict = version_conflict(store, metadata.id, metadata.labels.get(types.LABEL_CLUSTER, ""))
     if conflict and not store.get(types.MACHINE_SET_NODE, metadata.id):
         yield conflict
@@ -188,7 +187,7 @@ def _machine_set_node(store: ResourceStore, metadata: Any, spec: Any) -> Iterato
 
 def _config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     try:
-        documents = [one for one in yaml_text.load_all(spec.data) if isinstance(one, Mapping)]
+        documents = [item for item in yaml_text.load_all(spec.data) if isinstance(item, Mapping)]
     except ValueError as error:
         yield str(error)
         return
@@ -200,20 +199,21 @@ def _config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[st
                     "installation"
                 )
             continue
-        for field in (*FORBIDDEN, "machine.install.disk") if has_install_disks(store) else FORBIDDEN:
+        forbidden = (*FORBIDDEN, "machine.install.disk") if has_install_disks(store) else FORBIDDEN
+        for field in forbidden:
             if _at(document, field) is not None:
                 yield f'overriding "{field}" is not allowed in the config patch'
 
 
 def _waits_for_the_cluster(document: Mapping[str, Any]) -> bool:
-    """Whether a document does nothing to a machine in maintenance but to name it.
+    """Return whether a document has no effect in maintenance mode, other than setting the hostname.
 
-    A volume could take the very disk that is to be installed on, unless its selector asks for the system disk: Talos
-    then waits until there is one (v1.13.9 ``controllers/block/internal/volumes/volumes.go``).
+    A user volume could claim the install disk, unless its selector refers to the system disk. Talos then waits
+    until there is one (v1.13.9 ``controllers/block/internal/volumes/volumes.go``).
     """
     if document["kind"] == "UserVolumeConfig":
         return "system_disk" in str(_at(document, "provisioning.diskSelector.match"))
-    if document["kind"] == "VolumeConfig":  # of the system, made after the installation
+    if document["kind"] == "VolumeConfig":  # system volumes are created after installation
         return True
     return document["kind"] in ("HostnameConfig", "KubeSpanEndpointsConfig", "RegistryAuthConfig")
 
@@ -226,7 +226,7 @@ def _install_disk(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[st
 
 
 def _rotation(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
-    """Stricter: Omni takes the first request for an authority while it rotates the other one."""
+    """Reject requests during a rotation. Real Omni accepts the first request for one CA while it rotates the other."""
     status = store.spec(types.ROTATION_STATUS, metadata.id)
     if status is not None and status.phase:
         yield f'cannot modify the {metadata.type} "{metadata.id}" while a secret rotation is in progress'

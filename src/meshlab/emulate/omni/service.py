@@ -1,8 +1,8 @@
-"""A small Omni: machines join it, a cluster template drives them (facts: talos-omni-kubespan §6, §7.3).
+"""The Omni emulator's server and reconciliation loop.
 
-It serves plaintext gRPC on one port: COSI state with its resources, ManagementService in part, SideroLink's
-provisioning, and the Talos API of its machines. Every call but provisioning must be signed
-(:mod:`meshlab.live.omni.signature`). The Kubernetes APIs of its clusters are at a port of their own.
+One plaintext gRPC port serves the COSI state, part of ManagementService, SideroLink provisioning and the
+proxied Talos API. All calls except provisioning must be signed (:mod:`meshlab.live.omni.signature`). The
+Kubernetes proxy uses a separate port.
 """
 
 from __future__ import annotations
@@ -54,22 +54,22 @@ OF_CLUSTER = (
     *types.ROTATE.values(),
     types.KUBERNETES_UPGRADE_STATUS,
 )
-"""What is said of a cluster, and goes with it."""
+"""Per-cluster resources that are deleted with the cluster."""
 
 _LOG = logging.getLogger(__name__)
 
 
 class Omni:
-    """The emulated Omni of one site.
+    """An emulated Omni instance.
 
     Parameters
     ----------
     site
-        Whose machines may join.
+        The site whose machines may join.
     accounts
-        Service accounts that may call, all as administrators.
+        The initial service accounts, all with the Admin role.
     folder
-        Where the folder of its hidden socket is made; None: in the temporary folder.
+        The parent of the internal socket directory. Defaults to the temporary directory.
     """
 
     def __init__(
@@ -101,13 +101,15 @@ class Omni:
         catalog = specs.TalosExtensionsSpec(
             items=[{"name": f"siderolabs/{name}"} for name in sorted(EXTENSIONS)]
         )
-        for number, fitting in offered():
-            known = specs.TalosVersionSpec(version=number, compatible_kubernetes_versions=fitting)
-            self.store.put(types.TALOS_VERSION, number, known)
-            self.store.put(types.TALOS_EXTENSIONS, number, catalog)
-        # A new account has no bucket; it takes a cluster's interval all the same, and makes no backup (s3store.go).
-        none = specs.EtcdBackupStoreStatusSpec(configuration_name="s3", configuration_error="not initialized")
-        self.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, none)
+        for version, compatible in offered():
+            version_spec = specs.TalosVersionSpec(version=version, compatible_kubernetes_versions=compatible)
+            self.store.put(types.TALOS_VERSION, version, version_spec)
+            self.store.put(types.TALOS_EXTENSIONS, version, catalog)
+        # A new account has no bucket. Omni still accepts a backup interval but takes no backups (s3store.go).
+        unconfigured = specs.EtcdBackupStoreStatusSpec(
+            configuration_name="s3", configuration_error="not initialized"
+        )
+        self.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, unconfigured)
 
     def set_version(self, version: str) -> None:
         """Behave as another release: from 1.11, the install disk is a resource. omnictl must match the API version."""
@@ -121,29 +123,29 @@ class Omni:
         self.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, status)
 
     async def start(self, host: str = "127.0.0.1", port: int = 0) -> str:
-        """Serve; gives the URL.
+        """Start serving and return the URL.
 
-        Its ports are none that the kernel gives away: an outgoing connection could take one while Omni is stopped.
+        The ports are outside the ephemeral range, so that no outgoing connection takes one while Omni is stopped.
         """
         import grpc.aio
 
         self._server = grpc.aio.server(options=[("grpc.so_reuseport", 0)])
-        door = TalosDoor(self.machines)
+        talos_proxy = TalosDoor(self.machines)
         management = ManagementService(
             self.store, self.kubernetes, lambda: self.url, self.join_token, self.log, self.machines
         )
         services = (
             (
                 _service(cosi_resource_pb2, "State"),
-                StateService(self.store, door, self.log, self.accounts.roles),
+                StateService(self.store, talos_proxy, self.log, self.accounts.roles),
             ),
             (_service(omni_management_pb2, "ManagementService"), management, self.accounts),
             (_service(siderolink_pb2, "ProvisionService"), ProvisionService(self.site, self.machines)),
-            *door.services(),
+            *talos_proxy.services(),
         )
         handlers = [
-            rpc.handler(service, guarded(self.admit, self._strikes, service, *by))
-            for service, *by in services
+            rpc.handler(service, guarded(self.admit, self._strikes, service, *implementations))
+            for service, *implementations in services
         ]
         self._server.add_generic_rpc_handlers(tuple(handlers))
         self._front = Front(self._within)
@@ -155,7 +157,7 @@ class Omni:
         return self.url
 
     async def stop(self) -> None:
-        """Stop serving and driving; the machines go on."""
+        """Stop serving and reconciling. The machines keep running."""
         await end(self._task)
         self._task = None
         for cluster in self._clusters.values():
@@ -172,7 +174,6 @@ class Omni:
         return self.site.weather.strikes("omni")
 
     def _behind(self, name: str) -> Behind | None:
-        """Give the API servers of a cluster."""
         cluster = self._clusters.get(name)
         return cluster.behind() if cluster is not None else None
 
@@ -181,7 +182,7 @@ class Omni:
             try:
                 await self._reconcile()
                 self.problem = ""
-            except Exception as error:  # the next round may do better
+            except Exception as error:  # retried in the next iteration
                 before, self.problem = self.problem, f"{type(error).__name__}: {error}"
                 if self.problem != before:
                     _LOG.exception("the emulated Omni failed to reconcile")
@@ -189,12 +190,12 @@ class Omni:
 
     async def _reconcile(self) -> None:
         self.machines.refresh()
-        wanted = set(self.store.specs(types.CLUSTER))
-        for name in set(self._clusters) - wanted:
+        desired = set(self.store.specs(types.CLUSTER))
+        for name in set(self._clusters) - desired:
             await self._clusters.pop(name).stop()
             for kind in OF_CLUSTER:
                 self.store.remove(kind, name)
-        for name in sorted(wanted):
+        for name in sorted(desired):
             if name not in self._clusters:
                 self._clusters[name] = OmniCluster(
                     name, self.store, self.machines, self.nodes(self.kubernetes, name)

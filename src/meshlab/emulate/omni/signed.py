@@ -1,4 +1,4 @@
-"""Calls to Omni: signed, answered, or ended in a status."""
+"""Wrap Omni's gRPC handlers with authentication, fault injection and error mapping."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from meshlab.emulate.talos.api.errors import Fault, from_exception, in_weather
 from meshlab.live import rpc
 
 Admit = Callable[[str, Any, Any], str]
-"""Checks a call's signature and role (path, request, context) and returns the identity, or raises a Fault."""
+"""Takes (path, request, context), checks signature and role, and returns the identity or raises `TalosRpcError`."""
 Strikes = Callable[[], Trouble | None]
-"""Gives what the weather does to the next call."""
+"""Returns the fault to inject into the next call, if any."""
 
 
 class Service(Protocol):
-    """What answers the methods of a service: each takes the request, the context, and who is asking."""
+    """A service implementation. Each method takes the request, the gRPC context and the caller's identity."""
 
     signed: bool
-    """Whether its callers must prove who they are."""
+    """Whether calls must be signed."""
 
 
 class _Methods:
@@ -28,18 +28,18 @@ class _Methods:
 
 
 def guarded(admit: Admit, strikes: Strikes, service: Any, *implementations: Service) -> Any:
-    """Wrap each method of a service, whoever implements it: signature first, errors to status codes.
+    """Combine the implementations of a service into one object with wrapped methods.
 
-    The weather strikes those who sign, and not the machines.
+    Faults are injected only into signed calls, so machine provisioning is unaffected.
     """
-    found = _Methods()
+    wrapped = _Methods()
     for method, path, _, _ in rpc.methods(service):
         wrap = _stream if method.server_streaming else _unary
-        for one in implementations:
-            if behaviour := getattr(one, method.name, None):
-                door = (admit, strikes) if one.signed else (_anybody, lambda: None)
-                setattr(found, method.name, wrap(*door, path, behaviour))
-    return found
+        for implementation in implementations:
+            if handler := getattr(implementation, method.name, None):
+                guards = (admit, strikes) if implementation.signed else (_anybody, lambda: None)
+                setattr(wrapped, method.name, wrap(*guards, path, handler))
+    return wrapped
 
 
 def _anybody(path: str, request: Any, context: Any) -> str:
@@ -49,8 +49,8 @@ def _anybody(path: str, request: Any, context: Any) -> str:
 def _unary(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
     async def call(request: Any, context: Any) -> Any:
         try:
-            who = admit(path, request, context)
-            return await in_weather(strikes(), lambda: behaviour(request, context, who))
+            identity = admit(path, request, context)
+            return await in_weather(strikes(), lambda: behaviour(request, context, identity))
         except Exception as error:
             await _end(context, error)
 
@@ -60,9 +60,9 @@ def _unary(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
 def _stream(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
     async def call(request: Any, context: Any) -> AsyncIterator[Any]:
         try:
-            who = admit(path, request, context)
+            identity = admit(path, request, context)
             await in_weather(strikes(), _begun)
-            async for item in behaviour(request, context, who):
+            async for item in behaviour(request, context, identity):
                 yield item
         except Exception as error:
             await _end(context, error)
@@ -71,7 +71,7 @@ def _stream(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
 
 
 async def _begun() -> None:
-    """A stream is struck before its first item."""
+    """A placeholder handler, for injecting a fault before a stream's first item."""
 
 
 async def _end(context: Any, error: Exception) -> None:
@@ -80,9 +80,9 @@ async def _end(context: Any, error: Exception) -> None:
 
 
 def metadata_of(context: Any) -> dict[str, list[str]]:
-    """Give what a caller said beside its request."""
-    found: dict[str, list[str]] = {}
+    """Return a call's text metadata, grouped by key."""
+    metadata: dict[str, list[str]] = {}
     for key, value in context.invocation_metadata() or ():
         if isinstance(value, str):
-            found.setdefault(key, []).append(value)
-    return found
+            metadata.setdefault(key, []).append(value)
+    return metadata

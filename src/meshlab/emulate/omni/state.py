@@ -1,4 +1,4 @@
-"""Omni's COSI state: reading everything, writing what people may (v1.10.4 runtime/omni/state_access.go)."""
+"""Omni's COSI state API. Only user-managed resource types are writable (v1.10.4 runtime/omni/state_access.go)."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ MADE = frozenset(
 CHANGED = MADE | {types.JOIN_TOKEN.name}
 ENDED = CHANGED | {types.LINK.name}
 HELD = frozenset(k.name for k in (types.CLUSTER, types.MACHINE_SET, types.MACHINE_SET_NODE, types.LINK))
-"""What Omni still has to clean up after before it may be destroyed."""
+"""Types that get a finalizer, because Omni must clean up before they are destroyed."""
 
 
 class StateService:
-    """``cosi.resource.State`` of Omni; calls for machines go on to them."""
+    """Omni's ``cosi.resource.State``. Calls for the Talos runtime are forwarded to machines."""
 
     signed = True
 
@@ -69,18 +69,18 @@ class StateService:
             self._store.put(types.PERMISSIONS, "permissions", permissions(role))
 
     async def Get(self, request: Any, context: Any, identity: str) -> Any:
-        if (said := metadata_of(context)).get("runtime") == ["Talos"]:
-            return await self._door.call("Get", request, said)
+        if (metadata := metadata_of(context)).get("runtime") == ["Talos"]:
+            return await self._door.call("Get", request, metadata)
         self._describe_caller(request.namespace, identity)
-        found = self._store.get(self._kind(request.type), request.id, request.namespace)
-        if found is None:
-            where = f"{request.namespace}/{request.id}"
-            raise Fault("NOT_FOUND", f"resource {request.type}({where}@undefined) doesn't exist")
-        return cosi.GetResponse(resource=self._store.written(found))
+        resource = self._store.get(self._kind(request.type), request.id, request.namespace)
+        if resource is None:
+            path = f"{request.namespace}/{request.id}"
+            raise Fault("NOT_FOUND", f"resource {request.type}({path}@undefined) doesn't exist")
+        return cosi.GetResponse(resource=self._store.written(resource))
 
     async def List(self, request: Any, context: Any, identity: str) -> AsyncIterator[Any]:
-        if (said := metadata_of(context)).get("runtime") == ["Talos"]:
-            async for item in self._door.stream("List", request, said):
+        if (metadata := metadata_of(context)).get("runtime") == ["Talos"]:
+            async for item in self._door.stream("List", request, metadata):
                 yield item
             return
         self._kind(request.type)
@@ -90,8 +90,8 @@ class StateService:
                 yield cosi.ListResponse(resource=self._store.written(resource))
 
     async def Watch(self, request: Any, context: Any, identity: str) -> AsyncIterator[Any]:
-        if (said := metadata_of(context)).get("runtime") == ["Talos"]:
-            async for item in self._door.stream("Watch", request, said):
+        if (metadata := metadata_of(context)).get("runtime") == ["Talos"]:
+            async for item in self._door.stream("Watch", request, metadata):
                 yield item
             return
         self._kind(request.type)
@@ -104,11 +104,11 @@ class StateService:
         if self._store.get(kind, metadata.id, metadata.namespace) is not None:
             raise Conflict("ALREADY_EXISTS", f"resource {metadata.type}({metadata.id}) already exists")
         insist(self._store, kind, request.resource)
-        made = self._put(kind, request.resource)
+        created = self._put(kind, request.resource)
         if kind.name in HELD:
             self._store.hold(kind, metadata.id, HOLDER)
         self._log.changed("create", identity, request.resource)
-        return cosi.CreateResponse(resource=self._store.written(made))
+        return cosi.CreateResponse(resource=self._store.written(created))
 
     async def Update(self, request: Any, context: Any, identity: str) -> Any:
         metadata = request.new_resource.metadata
@@ -138,22 +138,22 @@ class StateService:
 
     async def Teardown(self, request: Any, context: Any, identity: str) -> Any:
         kind = self._kind(request.type, ENDED)
-        there = self._store.get(kind, request.id, request.namespace)
-        if there is not None and there.metadata.phase == "running":
-            require_unlocked(self._store, kind, there.metadata)
+        current = self._store.get(kind, request.id, request.namespace)
+        if current is not None and current.metadata.phase == "running":
+            require_unlocked(self._store, kind, current.metadata)
             self._log.note("teardown", identity, kind.name, request.id)
         return cosi.TeardownResponse(destroy_ready=self._store.teardown(kind, request.id, request.namespace))
 
     async def Destroy(self, request: Any, context: Any, identity: str) -> Any:
         kind = self._kind(request.type, ENDED)
-        there = self._store.get(kind, request.id, request.namespace)
-        if there is None:
+        current = self._store.get(kind, request.id, request.namespace)
+        if current is None:
             raise Conflict("NOT_FOUND", f"resource {request.type}({request.id}) doesn't exist")
-        if there.metadata.finalizers:
-            holders = " ".join(there.metadata.finalizers)
+        if current.metadata.finalizers:
+            finalizers = " ".join(current.metadata.finalizers)
             raise Conflict(
                 "FAILED_PRECONDITION",
-                f"resource {request.type}({request.id}) has pending finalizers [{holders}]",
+                f"resource {request.type}({request.id}) has pending finalizers [{finalizers}]",
             )
         insist_on_unused(self._store, kind, request.id)
         self._store.remove(kind, request.id, request.namespace)

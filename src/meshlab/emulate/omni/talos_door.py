@@ -1,4 +1,4 @@
-"""Calls to machines that go through Omni (v1.10.4 internal/backend/grpc/router): to whom, and with which role."""
+"""Omni's Talos API proxy: routing and role mapping (v1.10.4 internal/backend/grpc/router)."""
 
 from __future__ import annotations
 
@@ -19,73 +19,69 @@ _AS_ADMIN = frozenset(
     f"/machine.MachineService/{name}"
     for name in ("EtcdForfeitLeadership", "MetaWrite", "MetaDelete", "Copy", "Read")
 ) | {"/storage.StorageService/BlockDeviceWipe"}
-"""What operators may do as administrators of Talos; anything else that takes one is refused."""
+"""The only ``os:admin`` methods that Omni operators may call."""
 
 
 class TalosDoor:
-    """Passes calls on to the machines that have joined.
-
-    Parameters
-    ----------
-    machines
-        Those that have joined.
-    """
+    """Forwards Talos API calls to joined machines."""
 
     def __init__(self, machines: Machines) -> None:
         self._machines = machines
 
     def services(self) -> list[tuple[Any, Any]]:
-        """Give each service of Talos but its state, which Omni has too, with what passes its calls on."""
+        """Return a descriptor and proxy for each Talos service, except the COSI state, which Omni serves itself."""
         from meshlab.emulate.talos.api.services import ANSWERS
 
         return [
-            (service, self._passing(service, had)) for service, had in ANSWERS if service.full_name != STATE
+            (service, self._passing(service, handler_class))
+            for service, handler_class in ANSWERS
+            if service.full_name != STATE
         ]
 
     def _passing(self, service: Any, had: type) -> Any:
-        passing = _Passing()
+        proxy = _Passing()
         for method, _, _, reply in rpc.methods(service):
             if hasattr(had, method.name):
                 call = Call(service.full_name, method.name, reply)
-                passed = self._streamed(call) if method.server_streaming else self._called(call)
-                setattr(passing, method.name, passed)
-        return passing
+                handler = self._streamed(call) if method.server_streaming else self._called(call)
+                setattr(proxy, method.name, handler)
+        return proxy
 
     def _called(self, call: Call) -> Any:
-        async def behaviour(request: Any, context: Any, identity: str) -> Any:
+        async def handle(request: Any, context: Any, identity: str) -> Any:
             return await self._call(call, request, metadata_of(context))
 
-        return behaviour
+        return handle
 
     def _streamed(self, call: Call) -> Any:
-        async def behaviour(request: Any, context: Any, identity: str) -> AsyncIterator[Any]:
+        async def handle(request: Any, context: Any, identity: str) -> AsyncIterator[Any]:
             async for item in self._stream(call, request, metadata_of(context)):
                 yield item
 
-        return behaviour
+        return handle
 
     async def call(self, method: str, request: Any, said: Mapping[str, list[str]]) -> Any:
-        """Ask a machine for a resource."""
+        """Forward a unary COSI state call."""
         return await self._call(Call(STATE, method, None), request, said)
 
     def stream(self, method: str, request: Any, said: Mapping[str, list[str]]) -> AsyncIterator[Any]:
-        """Ask a machine for resources."""
+        """Forward a streaming COSI state call."""
         return self._stream(Call(STATE, method, None), request, said)
 
     async def _call(self, call: Call, request: Any, said: Mapping[str, list[str]]) -> Any:
-        machine, more = self._found(said)
-        return await machine.api.route(call, request, _caller(call), more)
+        machine, routing = self._found(said)
+        return await machine.api.route(call, request, _caller(call), routing)
 
     async def _stream(self, call: Call, request: Any, said: Mapping[str, list[str]]) -> AsyncIterator[Any]:
-        machine, more = self._found(said)
-        async for item in machine.api.route_stream(call, request, _caller(call), more):
+        machine, routing = self._found(said)
+        async for item in machine.api.route_stream(call, request, _caller(call), routing):
             yield item
 
     def _found(self, said: Mapping[str, list[str]]) -> tuple[Host, dict[str, list[str]]]:
-        """Give the machine that gets a call, and whom it passes it on to: one is asked itself, several through one."""
+        """Return the machine to call and its routing metadata. Multi-node calls go through a control-plane node."""
         cluster = (said.get("cluster") or said.get("context") or [""])[0]
-        several = [part for value in said.get("nodes", []) for part in value.split(",")]
-        for name in [*said.get("node", []), *several]:
+        nodes = [part for value in said.get("nodes", []) for part in value.split(",")]
+        for name in [*said.get("node", []), *nodes]:
             self._named(cluster, name)
         if said.get("node"):
             machine = self._named(cluster, said["node"][0])
@@ -95,11 +91,22 @@ class TalosDoor:
                 # Omni then dials with the cluster's CA (router.go, getMachineConn).
                 raise Fault("UNAVAILABLE", "tls: failed to verify certificate: x509: unknown authority")
             return _answering(machine), {}
-        masters = [m for m in self._of(cluster) if m.config is not None and m.config.is_control_plane]
-        up = next((m for m in masters if m.powered and m.joined and m.api.listening), None)
-        if up is None:
+        control_planes = [
+            candidate
+            for candidate in self._of(cluster)
+            if candidate.config is not None and candidate.config.is_control_plane
+        ]
+        endpoint = next(
+            (
+                candidate
+                for candidate in control_planes
+                if candidate.powered and candidate.joined and candidate.api.listening
+            ),
+            None,
+        )
+        if endpoint is None:
             raise Fault("UNAVAILABLE", f'no control plane of the cluster "{cluster}" is connected')
-        return up, {"nodes": several} if several else {}
+        return endpoint, {"nodes": nodes} if nodes else {}
 
     def _of(self, cluster: str) -> list[Host]:
         clusters = self._machines.clusters
@@ -127,12 +134,9 @@ def _answering(machine: Host) -> Host:
 
 
 def _caller(call: Call) -> Caller:
-    """Let a call pass that Omni's operators may make.
+    """Return the Talos identity for a proxied call.
 
-    Raises
-    ------
-    Fault
-        Configurations, bootstrap, resets and the like are Omni's own affair.
+    Raise `TalosRpcError` for methods reserved for Omni, such as ApplyConfiguration, Bootstrap and Reset.
     """
     role = roles.ADMIN if call.path in _AS_ADMIN else roles.OPERATOR
     if not roles.may_call(call.path, frozenset({role})) or call.name == "ApplyConfiguration":

@@ -1,1 +1,4 @@
-"""What Omni does with each cluster: its machines configured, upgraded and let go, its etcd kept in order."""
+"""Omni's cluster controllers: configuration, upgrades, CA rotation, machine removal and the etcd audit.
+
+Start with `cluster.OmniCluster`, which runs the others.
+"""

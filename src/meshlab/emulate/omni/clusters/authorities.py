@@ -1,7 +1,7 @@
-"""Another certificate authority for a cluster, as Omni rolls it out: three turns, in each the masters first.
+"""CA rotation by Omni: three phases, each starting with the control-plane nodes.
 
-After v1.10.4 ``omni/controllers/omni/secrets/rotation_status.go``. Workers go one at a time here, too. It looks at no
-pod, and pauses while a machine is away.
+Based on v1.10.4 ``omni/controllers/omni/secrets/rotation_status.go``. The emulator also updates workers one at
+a time. Rotation ignores pods and pauses while any machine is down.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 pb: Any = omni_specs_pb2
 _OF: Mapping[str, tuple[Authority, int]] = {"talos": ("os", 1), "kubernetes": ("kubernetes", 2)}
-"""The authority in the secrets, and Omni's number of it."""
+"""For each component, its CA in the secrets bundle and its enum value in Omni."""
 
 
 class Authorities:
-    """The secrets of one cluster: the newest, and those that a machine has until its turn comes."""
+    """Holds a cluster's secrets and rolls out rotated CAs one machine at a time."""
 
     def __init__(self, name: str, store: ResourceStore, bundle: SecretsBundle) -> None:
         self._name = name
@@ -36,30 +36,30 @@ class Authorities:
         self._behind: list[str] = []
 
     def of(self, uuid: str) -> SecretsBundle:
-        """Give the secrets of a machine's configuration."""
+        """Return the secrets to use in a machine's configuration."""
         return self._before if uuid in self._behind else self.bundle
 
     def reconcile(self, machines: Mapping[str, Host], masters: frozenset[str]) -> None:
-        """Take the next step, and say how far it is; each machine has the configuration that it was given."""
+        """Advance the rotation and publish its status. Assumes that all machines have applied their configuration."""
         if not self._phase:
             self._of = self._asked()
-        calm = all(one.stage == "running" and not one.restarting for one in machines.values())
-        if self._of and (calm or not self._phase):
+        stable = all(machine.stage == "running" and not machine.restarting for machine in machines.values())
+        if self._of and (stable or not self._phase):
             self._go_on(sorted(machines, key=lambda uuid: (uuid not in masters, uuid)))
         spec = pb.ClusterSecretsRotationStatusSpec()
         if self._phase:
             spec.phase, spec.component = self._phase, _OF[self._of][1]
-            done = f"{len(machines) - len(self._behind)}/{len(machines)}"
-            spec.status = f"rotation phase {pb.SecretRotationSpec.Phase.Name(self._phase)} {done}"
+            progress = f"{len(machines) - len(self._behind)}/{len(machines)}"
+            spec.status = f"rotation phase {pb.SecretRotationSpec.Phase.Name(self._phase)} {progress}"
         self._store.put(types.ROTATION_STATUS, self._name, spec, annotations=dict(self._taken))
 
     def _asked(self) -> str:
-        """Take up a request that was not yet; gives whose authority it is of."""
-        for of, kind in types.ROTATE.items():
+        """Accept a new rotation request and return its component, or an empty string if there is none."""
+        for component, kind in types.ROTATE.items():
             request = self._store.get(kind, self._name)
-            if request is not None and self._taken.get(types.ROTATED[of]) != request.metadata.version:
-                self._taken[types.ROTATED[of]] = request.metadata.version
-                return of
+            if request is not None and self._taken.get(types.ROTATED[component]) != request.metadata.version:
+                self._taken[types.ROTATED[component]] = request.metadata.version
+                return component
         return ""
 
     def _go_on(self, order: list[str]) -> None:

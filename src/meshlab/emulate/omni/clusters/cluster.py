@@ -1,4 +1,4 @@
-"""What Omni does with a cluster that was asked for: configurations, one bootstrap, status (facts: §6.8)."""
+"""Omni's cluster controller: configures machines, bootstraps etcd, tears down resources and publishes status."""
 
 from __future__ import annotations
 
@@ -48,21 +48,11 @@ DESTROYING = 4
 SET_SCALING_UP = 1
 SET_RUNNING = 3
 FORGETS_S = 1.0
-"""How long Omni still tries to reach a machine that it is to forget; a real one does for ten seconds."""
+"""How long Omni keeps trying to reach a machine whose Link was removed (10 s in real Omni)."""
 
 
 class OmniCluster:
-    """One cluster under Omni's hand.
-
-    Parameters
-    ----------
-    store
-        Omni's resources.
-    machines
-        Those that have joined.
-    nodes
-        Its machines in Kubernetes.
-    """
+    """Reconciles one Omni-managed cluster."""
 
     def __init__(self, name: str, store: ResourceStore, machines: Machines, nodes: Nodes) -> None:
         self.name = name
@@ -80,38 +70,43 @@ class OmniCluster:
         self._leaving: dict[str, str] = {}
         """Machines that are still to be reset, with the machine set that they were in."""
         self._forgotten: dict[str, float] = {}
-        """Of those whose link was removed, when the cluster lets go of them."""
+        """The monotonic time at which to release each machine whose Link was removed."""
 
     @property
     def bundle(self) -> SecretsBundle | None:
-        """Its newest secrets; None until they are made."""
+        """The cluster's latest secrets; None until they are generated."""
         return self._secrets.bundle if self._secrets else None
 
     def behind(self) -> Behind | None:
-        """Give what its Kubernetes API is reached by; None while it has no control plane."""
+        """Return the proxy backend, or None if no control-plane node is reachable."""
         roles = self.nodes()
-        masters = [
+        control_planes = [
             self._machines[uuid]
             for uuid, role in roles.items()
             if role == "controlplane" and uuid in self._machines
         ]
-        up = [machine.hardware.address for machine in masters if machine.powered and machine.joined]
-        return Behind(up, self.bundle) if self.bundle is not None and up else None
+        addresses = [
+            machine.hardware.address for machine in control_planes if machine.powered and machine.joined
+        ]
+        return Behind(addresses, self.bundle) if self.bundle is not None and addresses else None
 
     def nodes(self) -> dict[str, str]:
-        """Give the UUIDs of its machines with their role; without those that are to go."""
-        return {
-            node.metadata.id: "controlplane"
-            if types.LABEL_CONTROL_PLANE in node.metadata.labels
-            else "worker"
-            for node in self._of(types.MACHINE_SET_NODE)
-            if node.metadata.phase == "running"
-        }
+        """Return the role of each machine by UUID, excluding machines that are being removed."""
+        roles = {}
+        for node in self._of(types.MACHINE_SET_NODE):
+            if node.metadata.phase == "running":
+                is_control_plane = types.LABEL_CONTROL_PLANE in node.metadata.labels
+                roles[node.metadata.id] = "controlplane" if is_control_plane else "worker"
+        return roles
 
     def _of(self, kind: ResourceType) -> list[Any]:
-        """Give its resources of a type."""
-        every = self._store.list("default", kind.name)
-        return [one for one in every if one.metadata.labels.get(types.LABEL_CLUSTER) == self.name]
+        """Return this cluster's resources of a type."""
+        resources = self._store.list("default", kind.name)
+        return [
+            resource
+            for resource in resources
+            if resource.metadata.labels.get(types.LABEL_CLUSTER) == self.name
+        ]
 
     @property
     def _going(self) -> bool:
@@ -119,89 +114,98 @@ class OmniCluster:
         return cluster is None or cluster.metadata.phase != "running"
 
     async def reconcile(self) -> None:
-        """Bring the machines one step nearer to what is asked for, and say how things are."""
+        """Move the machines one step towards the desired state and publish the status."""
         if self._secrets is None:
             self._secrets = Authorities(
                 self.name, self._store, await asyncio.to_thread(SecretsBundle.generate)
             )
-        for machine_set in [] if self._going else self._of(types.MACHINE_SET):
-            self._end(allocate(self._store, machine_set))
+        if not self._going:
+            for machine_set in self._of(types.MACHINE_SET):
+                self._end(allocate(self._store, machine_set))
         nodes = self.nodes()
         for uuid, role in nodes.items():
             machine = self._machines.get(uuid) if uuid not in self._machines.leaving else None
             if machine is not None and machine.powered and machine.joined:
                 await self._configure(machine, role, nodes)
         if not self._going:
-            masters = frozenset(uuid for uuid, role in nodes.items() if role == "controlplane")
+            control_planes = frozenset(uuid for uuid, role in nodes.items() if role == "controlplane")
             present = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
-            await self.rollout.reconcile(present, masters)
-            self._secrets.reconcile(present, masters)
-            await self._audit.look([present[uuid] for uuid in masters if uuid in present])
-            await self.programs.reconcile(present, masters, self._ready(nodes))
+            await self.rollout.reconcile(present, control_planes)
+            self._secrets.reconcile(present, control_planes)
+            await self._audit.look([present[uuid] for uuid in control_planes if uuid in present])
+            await self.programs.reconcile(present, control_planes, self._ready(nodes))
         self._let_go()
         self._bootstrap(nodes)
         self._publish(nodes)
 
     async def stop(self) -> None:
-        """Stop what is under way; the machines go on."""
+        """Cancel any upgrade in progress. The machines keep running."""
         await self.rollout.stop()
 
     def _ready(self, nodes: dict[str, str]) -> bool:
         machines = [self._machines.get(uuid) for uuid in nodes]
-        return all(one is not None and one.stage == "running" and one.ready for one in machines)
+        return all(
+            machine is not None and machine.stage == "running" and machine.ready for machine in machines
+        )
 
     def _let_go(self) -> None:
-        """Clean up after what is to go: its machines first, then their sets, then the cluster with its patches."""
+        """Clean up deleted resources: machines first, then machine sets, then the cluster and its patches."""
         if self._going:
             self._end(self._of(types.MACHINE_SET))
         sets = self._of(types.MACHINE_SET)
-        gone = {one.metadata.id for one in sets if one.metadata.phase != "running"}
+        deleted_sets = {resource.metadata.id for resource in sets if resource.metadata.phase != "running"}
         nodes = self._of(types.MACHINE_SET_NODE)
-        self._end([node for node in nodes if node.metadata.labels.get(types.LABEL_MACHINE_SET) in gone])
+        self._end(
+            [node for node in nodes if node.metadata.labels.get(types.LABEL_MACHINE_SET) in deleted_sets]
+        )
         for node in self._of(types.MACHINE_SET_NODE):
-            if node.metadata.phase != "running":  # it goes at once, its machine only when it is reset
+            if node.metadata.phase != "running":  # the resource is released now, the machine after its reset
                 self._leaving[node.metadata.id] = node.metadata.labels[types.LABEL_MACHINE_SET]
                 self._machines.leaving[node.metadata.id] = self.name
                 self._finish(types.MACHINE_SET_NODE, node.metadata.id)
         for uuid in list(self._leaving):
             self._release(uuid)
-        held = {one.metadata.labels.get(types.LABEL_MACHINE_SET) for one in self._of(types.MACHINE_SET_NODE)}
-        held.update(self._leaving.values())
-        for id in gone - held:
+        occupied_sets = {
+            resource.metadata.labels.get(types.LABEL_MACHINE_SET)
+            for resource in self._of(types.MACHINE_SET_NODE)
+        }
+        occupied_sets.update(self._leaving.values())
+        for id in deleted_sets - occupied_sets:
             self._store.remove(types.MACHINE_SET_STATUS, id)
             self._finish(types.MACHINE_SET, id)
         if self._going and not self._of(types.MACHINE_SET):
             for kind in (types.CONFIG_PATCH, types.EXTENSIONS):
-                for one in self._of(kind):
-                    self._store.remove(kind, one.metadata.id)
+                for resource in self._of(kind):
+                    self._store.remove(kind, resource.metadata.id)
             self._finish(types.CLUSTER, self.name)
 
     def _end(self, resources: list[Any]) -> None:
-        """Tear down what goes with something else: Omni itself destroys it once it is let go."""
-        for one in resources:
-            if one.metadata.phase == "running":
-                self._ended.add(one.metadata.id)
-                self._store.teardown(self._store.kinds[one.metadata.type], one.metadata.id)
+        """Tear down dependent resources, which Omni itself destroys after cleanup."""
+        for resource in resources:
+            if resource.metadata.phase == "running":
+                self._ended.add(resource.metadata.id)
+                self._store.teardown(self._store.kinds[resource.metadata.type], resource.metadata.id)
 
     def _finish(self, kind: ResourceType, id: str) -> None:
-        """Let go of a resource that is to go; whoever tore it down destroys it."""
+        """Remove the finalizer. Destroy the resource only if Omni, not a client, started the teardown."""
         self._store.let_go(kind, id, HOLDER)
         if id in self._ended:
             self._ended.discard(id)
             self._store.remove(kind, id)
 
     def _release(self, uuid: str) -> None:
-        """Reset a machine that the cluster no longer has; it is free once that is done, or once Omni forgot it."""
+        """Reset a removed machine. Release it after the reset, or a grace period after its Link is removed."""
         machine = self._machines.get(uuid)
-        if machine is None and time.monotonic() < self._forgotten.setdefault(
-            uuid, time.monotonic() + FORGETS_S
-        ):
-            return
+        if machine is None:
+            now = time.monotonic()
+            deadline = self._forgotten.setdefault(uuid, time.monotonic() + FORGETS_S)
+            if now < deadline:
+                return
         if machine is not None and (machine.config is not None or not machine.joined):
             if machine.powered and machine.joined and machine.busy is None:
-                whole = self._going or not self.nodes()
+                removing_all = self._going or not self.nodes()
                 wipe = frozenset({"STATE", "EPHEMERAL"})
-                machine.request(Request("reset", "omni", graceful=not whole, wipe=wipe))
+                machine.request(Request("reset", "omni", graceful=not removing_all, wipe=wipe))
             return
         self._configured.pop(uuid, None)
         self._born_with.pop(uuid, None)
@@ -225,7 +229,7 @@ class OmniCluster:
         )
 
     def _first_control_plane(self, nodes: dict[str, str]) -> Host | None:
-        """The control plane that is bootstrapped: always the same one."""
+        """Return the control-plane node with the lowest UUID, so that the choice is stable."""
         uuids = sorted(
             uuid for uuid, role in nodes.items() if role == "controlplane" and uuid in self._machines
         )
@@ -236,7 +240,7 @@ class OmniCluster:
         if settings is None or not _takes_configuration(machine) or self.rollout.pending(machine):
             return
         uuid = machine.hardware.uuid
-        # What a cluster had when a machine came; since then its programs are upgraded one by one.
+        # Keep the version that the machine joined with. Upgrades patch its components individually.
         version = self._born_with.setdefault(uuid, settings.kubernetes_version)
         settings = replace(settings, kubernetes_version=version)
         selection = self._store.spec(types.INSTALL_DISK, uuid)
@@ -260,33 +264,40 @@ class OmniCluster:
             self._errors[uuid] = str(error)
 
     async def _text(self, uuid: str, settings: ClusterSettings, node: NodeSettings) -> str:
-        """Gives a machine's configuration. It is made when what it is made of changes, and beside everything else.
+        """Return a machine's configuration, regenerating it in a thread when its inputs change.
 
-        All of the embedded world's traffic waits for whoever works in its event loop: writing six configurations there
-        took longer than etcd waits for its leader.
+        The event loop carries all emulated traffic, and rendering six configurations in it would exceed etcd's
+        election timeout.
         """
         patches = self._patches(uuid)
         assert self._secrets is not None
-        of = (self._secrets.of(uuid), settings, node, patches)
-        known = self._texts.get(uuid)
-        if known is None or known[0] != of:
-            known = of, await asyncio.to_thread(_written, *of)
-            self._texts[uuid] = known
-        return known[1]
+        inputs = (self._secrets.of(uuid), settings, node, patches)
+        cached = self._texts.get(uuid)
+        if cached is None or cached[0] != inputs:
+            cached = inputs, await asyncio.to_thread(_written, *inputs)
+            self._texts[uuid] = cached
+        return cached[1]
 
     def _patches(self, uuid: str) -> list[str]:
         node = self._store.get(types.MACHINE_SET_NODE, uuid)
         set_id = node.metadata.labels.get(types.LABEL_MACHINE_SET) if node is not None else None
-        every = self._store.list("default", types.CONFIG_PATCH.name)  # in order of id, as Omni applies them
-        own = [one for one in every if one.metadata.labels.get(types.LABEL_OWN_MACHINE) == uuid]
-        shared = [
-            one
-            for one in self._of(types.CONFIG_PATCH)
-            if types.LABEL_OWN_MACHINE not in (labels := one.metadata.labels)
-            and labels.get(types.LABEL_MACHINE_SET, set_id) == set_id
-            and labels.get(types.LABEL_MACHINE, uuid) == uuid
+        # In order of id, as Omni applies them.
+        resources = self._store.list("default", types.CONFIG_PATCH.name)
+        machine_patches = [
+            resource
+            for resource in resources
+            if resource.metadata.labels.get(types.LABEL_OWN_MACHINE) == uuid
         ]
-        return [pb.ConfigPatchSpec.FromString(patch.spec.proto_spec).data for patch in (*shared, *own)]
+        shared = []
+        for patch in self._of(types.CONFIG_PATCH):
+            labels = patch.metadata.labels
+            matches_set = labels.get(types.LABEL_MACHINE_SET, set_id) == set_id
+            matches_machine = labels.get(types.LABEL_MACHINE, uuid) == uuid
+            if types.LABEL_OWN_MACHINE not in labels and matches_set and matches_machine:
+                shared.append(patch)
+        return [
+            pb.ConfigPatchSpec.FromString(patch.spec.proto_spec).data for patch in (*shared, *machine_patches)
+        ]
 
     def _bootstrap(self, nodes: dict[str, str]) -> None:
         status = self._store.spec(types.CLUSTER_BOOTSTRAP_STATUS, self.name)
@@ -306,8 +317,8 @@ class OmniCluster:
 
     def _publish(self, nodes: dict[str, str]) -> None:
         present = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
-        returned = [machine for uuid, machine in present.items() if uuid in self._machines.persistent]
-        healthy = [machine for machine in returned if machine.stage == "running" and machine.ready]
+        installed = [machine for uuid, machine in present.items() if uuid in self._machines.persistent]
+        healthy = [machine for machine in installed if machine.stage == "running" and machine.ready]
         for uuid, machine in present.items():
             spec = pb.ClusterMachineStatusSpec(
                 ready=machine in healthy,
@@ -319,9 +330,10 @@ class OmniCluster:
                 management_address=machine.hardware.address,
             )
             self._store.put(types.CLUSTER_MACHINE_STATUS, uuid, spec, labels={types.LABEL_CLUSTER: self.name})
-        # As Omni does: a cluster whose machines are not counted yet is ready for a moment.
-        done = bool(self._of(types.MACHINE_SET)) and len(healthy) == len(nodes)
+        # As in Omni, a cluster briefly reports ready before its machines are counted.
+        ready = bool(self._of(types.MACHINE_SET)) and len(healthy) == len(nodes)
         control_planes = [uuid for uuid, role in nodes.items() if role == "controlplane"]
+        active_phase = RUNNING if ready else SCALING_UP
         status = pb.ClusterStatusSpec(
             available=any(present[uuid] in healthy for uuid in control_planes if uuid in present),
             machines={
@@ -330,31 +342,33 @@ class OmniCluster:
                 "connected": sum(self._machines.connected(uuid) for uuid in present),
                 "requested": len(nodes),
             },
-            phase=DESTROYING if self._going else RUNNING if done else SCALING_UP,
-            ready=done,
+            phase=DESTROYING if self._going else active_phase,
+            ready=ready,
             controlplaneReady=bool(control_planes)
             and all(present.get(uuid) in healthy for uuid in control_planes),
         )
         self._store.put(types.CLUSTER_STATUS, self.name, status)
-        for one in self._of(types.MACHINE_SET):
-            self._publish_set(one, healthy)
+        for machine_set in self._of(types.MACHINE_SET):
+            self._publish_set(machine_set, healthy)
 
     def _publish_set(self, machine_set: Any, healthy: list[Host]) -> None:
-        """Say how one set of machines is."""
+        """Publish the status of a machine set."""
         id = machine_set.metadata.id
         nodes = self._of(types.MACHINE_SET_NODE)
-        mine = [n.metadata.id for n in nodes if n.metadata.labels.get(types.LABEL_MACHINE_SET) == id]
-        well = [uuid for uuid in mine if self._machines.get(uuid) in healthy]
-        connected = sum(uuid in self._machines and self._machines.connected(uuid) for uuid in mine)
-        ready = len(well) == len(mine)
+        members = [
+            node.metadata.id for node in nodes if node.metadata.labels.get(types.LABEL_MACHINE_SET) == id
+        ]
+        healthy_members = [uuid for uuid in members if self._machines.get(uuid) in healthy]
+        connected = sum(uuid in self._machines and self._machines.connected(uuid) for uuid in members)
+        ready = len(healthy_members) == len(members)
         spec = pb.MachineSetStatusSpec(
             phase=SET_RUNNING if ready else SET_SCALING_UP,
             ready=ready,
             machines={
-                "total": len(mine),
-                "healthy": len(well),
+                "total": len(members),
+                "healthy": len(healthy_members),
                 "connected": connected,
-                "requested": len(mine),
+                "requested": len(members),
             },
         )
         self._store.put(types.MACHINE_SET_STATUS, id, spec, labels=dict(machine_set.metadata.labels))
@@ -365,7 +379,6 @@ def _written(bundle: SecretsBundle, settings: ClusterSettings, node: NodeSetting
 
 
 def _takes_configuration(machine: Host) -> bool:
-    """Whether a machine is in a state in which it takes a configuration."""
-    waits = machine.stage == "maintenance"
-    runs = machine.config is not None and machine.stage in ("booting", "running")
-    return (waits or runs) and machine.busy is None
+    in_maintenance = machine.stage == "maintenance"
+    is_running = machine.config is not None and machine.stage in ("booting", "running")
+    return (in_maintenance or is_running) and machine.busy is None

@@ -1,6 +1,7 @@
-"""Members of etcd that are no machine of the cluster any more: Omni takes them out.
+"""Remove etcd members that no longer belong to a machine of the cluster.
 
-After v1.10.4 ``omni/controllers/omni/machine_set_etcd_audit.go``: whoever is found twice, a minute apart.
+Based on v1.10.4 ``omni/controllers/omni/machine_set_etcd_audit.go``, which removes a member found orphaned in
+two checks a minute apart.
 """
 
 from __future__ import annotations
@@ -18,17 +19,20 @@ if TYPE_CHECKING:
 
 
 class EtcdAudit:
-    """The audit of one cluster's etcd."""
+    """Removes one cluster's orphaned etcd members."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self.orphans: set[int] = set()
-        """Members of no machine at the last look."""
+        """The IDs of the members that had no machine at the last check."""
         self._next = 0.0
 
     async def look(self, masters: Collection[Host]) -> None:
-        """Look at the members, at times, and remove those that were orphans at the last look too."""
-        serving = next((one for one in masters if one.etcd is not None and one.etcd.voting.is_set()), None)
+        """If a check is due, remove the members that were also orphaned at the previous check."""
+        serving = next(
+            (machine for machine in masters if machine.etcd is not None and machine.etcd.voting.is_set()),
+            None,
+        )
         now = self._clock()
         if serving is None or serving.etcd is None or now < self._next:
             return
@@ -42,8 +46,8 @@ class EtcdAudit:
                     await client.member_remove(id)
             self.orphans = orphans
         except (EtcdError, EtcdUnavailable, EtcdNotHere):
-            return  # without a quorum nobody is taken out
+            return  # removal needs quorum
 
 
 def _any(urls: Iterable[str], masters: Collection[Host]) -> bool:
-    return any(f"//{loopback(one.hardware.address)}:" in url for one in masters for url in urls)
+    return any(f"//{loopback(machine.hardware.address)}:" in url for machine in masters for url in urls)

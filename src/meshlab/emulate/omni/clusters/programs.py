@@ -1,7 +1,7 @@
-"""Another Kubernetes for a cluster, as Omni rolls it out: one program of one machine at a time, API servers first.
+"""Kubernetes upgrades by Omni: one component on one machine at a time, API servers first.
 
-After v1.10.4 ``omni/controllers/omni/kubernetes_upgrade_status.go`` and ``internal/kubernetes/upgrade.go``. Images are
-not pulled beforehand here; the DaemonSet of kube-proxy stays as it is, as there.
+Based on v1.10.4 ``omni/controllers/omni/kubernetes_upgrade_status.go`` and ``internal/kubernetes/upgrade.go``.
+The emulator does not pre-pull images. Like Omni, it leaves the kube-proxy DaemonSet unchanged.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ PLACES: Mapping[str, tuple[tuple[str, str, str], ...]] = {
     "kube-scheduler": (("cluster", "scheduler", "registry.k8s.io/kube-scheduler"),),
     KUBELET: (("machine", "kubelet", "ghcr.io/siderolabs/kubelet"),),
 }
-"""Which images of a configuration change with each program, in the order in which they are upgraded."""
+"""The images of each component as (configuration key, section, repository), in upgrade order."""
 UPGRADING = 1
 DONE = 2
 REVERTING = 4
 
 
 class Programs:
-    """Brings the programs of Kubernetes on the machines of one cluster to its version."""
+    """Upgrades a cluster's Kubernetes components to the version in its spec."""
 
     def __init__(self, name: str, store: ResourceStore, nodes: Nodes) -> None:
         self._name = name
@@ -49,48 +49,48 @@ class Programs:
         self._images: dict[str, dict[str, dict[str, dict[str, str]]]] = {}
 
     async def reconcile(self, machines: Mapping[str, Host], masters: frozenset[str], ready: bool) -> None:
-        """Take the next step, and say how far it is."""
+        """Advance the upgrade by one step and publish its status."""
         spec = self._store.spec(types.CLUSTER, self._name)
-        wanted = f"v{spec.kubernetes_version}" if spec is not None else ""
-        if not masters or (self._last, self._phase) == (wanted, DONE):
+        target_version = f"v{spec.kubernetes_version}" if spec is not None else ""
+        if not masters or (self._last, self._phase) == (target_version, DONE):
             return
-        if not ready and wanted != self._last:
-            self._say(UPGRADING, wanted, "waiting for the cluster to be ready")
+        if not ready and target_version != self._last:
+            self._say(UPGRADING, target_version, "waiting for the cluster to be ready")
             return
         try:
             kubelets = await self._nodes.versions()
         except NotDone:
             return
-        runs = {uuid: dict(_running(machine, kubelets)) for uuid, machine in machines.items()}
+        versions = {uuid: dict(_running(machine, kubelets)) for uuid, machine in machines.items()}
         missing = [
-            f"{machines[uuid].hostname}/{program}"
-            for uuid in runs
-            for program in (PLACES if uuid in masters else (KUBELET,))
-            if program not in runs[uuid]
+            f"{machines[uuid].hostname}/{component}"
+            for uuid in versions
+            for component in (PLACES if uuid in masters else (KUBELET,))
+            if component not in versions[uuid]
         ]
         steps = [
-            (uuid, program)
-            for program in PLACES
-            for uuid in sorted(runs, key=lambda uuid: machines[uuid].hostname)
-            if runs[uuid].get(program, wanted) != wanted
+            (uuid, component)
+            for component in PLACES
+            for uuid in sorted(versions, key=lambda uuid: machines[uuid].hostname)
+            if versions[uuid].get(component, target_version) != target_version
         ]
         if not steps and not missing:
-            self._last = wanted
-            self._say(DONE, wanted)
-        elif wanted == self._last:
-            for uuid, program in steps:
-                self._patch(uuid, program, wanted)
-            self._say(REVERTING, wanted, "", "reverting the change")
+            self._last = target_version
+            self._say(DONE, target_version)
+        elif target_version == self._last:
+            for uuid, component in steps:
+                self._patch(uuid, component, target_version)
+            self._say(REVERTING, target_version, "", "reverting the change")
         elif missing:
-            self._say(UPGRADING, wanted, f"{', '.join(missing)} not ready")
+            self._say(UPGRADING, target_version, f"{', '.join(missing)} not ready")
         else:
-            uuid, program = steps[0]
-            self._patch(uuid, program, wanted)
-            step = f"{machines[uuid].hostname}: updating {program} to {wanted.removeprefix('v')}"
-            self._say(UPGRADING, wanted, "waiting for a restart", step)
+            uuid, component = steps[0]
+            self._patch(uuid, component, target_version)
+            step = f"{machines[uuid].hostname}: updating {component} to {target_version.removeprefix('v')}"
+            self._say(UPGRADING, target_version, "waiting for a restart", step)
 
     def _patch(self, uuid: str, program: str, wanted: str) -> None:
-        """Name the images of a program in the machine's configuration, by a patch of Omni's own."""
+        """Set a component's images through the machine's system config patch."""
         images = self._images.setdefault(uuid, {})
         for part, section, image in PLACES[program]:
             images.setdefault(part, {}).setdefault(section, {})["image"] = f"{image}:{wanted}"
@@ -101,7 +101,7 @@ class Programs:
         )
 
     def forget(self, uuid: str) -> None:
-        """Forget a machine that has left the cluster."""
+        """Remove the patch of a machine that has left the cluster."""
         self._images.pop(uuid, None)
         self._store.remove(types.CONFIG_PATCH, f"900-cm-{uuid}-kubernetes-upgrade")
 
@@ -118,7 +118,7 @@ class Programs:
 
 
 def _running(machine: Host, kubelets: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """Give the version of each program that runs on a machine and is ready."""
+    """Yield the name and version of a machine's kubelet, if ready, and of its static pods."""
     if machine.hostname in kubelets:
         yield KUBELET, kubelets[machine.hostname]
     for spec in machine.store.specs(STATIC_POD_STATUS).values():

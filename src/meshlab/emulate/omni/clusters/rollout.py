@@ -1,7 +1,8 @@
-"""Another Talos for the machines of a cluster, as Omni rolls it out: masters first, one at a time.
+"""Talos upgrades by Omni: one machine at a time, control-plane nodes first.
 
-After v1.10.4 ``omni/controllers/omni/talosupgrade/status.go`` (who may go when), ``machineconfig/status.go`` (one
-machine) and ``talos/lifecycle/manager.go`` (installed, leadership handed on, drained, rebooted). It looks at no Vault.
+Based on v1.10.4 ``omni/controllers/omni/talosupgrade/status.go`` (ordering), ``machineconfig/status.go``
+(per-machine state) and ``talos/lifecycle/manager.go`` (install, transfer leadership, drain, reboot). The
+upgrade does not check Vault's health.
 """
 
 from __future__ import annotations
@@ -40,20 +41,14 @@ WAITS = "waiting for the cluster to be ready"
 
 
 class Rollout:
-    """Brings the machines of one cluster to its Talos.
-
-    Parameters
-    ----------
-    nodes
-        The same machines in Kubernetes.
-    """
+    """Upgrades a cluster's machines to the Talos version and extensions in its spec."""
 
     def __init__(self, name: str, store: ResourceStore, nodes: Nodes) -> None:
         self._name = name
         self._store = store
         self._nodes = nodes
         self.errors: dict[str, str] = {}
-        """By machine, why its upgrade did not go on."""
+        """The last upgrade error by machine UUID."""
         self._last = ""
         self._holder = ""
         self._before = ""
@@ -62,12 +57,12 @@ class Rollout:
         self._work: asyncio.Task[None] | None = None
 
     async def stop(self) -> None:
-        """Stop working, as an Omni that goes away does: who is being upgraded is known afterwards, and begun anew."""
+        """Cancel the running upgrade, as in an Omni outage. The next reconcile restarts it on the same machine."""
         await end(self._work)
         self._work = None
 
     def pending(self, machine: Host) -> bool:
-        """Whether a machine gets another Talos before it gets its configuration."""
+        """Return whether a machine must be upgraded before it receives configuration changes."""
         installed = machine.config is not None and machine.disk.installed
         booted = machine.talos_version, machine.disk.schematic
         return installed and booted != (self._wanted, schematic_of(self._installer_for(machine)))
@@ -78,10 +73,10 @@ class Rollout:
 
     @property
     def installer(self) -> str:
-        """The Image Factory's installer with the cluster's extensions; others are an upgrade like another version."""
-        named = self._store.spec(types.EXTENSIONS, f"schematic-{self._name}")
-        listed = " ".join(sorted(named.extensions)) if named is not None else ""
-        schematic = sha256(listed.encode()).hexdigest() if listed else PLAIN
+        """The Image Factory installer with the cluster's extensions. Changing them also triggers an upgrade."""
+        extensions_spec = self._store.spec(types.EXTENSIONS, f"schematic-{self._name}")
+        names = " ".join(sorted(extensions_spec.extensions)) if extensions_spec is not None else ""
+        schematic = sha256(names.encode()).hexdigest() if names else PLAIN
         return f"factory.talos.dev/metal-installer/{schematic}:{self._wanted}"
 
     @property
@@ -90,7 +85,7 @@ class Rollout:
         return f"v{spec.talos_version}" if spec is not None else ""
 
     async def reconcile(self, machines: Mapping[str, Host], masters: frozenset[str]) -> None:
-        """Take the next step, and say how far it is."""
+        """Advance the upgrade by one step and publish its status."""
         self._masters = len(masters)
         if self._holder and self._holder not in machines:
             self._holder = self._before = ""
@@ -104,24 +99,24 @@ class Rollout:
         reverting = self._wanted == self._last and any(
             machine.talos_version != self._wanted for machine in machines.values()
         )
-        whole = all(machine.stage == "running" and machine.ready for machine in machines.values())
-        if not self._holder and outdated and (whole or reverting):
+        all_ready = all(machine.stage == "running" and machine.ready for machine in machines.values())
+        if not self._holder and outdated and (all_ready or reverting):
             self._holder = min(outdated, key=lambda uuid: (uuid not in masters, uuid))
             self._begin(machines[self._holder])
-        count = f"{min(len(machines) - len(outdated) + 1, len(machines))}/{len(machines)}"
+        progress = f"{min(len(machines) - len(outdated) + 1, len(machines))}/{len(machines)}"
         self._say(
             REVERTING if reverting else UPGRADING,
-            f"reverting update {count}" if reverting else f"updating machines {count}",
+            f"reverting update {progress}" if reverting else f"updating machines {progress}",
             f"current machine: {self._holder}" if self._holder else WAITS,
         )
 
     async def _go_on(self, machine: Host) -> None:
-        """Look at the machine that is being upgraded: let it go once it is back, or try again."""
+        """Uncordon the current machine once it has rebooted into the target image, or retry its upgrade."""
         uuid = machine.hardware.uuid
         if self._work is not None and not self._work.done():
             return
-        back = machine.powered and bool(machine.joined) and machine.boot_id != self._before
-        if not back:
+        reconnected = machine.powered and bool(machine.joined) and machine.boot_id != self._before
+        if not reconnected:
             return
         if self.pending(machine):
             if machine.stage == "running" and time.monotonic() >= self._again_at:
@@ -130,7 +125,7 @@ class Rollout:
         try:
             await self._nodes.cordon(machine.hostname, on=False)
         except NotDone:
-            return  # the next look tries again
+            return  # retried at the next reconcile
         self.errors.pop(uuid, None)
         self._holder = self._before = ""
 
@@ -139,33 +134,34 @@ class Rollout:
         self._work = asyncio.create_task(self._upgrade(machine), name=f"omni-upgrades-{machine.name}")
 
     async def _upgrade(self, machine: Host) -> None:
-        """Install, drain and reboot one machine; what goes wrong is tried again from the beginning."""
+        """Install, drain and reboot one machine. After a failure, the whole sequence is retried."""
         timings = machine.site.timings
         uuid = machine.hardware.uuid
         try:
-            beside = all(
+            use_lifecycle_api = all(
                 "machine.LifecycleService" not in minor(version).lacking_services
                 for version in (machine.talos_version, self._wanted)
             )
             image = self._installer_for(machine)
-            boot = machine.boot_id
-            if beside:
+            boot_id = machine.boot_id
+            if use_lifecycle_api:
                 await self._install(machine, image)
                 if self._masters > 1 and machine.config is not None and machine.config.is_control_plane:
-                    hand_on = talos.EtcdForfeitLeadershipRequest()
-                    await _call(machine, "machine.MachineService", "EtcdForfeitLeadership", hand_on)
+                    forfeit = talos.EtcdForfeitLeadershipRequest()
+                    await _call(machine, "machine.MachineService", "EtcdForfeitLeadership", forfeit)
             await self._nodes.cordon(machine.hostname)
             try:
                 await self._nodes.drain(machine.hostname, timings.omni_drain_s)
             except NotDone:
-                if beside:
+                if use_lifecycle_api:
                     raise
-                # Here the machine itself drains, and goes on after 5 minutes (v1.13.9 pkg/kubernetes, Drain).
-            if beside:
+                # With the legacy API, Talos drains the node and continues after 5 minutes (v1.13.9
+                # pkg/kubernetes, Drain).
+            if use_lifecycle_api:
                 await _call(machine, "machine.MachineService", "Reboot", talos.RebootRequest())
             else:
                 await _call(machine, "machine.MachineService", "Upgrade", talos.UpgradeRequest(image=image))
-            self._before = boot
+            self._before = boot_id
             self.errors.pop(uuid, None)
         except (NotDone, Fault) as error:
             self.errors[uuid] = f"upgrade failed: {error}"
