@@ -1,3 +1,5 @@
+"""Emulated chain nodes: sync progress, RPC responses and the node process."""
+
 from __future__ import annotations
 
 import json
@@ -31,7 +33,7 @@ class Clock:
         return self.now
 
     def pass_by(self, seconds: float, head: Head, step: float = 0.5) -> View:
-        """Lets time go by with a look every half second, as a running node does."""
+        """Advance time in steps, updating the head like a running node."""
         for _ in range(round(seconds / step)):
             self.now += step
             head.view()
@@ -39,7 +41,6 @@ class Clock:
 
 
 def synced(name: str, directory: Path, clock: Clock) -> Head:
-    """A node that has caught up."""
     head = Head(CHAINS[name], directory, speed=60, clock=clock)
     assert clock.pass_by(60, head).healthy
     return head
@@ -81,7 +82,7 @@ def test_catching_up_takes_the_gap_over_the_difference_of_the_rates(tmp_path: Pa
 def test_a_paused_node_has_stood_still(tmp_path: Path) -> None:
     clock = Clock()
     head = synced("solana", tmp_path, clock)
-    clock.now += 600  # nobody looked: the process was stopped by a signal
+    clock.now += 600  # no updates, as under SIGSTOP
     assert head.view().behind > 1000
 
 
@@ -128,15 +129,17 @@ def test_solana_is_unhealthy_from_128_slots_behind() -> None:
 
 
 @pytest.mark.parametrize(
-    ("view", "said"),
+    ("view", "response"),
     [
         (at("solana", 0), b"ok"),
         (at("solana", 500), b"behind"),
         (at("solana", 500, following=False), b"unknown"),
     ],
 )
-def test_solanas_health_page_says_its_state_with_status_200_whatever_it_is(view: View, said: bytes) -> None:
-    assert answer(view, "GET", "/health", b"") == (200, "text/plain", said)
+def test_solanas_health_page_says_its_state_with_status_200_whatever_it_is(
+    view: View, response: bytes
+) -> None:
+    assert answer(view, "GET", "/health", b"") == (200, "text/plain", response)
 
 
 def test_ethereum_says_that_it_is_syncing_until_it_has_caught_up() -> None:
@@ -165,9 +168,9 @@ def test_a_batch_is_answered_in_order_and_an_unknown_method_by_its_code() -> Non
 
 @pytest.mark.parametrize("body", [b"{", b"[1, 2]", b'"x"', b"\xff"])
 def test_a_malformed_request_is_an_error_answer(body: bytes) -> None:
-    status, _, said = answer(at("solana", 0), "POST", "/", body)
-    reply = json.loads(said)
-    errors = [one["error"] for one in (reply if isinstance(reply, list) else [reply])]
+    status, _, response = answer(at("solana", 0), "POST", "/", body)
+    reply = json.loads(response)
+    errors = [item["error"] for item in (reply if isinstance(reply, list) else [reply])]
     assert status == 200
     assert all(error["code"] in (-32700, -32600) for error in errors)
 
@@ -251,6 +254,6 @@ def test_a_bad_option_is_explained(argv: list[str], message: str, tmp_path: Path
         str(tmp_path),
         *argv,
     ]
-    done = subprocess.run(program, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-    assert done.returncode == 2
-    assert re.search(re.escape(message), done.stderr)
+    result = subprocess.run(program, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    assert result.returncode == 2
+    assert re.search(re.escape(message), result.stderr)

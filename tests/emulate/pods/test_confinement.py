@@ -1,4 +1,4 @@
-"""What a real container could not do is refused, though its stand-in could."""
+"""The emulator enforces the volume, permission and listen address restrictions of real containers."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ def geth(*args: str) -> dict[str, Any]:
 def test_our_chain_nodes_keep_their_data_on_their_volume_and_serve_where_they_are_asked(role: str) -> None:
     chain = chains.CHAINS[role]
     sizes = {"storage": 1, "cores": 1.0, "memory": 1024}
-    made = chains.stateful_set(role, name=role, machine="worker", image=chain.images[0], **sizes)  # type: ignore[arg-type]
+    manifest = chains.stateful_set(role, name=role, machine="worker", image=chain.images[0], **sizes)  # type: ignore[arg-type]
     for program, container in zip(
-        chain.programs, made["spec"]["template"]["spec"]["containers"], strict=True
+        chain.programs, manifest["spec"]["template"]["spec"]["containers"], strict=True
     ):
         insist_on_a_volume(container)
         assert served(container, {"POD_IP": "10.244.0.7"}) == [program.port]
@@ -49,7 +49,7 @@ def test_data_beside_the_volume_are_refused(args: list[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("volume", "by_its_group"),
+    ("volume", "fs_group_applies"),
     [
         ({"persistentVolumeClaim": {"claimName": "data"}}, True),
         ({"secret": {"secretName": "tls", "defaultMode": 0o440}}, True),
@@ -57,9 +57,9 @@ def test_data_beside_the_volume_are_refused(args: list[str]) -> None:
     ],
 )
 def test_a_user_gets_at_what_is_roots_only_by_the_pods_group(
-    volume: dict[str, Any], by_its_group: bool
+    volume: dict[str, Any], fs_group_applies: bool
 ) -> None:
-    def denied(**context: int) -> bool:
+    def is_denied(**context: int) -> bool:
         try:
             insist_on_rights(
                 {"spec": {"securityContext": context, "volumes": [{"name": "data"} | volume]}}, geth()
@@ -68,8 +68,8 @@ def test_a_user_gets_at_what_is_roots_only_by_the_pods_group(
             return "permission denied" in str(error)
         return False
 
-    assert (denied(), denied(runAsUser=100)) == (False, True)
-    assert denied(runAsUser=100, fsGroup=1000) is not by_its_group
+    assert (is_denied(), is_denied(runAsUser=100)) == (False, True)
+    assert is_denied(runAsUser=100, fsGroup=1000) is not fs_group_applies
 
 
 def test_not_as_root_needs_a_user() -> None:

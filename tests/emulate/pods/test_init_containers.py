@@ -10,7 +10,7 @@ from meshlab.emulate.pods.commands import prepare
 
 
 def told(tmp_path: Path, script: str) -> str:
-    """Runs an init container with this script beside two volumes, and gives its log."""
+    """Run a script in an init container with two volumes, and return its log."""
     for name in ("from", "to"):
         (tmp_path / name).mkdir(exist_ok=True)
     mounts = [{"name": name, "mountPath": f"/{name}"} for name in ("from", "to")]

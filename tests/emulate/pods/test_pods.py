@@ -1,3 +1,5 @@
+"""The pod runtime: container lifecycle, probes, logs, addresses and volume isolation."""
+
 from __future__ import annotations
 
 import asyncio
@@ -53,7 +55,7 @@ class World:
 
     async def until(self, condition: Callable[[], bool], deadline_s: float = PATIENCE_S) -> None:
         async with asyncio.timeout(deadline_s):
-            while not condition():  # noqa: ASYNC110 (a state of other processes)
+            while not condition():  # noqa: ASYNC110 (polls other processes)
                 await asyncio.sleep(0.02)
 
     async def logs(self, key: str, container: str | None = None, **how: Any) -> bytes:
@@ -67,14 +69,14 @@ class World:
 
 def run(directory: Path, scenario: Callable[[World], Awaitable[None]]) -> None:
     async def main() -> None:
-        world = World(directory)
+        harness = World(directory)
         try:
             async with asyncio.timeout(PATIENCE_S):
-                await scenario(world)
+                await scenario(harness)
         finally:
-            await world.pods.close(grace_s=0)
-            await world.processes.close(grace_s=0)
-            await world.fabric.close()
+            await harness.pods.close(grace_s=0)
+            await harness.processes.close(grace_s=0)
+            await harness.fabric.close()
         assert leftovers(directory / "state") == []
         assert not (directory / "state" / "pods").exists()
 
@@ -202,7 +204,7 @@ def test_readiness_follows_the_probe_and_liveness_ends_the_container(tmp_path: P
             "initialDelaySeconds": 1,
             "periodSeconds": 1,
             "failureThreshold": 1,
-            "timeoutSeconds": 60,  # a busy machine's own; what is not listened to refuses at once
+            "timeoutSeconds": 60,  # tolerates a busy host; a closed port still fails immediately
         },
         "ports": [{"name": "rpc", "containerPort": 8090}],
     }
@@ -211,24 +213,26 @@ def test_readiness_follows_the_probe_and_liveness_ends_the_container(tmp_path: P
         key = "chains/tron-0"
         process = "pod-chains-tron-0-node"
 
-        def state() -> Any:
-            """The pod's state, a minute later: liveness may end a container that still starts, but not for long."""
+        def advance_and_get_state() -> Any:
+            """Skip any restart back-off, because the liveness probe may kill a container that is still starting."""
             it.clock.sleep(60.0)
             return it.pods.state(key)
 
         await it.pods.start("worker-1", chain_pod("tron-0", "tronprotocol/java-tron:x", **probes), {}, {})
         await it.until(lambda: it.pods.state(key).phase == "Running")
-        await it.until(lambda: state().ready)
+        await it.until(lambda: advance_and_get_state().ready)
         restarts = it.pods.state(key).restarts
-        hidden = next(iter(it.pods._pods[key].containers[0]._ports.values()))
-        assert await http_status(hidden, "/wallet/getnowblock", https=False, timeout_s=PATIENCE_S) == 200
+        internal_port = next(iter(it.pods._pods[key].containers[0]._ports.values()))
+        assert (
+            await http_status(internal_port, "/wallet/getnowblock", https=False, timeout_s=PATIENCE_S) == 200
+        )
         await it.processes.pause(process)
         await it.until(lambda: it.pods.state(key).ready is False)
         await it.processes.resume(process)
         await it.until(lambda: it.pods.state(key).ready)
         assert it.pods.state(key).restarts == restarts  # a paused process still accepts connections
         it.pods._pods[key].containers[0]._ports[8090] = 1  # nothing listens there
-        await it.until(lambda: state().restarts > restarts)
+        await it.until(lambda: advance_and_get_state().restarts > restarts)
 
     run(tmp_path, scenario)
 
@@ -239,24 +243,24 @@ def test_a_container_is_not_ready_before_its_probe_passed_nor_when_it_is_started
     async def scenario(it: World) -> None:
         key = "chains/solana-0"
         process = "pod-chains-solana-0-node"
-        at_its_start: list[bool] = []
+        ready_at_start: list[bool] = []
         wait = Child.wait
 
-        async def told(child: Child) -> int:
+        async def record_readiness(child: Child) -> int:
             task = asyncio.current_task()
             if task is not None and task.get_name() == f"{process} restarts":
-                at_its_start.append(it.pods.state(key).ready)
+                ready_at_start.append(it.pods.state(key).ready)
             return await wait(child)
 
-        monkeypatch.setattr(Child, "wait", told)
+        monkeypatch.setattr(Child, "wait", record_readiness)
         await it.pods.start("worker-1", chain_pod("solana-0", "agave", **SOLANA_READY), {}, {})
         await it.until(lambda: it.pods.state(key).ready)
-        assert not any(at_its_start) and at_its_start
+        assert not any(ready_at_start) and ready_at_start
         await it.processes.kill(process)
-        before = len(at_its_start)
-        await it.until(lambda: it.pods.state(key).restarts == 1 and len(at_its_start) > before)
+        before = len(ready_at_start)
+        await it.until(lambda: it.pods.state(key).restarts == 1 and len(ready_at_start) > before)
         await it.until(lambda: it.pods.state(key).ready)
-        assert not any(at_its_start)
+        assert not any(ready_at_start)
 
     run(tmp_path, scenario)
 
@@ -286,11 +290,11 @@ def test_a_program_that_the_image_has_not_is_named_as_the_container_runtime_does
 
 
 def ethereum_pod(name: str, *, consensus: bool) -> dict[str, Any]:
-    """Geth that is ready while its head is young, with its consensus client or without."""
-    young = (
+    """Return a geth pod with a head-age readiness probe and an optional consensus client."""
+    head_age_check = (
         """geth attach --exec 'Date.now() / 1000 - eth.getBlock("latest").timestamp < 60' | grep -qx true"""
     )
-    probe = {"exec": {"command": ["sh", "-c", young]}, "periodSeconds": 1, "timeoutSeconds": 60}
+    probe = {"exec": {"command": ["sh", "-c", head_age_check]}, "periodSeconds": 1, "timeoutSeconds": 60}
     args = ["--authrpc.jwtsecret", "/jwt/jwt.hex", "--datadir=/ledger", "--http", "--http.addr=0.0.0.0"]
     pod = chain_pod(name, "ethereum/client-go:v1", args=args, readinessProbe=probe)
     (geth,) = pod["spec"]["containers"]
@@ -323,13 +327,13 @@ def test_geth_follows_its_chain_only_with_a_consensus_client_beside_it(tmp_path:
 def test_a_container_has_started_once_its_startup_probe_passed(tmp_path: Path) -> None:
     async def scenario(it: World) -> None:
         key = "chains/tron-0"
-        nowhere = {"path": "/wallet/getnowblock", "port": 1}
-        probe = {"httpGet": nowhere, "periodSeconds": 1, "failureThreshold": 9999}
+        http_get = {"path": "/wallet/getnowblock", "port": 1}
+        probe = {"httpGet": http_get, "periodSeconds": 1, "failureThreshold": 9999}
         pod = chain_pod("tron-0", "tronprotocol/java-tron:x", startupProbe=probe)
         await it.pods.start("worker-1", pod, {}, {})
         await it.until(lambda: "probe failed" in it.pods.state(key).message)
         assert not it.pods.state(key).ready
-        nowhere["port"] = 8090
+        http_get["port"] = 8090
         await it.until(lambda: it.pods.state(key).containers["node"].started and it.pods.state(key).ready)
 
     run(tmp_path, scenario)
@@ -356,18 +360,18 @@ def test_a_log_is_of_one_run_from_a_moment_on_and_has_stamps(tmp_path: Path) -> 
     log = tmp_path / "node.log"
     output = Output(log)
 
-    def written(text: str, at: float) -> None:
+    def append_log(text: str, at: float) -> None:
         with log.open("a") as file:
             file.write(text)
         os.utime(log, (at, at))
         output.look()
 
-    written("first\n", 60.0)
+    append_log("first\n", 60.0)
     with pytest.raises(LookupError, match="previous terminated container"):
         output.read(Wish(previous=True))
     output.run_again()
-    written("second\nthi", 120.0)
-    written("rd\nhalf a li", 180.5)
+    append_log("second\nthi", 120.0)
+    append_log("rd\nhalf a li", 180.5)
     assert output.read(Wish())[0] == b"second\nthird\n"
     assert output.read(Wish(previous=True))[0] == b"first\n"
     late = Wish.of({"timestamps": "true", "sinceTime": "1970-01-01T00:02:01Z"})
@@ -466,25 +470,25 @@ def test_an_image_is_known_by_the_last_part_of_its_name(image: str, kind: Kind) 
 
 def test_a_pod_name_has_one_address_whatever_the_order() -> None:
     names = [f"vault/vault-{i}" for i in range(3)]
-    one = PodAddresses()
-    other = PodAddresses()
-    first = [one.of(name) for name in names]
-    assert [other.of(name) for name in reversed(names)] == first[::-1]
+    forward = PodAddresses()
+    backward = PodAddresses()
+    first = [forward.of(name) for name in names]
+    assert [backward.of(name) for name in reversed(names)] == first[::-1]
     assert len(set(first)) == 3
     assert all(address.startswith("10.244.") for address in first)
 
 
 def test_addresses_of_a_full_small_network_do_not_collide() -> None:
     addresses = PodAddresses("10.244.7.0/29")
-    given = [addresses.of(f"a/{i}") for i in range(7)]
-    assert len(set(given)) == 7
-    assert "10.244.7.0" not in given
+    assigned = [addresses.of(f"a/{i}") for i in range(7)]
+    assert len(set(assigned)) == 7
+    assert "10.244.7.0" not in assigned
 
 
 def hostile(
     container: str, volume: str, files: dict[str, bytes]
 ) -> tuple[dict[str, Any], dict[str, dict[str, bytes]]]:
-    """A chain pod whose ConfigMap brings files along, with names as its author likes them."""
+    """Return a chain pod and its ConfigMap files, with arbitrary container, volume and file names."""
     pod = chain_pod("geth-0", "geth")
     pod["spec"]["containers"][0]["name"] = container
     pod["spec"]["volumes"].append({"name": volume, "configMap": {"name": "evil"}})
@@ -500,17 +504,17 @@ def hostile(
     [("volumes", "meshlab"), ("v", "meshlab"), ("c", "sitecustomize"), ("node", "argparse")],
 )
 def test_a_pod_cannot_bring_code_that_its_process_runs(tmp_path: Path, container: str, module: str) -> None:
-    """A ConfigMap volume named like a package, where the process of a container with the right name ran, was one."""
-    proof = tmp_path / "ran"
-    code = f"open({str(proof)!r}, 'w').write('x')\n".encode()
+    """A ConfigMap volume named after a Python package must not be importable, whatever the container's name."""
+    marker = tmp_path / "ran"
+    code = f"open({str(marker)!r}, 'w').write('x')\n".encode()
 
     async def scenario(it: World) -> None:
         pod, config = hostile(container, module, {"__init__.py": code, f"{module}.py": code})
         await it.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, config)
         await it.until(lambda: it.pods.state("chains/geth-0").phase == "Running")
         log = it.pods._pods["chains/geth-0"].containers[0].log
-        await it.until(lambda: b"listens on" in log.read_bytes(), 30)  # it has imported all that it imports
-        assert not proof.exists()
+        await it.until(lambda: b"listens on" in log.read_bytes(), 30)  # all imports are done by now
+        assert not marker.exists()
 
     run(tmp_path, scenario)
 
@@ -564,10 +568,10 @@ def test_variables_refer_to_fields_and_to_those_before_them() -> None:
             {"name": "NONE", "valueFrom": {"secretKeyRef": {"name": "t", "key": "k", "optional": True}}},
         ],
     }
-    got = environment(
+    variables = environment(
         pod, container, address="10.244.1.5", host_address="10.20.2.11", config={"s": {"k": b"t"}}
     )
-    assert got == {
+    assert variables == {
         "HOSTNAME": "vault-1",
         "NODE": "master-2",
         "IP": "10.244.1.5",
@@ -587,21 +591,21 @@ def test_paths_of_mounted_volumes_become_paths_of_this_machine() -> None:
             {"name": "absent", "mountPath": "/x"},
         ]
     }
-    found = mounts(container, {"tls": Path("/h/tls"), "root": Path("/h/root"), "conf": Path("/h/conf")}, {})
+    mounted = mounts(container, {"tls": Path("/h/tls"), "root": Path("/h/root"), "conf": Path("/h/conf")}, {})
     text = 'a = "/vault/tls/ca.crt" b = "/vault/data" c = "/vaulted" d = "/opt/vault/x" e = "/x/y"'
-    assert local_paths(text, found) == (
+    assert local_paths(text, mounted) == (
         'a = "/h/tls/ca.crt" b = "/h/root/data" c = "/vaulted" d = "/opt/vault/x" e = "/x/y"'
     )
-    assert local_path("/etc/a.hcl", found) == Path("/h/conf/a.hcl")
-    assert local_path("/vault/tls/deep/x", found) == Path("/h/tls/deep/x")
-    assert local_path("/elsewhere", found) is None
+    assert local_path("/etc/a.hcl", mounted) == Path("/h/conf/a.hcl")
+    assert local_path("/vault/tls/deep/x", mounted) == Path("/h/tls/deep/x")
+    assert local_path("/elsewhere", mounted) is None
 
 
 def test_a_probe_decides_after_its_threshold_of_answers_in_a_row() -> None:
-    verdict = Verdict(Timing(failures=3, successes=1))
-    answers = [True, False, False, True, False, False, False, True]
+    tracker = Verdict(Timing(failures=3, successes=1))
+    results = [True, False, False, True, False, False, False, True]
     states = []
-    for one in answers:
-        verdict.take(one)
-        states.append(verdict.passing)
+    for succeeded in results:
+        tracker.take(succeeded)
+        states.append(tracker.passing)
     assert states == [True, True, True, True, True, True, False, True]

@@ -1,4 +1,4 @@
-"""What real programs and images would say of a pod: `data/programs.csv`, `data/images.csv`, and our own manifests."""
+"""Validate container commands and exec probes against `data/programs.csv` and `data/images.csv`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def containers(role: str) -> list[dict[str, Any]]:
 
 
 class Node:
-    """Answers the calls by which a chain tells the time of its last block."""
+    """Serves each chain's RPC for the time of the latest block."""
 
     def __init__(self, age_s: float) -> None:
         self.moment = time.time() - age_s
@@ -75,7 +75,7 @@ def test_nothing_ends_a_node_for_being_behind(role: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("program", "words", "status", "said"),
+    ("program", "words", "status", "message"),
     [
         ("agave-validator", ["--no-voting"], 1, "--entrypoint argument is required"),
         (
@@ -92,11 +92,11 @@ def test_nothing_ends_a_node_for_being_behind(role: str) -> None:
     ],
 )
 def test_a_command_line_is_refused_as_the_program_would(
-    program: str, words: list[str], status: int, said: str
+    program: str, words: list[str], status: int, message: str
 ) -> None:
-    refused = check(program, words)
-    assert refused is not None
-    assert (refused.status, said in refused.text) == (status, True), refused.text
+    failure = check(program, words)
+    assert failure is not None
+    assert (failure.status, message in failure.text) == (status, True), failure.text
 
 
 def test_a_program_that_is_not_in_the_image_cannot_be_started() -> None:
@@ -111,7 +111,7 @@ def test_an_image_that_nobody_listed_is_not_judged() -> None:
 
 
 @pytest.mark.parametrize(
-    ("command", "image", "said"),
+    ("command", "image", "message"),
     [
         (["curl", "http://127.0.0.1:5052/"], "sigp/lighthouse:v8", 'exec: "curl": executable file not found'),
         (["sh", "-c", "curl -sf http://127.0.0.1:8090/x; true"], "java-tron", "not support ;"),
@@ -121,6 +121,6 @@ def test_an_image_that_nobody_listed_is_not_judged() -> None:
     ],
 )
 def test_a_probe_whose_command_could_not_run_fails_with_the_reason(
-    command: list[str], image: str, said: str
+    command: list[str], image: str, message: str
 ) -> None:
-    assert said in asked(command, Node(0), image)
+    assert message in asked(command, Node(0), image)

@@ -1,4 +1,4 @@
-"""A Vault pod's configuration carried over, and three real servers of either kind in pods behind the fabric."""
+"""Vault pods: configuration rewriting, allowlists, and real Vault and OpenBao clusters behind the fabric."""
 
 from __future__ import annotations
 
@@ -60,15 +60,15 @@ service_registration "kubernetes" {}
 
 
 def carried(text: str, **changes: Any) -> Any:
-    hidden = itertools.count(30001)
-    given: dict[str, Any] = {
+    ports = itertools.count(30001)
+    arguments: dict[str, Any] = {
         "pod_name": "vault-0",
         "namespace": "vault",
         "environment": {"HOSTNAME": "vault-0", "POD_IP": "10.244.1.5"},
         "address_of": lambda key: f"10.244.9.{int(key[-1])}" if key.startswith("vault/") else "10.244.8.8",
-        "hidden_port": lambda: next(hidden),
+        "hidden_port": lambda: next(ports),
     } | changes
-    return local_config(text, **given)
+    return local_config(text, **arguments)
 
 
 def test_listeners_move_to_hidden_ports_and_nothing_else_of_them_changes() -> None:
@@ -116,7 +116,7 @@ def test_the_helm_charts_bare_words_are_put_in() -> None:
 
 
 def test_nothing_is_said_for_a_pod_about_locking_memory() -> None:
-    """HashiCorp Vault 1.20 and later does not start on raft without it, and must not here either."""
+    """HashiCorp Vault 1.20+ requires this setting with Raft storage, and the emulator must not hide its absence."""
     assert "disable_mlock" not in carried('listener "tcp" {}').text
 
 
@@ -146,7 +146,7 @@ def test_what_bring_up_and_the_helm_chart_write_is_taken() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "message"),
     [
         ('plugin_directory = "/volumes/data"', "plugin_directory"),
         ('"plugin_directory" = "/volumes/data"', "plugin_directory"),
@@ -171,14 +171,20 @@ def test_what_bring_up_and_the_helm_chart_write_is_taken() -> None:
         ('listener "tcp" {', "unexpected end"),
     ],
 )
-def test_a_pod_cannot_make_vault_load_or_write_what_is_not_its_own(text: str, says: str) -> None:
-    with pytest.raises(ValueError, match=says):
+def test_a_pod_cannot_make_vault_load_or_write_what_is_not_its_own(text: str, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         limited(text)
 
 
 def test_a_pod_cannot_choose_libraries_or_commands_by_variables() -> None:
-    given = {"VAULT_ADDR": "a", "HOSTNAME": "h", "LD_PRELOAD": "x", "AWS_CONFIG_FILE": "x", "GODEBUG": "x"}
-    assert vault_limits.variables(given | {"VAULT_PLUGIN_TMPDIR": "x", "PATH": "x"}) == {
+    environment = {
+        "VAULT_ADDR": "a",
+        "HOSTNAME": "h",
+        "LD_PRELOAD": "x",
+        "AWS_CONFIG_FILE": "x",
+        "GODEBUG": "x",
+    }
+    assert vault_limits.variables(environment | {"VAULT_PLUGIN_TMPDIR": "x", "PATH": "x"}) == {
         "VAULT_ADDR": "a",
         "HOSTNAME": "h",
     }
@@ -213,21 +219,19 @@ def vault_pod(i: int, image: str) -> dict[str, Any]:
 
 
 class Vault:
-    """Three Vault pods on three machines, and a blocking client of each (run in threads: the loop is the network)."""
+    """Three Vault pods on three machines. Call the blocking clients in threads: the event loop carries the traffic."""
 
     def __init__(self, directory: Path, config: str, image: str) -> None:
         self.directory = directory
         self.image = image
-        authority = Authority(directory)
+        ca = Authority(directory)
         self.fabric = Fabric(MACHINES)
         self.processes = ProcessTable(directory / "state", self.fabric)
         self.pods = Pods(
             self.fabric, self.processes, directory / "state", MACHINES, network=f"{network(0)}.128.0/17"
         )
         hosts = [loopback(self.pods.address(f"vault/vault-{i}")) for i in range(3)]
-        tls = authority.issue(
-            "vault", hosts, ["*.vault-internal", "*.vault-internal.vault.svc.cluster.local"]
-        )
+        tls = ca.issue("vault", hosts, ["*.vault-internal", "*.vault-internal.vault.svc.cluster.local"])
         self.files = {
             "config": {"vault.hcl": config.encode()},
             "tls": {
@@ -245,12 +249,12 @@ class Vault:
         await self.pods.start(f"master-{i}", vault_pod(i, self.image), {"data": disk}, self.files)
 
     async def settled(self, ask: Callable[[], Any]) -> Any:
-        """The first true answer of a blocking call; errors count as not yet."""
+        """Poll a blocking call until it returns a truthy value, ignoring errors."""
         async with asyncio.timeout(PATIENCE_S):
             while True:
-                with contextlib.suppress(Exception):  # a server that starts answers with many kinds of errors
-                    if found := await asyncio.to_thread(ask):
-                        return found
+                with contextlib.suppress(Exception):  # a starting server raises many kinds of errors
+                    if result := await asyncio.to_thread(ask):
+                        return result
                 await asyncio.sleep(0.05)
 
     async def initialise(self) -> None:
@@ -270,7 +274,7 @@ class Vault:
         return {server["node_id"]: server["voter"] for server in servers}
 
     def active(self, among: tuple[int, ...] = (0, 1, 2)) -> str | None:
-        """The pod that answers 200 to the health call."""
+        """Return the pod whose health endpoint returns 200."""
         for i in among:
             try:
                 health = self.clients[i].sys.read_health_status(method="GET")
@@ -292,16 +296,16 @@ class Vault:
 
 
 async def recovered_from(it: Vault, survivor: str) -> None:
-    """Two disks are gone for good: the pod that is left is told that it is alone, by what bring-up gives its pods."""
+    """Lose two servers, then recover the survivor as the only voter with bring-up's init container."""
     for lost in (1, 2):
         await it.pods.lose_power(f"master-{lost}")
     await it.pods.stop("master-0", f"vault/{survivor}")
     template = stateful_set(3, image=it.image, openbao=True, storage=1, cores=1, memory=1)["spec"]["template"]
-    (told,) = template["spec"]["initContainers"]
+    (init_container,) = template["spec"]["initContainers"]
     pod = vault_pod(0, it.image)
     data = {"name": "data", "mountPath": "/vault/data"}
     mounted = [data, {"name": "recovery", "mountPath": "/vault/recovery"}]
-    pod["spec"]["initContainers"] = [told | {"env": [], "volumeMounts": mounted}]
+    pod["spec"]["initContainers"] = [init_container | {"env": [], "volumeMounts": mounted}]
     pod["spec"]["volumes"].append({"name": "recovery"})
     files = {name: text.encode() for name, text in recovery([survivor])["data"].items()}
     await it.pods.start("master-0", pod, {"data": it.directory / "disk-0"}, it.files | {"recovery": files})
@@ -317,48 +321,50 @@ async def recovered_from(it: Vault, survivor: str) -> None:
 def test_three_pods_form_a_cluster_and_survive_the_loss_of_the_active_one(
     tmp_path: Path, server: str
 ) -> None:
-    """Facts: three voters after the 10 s of server stabilisation; a new active in 5-20 s with multiplier 5.
+    """Servers become voters after 10 s of stabilization. Failover takes 5-20 s with performance multiplier 5.
 
-    The configuration here has multiplier 1, so that the elections take 1-2 s; the 10 s window stays.
+    This test uses multiplier 1, which shortens elections to 1-2 s but does not affect stabilization.
     """
 
     program(server)
 
     async def scenario() -> None:
         fast = CONFIG.replace('path = "/vault/data"', 'path = "/vault/data"\n  performance_multiplier = 1')
-        it = Vault(tmp_path, fast, IMAGES[server])
+        cluster = Vault(tmp_path, fast, IMAGES[server])
         try:
-            await asyncio.gather(*(it.start(i) for i in range(3)))
-            await it.initialise()
+            await asyncio.gather(*(cluster.start(i) for i in range(3)))
+            await cluster.initialise()
             for i in range(3):
-                await it.settled(lambda i=i: it.unseal(i))
-            everyone = {f"vault-{i}": True for i in range(3)}
-            await it.settled(lambda: it.voters(0) == everyone)
-            raft = {(f.source, f.target) for f in it.fabric.flows() if f.port == 8201}
+                await cluster.settled(lambda i=i: cluster.unseal(i))
+            all_voters = {f"vault-{i}": True for i in range(3)}
+            await cluster.settled(lambda: cluster.voters(0) == all_voters)
+            raft = {(f.source, f.target) for f in cluster.fabric.flows() if f.port == 8201}
             assert {("master-0", "master-1"), ("master-0", "master-2")} <= raft
-            await it.settled(lambda: it.pods.state("vault/vault-2").ready)
+            await cluster.settled(lambda: cluster.pods.state("vault/vault-2").ready)
             path = "/v1/sys/storage/raft/autopilot/state"
-            await it.settled(lambda: it.clients[0].adapter.get(path)["data"]["failure_tolerance"] == 1)
-
-            active = await it.settled(it.active)
-            index = int(active[-1])
-            others = tuple(i for i in range(3) if i != index)
-            it.fabric.power(f"master-{index}", False)
-            await it.pods.lose_power(f"master-{index}")
-            assert it.pods.running(f"master-{index}") == []
-            successor = await it.settled(lambda: it.active(others))
-            assert successor in {f"vault-{i}" for i in others}
-            await asyncio.to_thread(
-                it.clients[int(successor[-1])].sys.enable_secrets_engine, "kv", path="after"
+            await cluster.settled(
+                lambda: cluster.clients[0].adapter.get(path)["data"]["failure_tolerance"] == 1
             )
 
-            it.fabric.power(f"master-{index}", True)
-            await it.start(index)
-            await it.settled(lambda: it.unseal(index))
-            await it.settled(lambda: it.voters(index) == everyone)
-            await recovered_from(it, "vault-0")
+            active = await cluster.settled(cluster.active)
+            index = int(active[-1])
+            others = tuple(i for i in range(3) if i != index)
+            cluster.fabric.power(f"master-{index}", False)
+            await cluster.pods.lose_power(f"master-{index}")
+            assert cluster.pods.running(f"master-{index}") == []
+            successor = await cluster.settled(lambda: cluster.active(others))
+            assert successor in {f"vault-{i}" for i in others}
+            await asyncio.to_thread(
+                cluster.clients[int(successor[-1])].sys.enable_secrets_engine, "kv", path="after"
+            )
+
+            cluster.fabric.power(f"master-{index}", True)
+            await cluster.start(index)
+            await cluster.settled(lambda: cluster.unseal(index))
+            await cluster.settled(lambda: cluster.voters(index) == all_voters)
+            await recovered_from(cluster, "vault-0")
         finally:
-            await it.close()
+            await cluster.close()
 
     asyncio.run(scenario())
 
@@ -372,16 +378,16 @@ def test_openbao_in_place_of_hashicorps_image_takes_an_audit_device_as_that_does
     monkeypatch.setenv("MESHLAB_VAULT", str(tmp_path / "none"))
 
     async def scenario() -> None:
-        it = Vault(tmp_path, CONFIG, IMAGES["vault"])
+        cluster = Vault(tmp_path, CONFIG, IMAGES["vault"])
         try:
-            await it.start(0)
-            await it.initialise()
-            await it.settled(lambda: it.unseal(0) and it.active((0,)))
-            asked = it.clients[0].sys
-            await asyncio.to_thread(asked.enable_audit_device, "file", options={"file_path": "stdout"})
-            assert list((await asyncio.to_thread(asked.list_enabled_audit_devices))["data"]) == ["file/"]
+            await cluster.start(0)
+            await cluster.initialise()
+            await cluster.settled(lambda: cluster.unseal(0) and cluster.active((0,)))
+            system = cluster.clients[0].sys
+            await asyncio.to_thread(system.enable_audit_device, "file", options={"file_path": "stdout"})
+            assert list((await asyncio.to_thread(system.list_enabled_audit_devices))["data"]) == ["file/"]
         finally:
-            await it.close()
+            await cluster.close()
 
     asyncio.run(scenario())
 
@@ -405,6 +411,6 @@ def test_what_bring_up_writes_for_a_server_is_a_configuration_that_it_knows_all_
         f"-config={tmp_path / 'vault.hcl'}",
         "-skip=listener",
     ]
-    done = subprocess.run(argv, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-    said = re.sub(r"\x1b\[\d+m", "", done.stdout)
-    assert "[ success ] Parse Configuration" in said, said
+    result = subprocess.run(argv, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    output = re.sub(r"\x1b\[\d+m", "", result.stdout)
+    assert "[ success ] Parse Configuration" in output, output

@@ -1,1 +1,5 @@
-"""Pods: what stands in for each container, its probes, its files and its process."""
+"""The emulator's container runtime, which runs pods as local processes.
+
+Vault containers run a real server, blockchain containers run the `chain` emulator, and all others are
+placeholders. Start with `pods.LocalPodRuntime`, then `containers`.
+"""

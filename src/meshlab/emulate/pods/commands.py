@@ -1,7 +1,7 @@
-"""What commands of a pod's containers do here: a file copied, a mounted one read, a signal sent, Vault's status.
+"""Emulate init container and exec commands: ``cp``, ``cat``, ``kill`` and ``vault status``.
 
-Nothing that a pod brings runs in a shell: the one script that is run is Vault's keeper, as meshlab has it. An init
-container's script of another kind does nothing, and its log says so; another command in a container is not found.
+Pod-supplied text never runs in a shell. The only script executed is meshlab's own ``vault-keeper.sh``. An
+unsupported init script is logged and skipped. An unsupported exec command exits with status 127.
 """
 
 from __future__ import annotations
@@ -29,49 +29,52 @@ def prepare(
     localise: Callable[[str], str],
     log: Path,
 ) -> None:
-    """Does what one init container does; `localise` turns names of pods in what is copied into addresses of here.
+    """Emulate an init container's copy command. `localise` rewrites pod names in the file to loopback addresses.
 
-    Raises
-    ------
-    ValueError
-        The copy failed, and the script does not bear that.
+    Raise `ValueError` if the copy fails and the script has no ``|| true``.
     """
     command = [str(word) for word in container.get("command", ())]
     script = (
         re.sub(r"\$(\w+)", lambda name: variables.get(name[1], ""), command[2]) if len(command) == 3 else ""
     )
-    found = _COPY.fullmatch(script)
-    if found is None or command[:2] != ["sh", "-c"]:
+    match = _COPY.fullmatch(script)
+    if match is None or command[:2] != ["sh", "-c"]:
         log.write_text(f"the emulator does not support the command {script or ' '.join(command)}\n")
         return
     mounted = mounts(container, folders, variables)
-    source = local_path(found[1], mounted)
-    goal = local_path(found[2], mounted)
-    if source and goal and source.is_file() and goal.parent.is_dir() and inside((source, goal), mounted):
-        goal.write_text(localise(source.read_text()))
+    source = local_path(match[1], mounted)
+    target = local_path(match[2], mounted)
+    if (
+        source
+        and target
+        and source.is_file()
+        and target.parent.is_dir()
+        and inside((source, target), mounted)
+    ):
+        target.write_text(localise(source.read_text()))
         return
-    log.write_text(f"cp: can't copy '{found[1]}' to '{found[2]}': No such file or directory\n")
-    if not found[3]:
+    log.write_text(f"cp: can't copy '{match[1]}' to '{match[2]}': No such file or directory\n")
+    if not match[3]:
         raise ValueError(f"init container {container['name']} exited with status 1")
 
 
 def keeper_of(container: Spec, folder: Path, program: str, server: int) -> list[str] | None:
-    """Gives the command line of the keeper that a container starts; None where it starts none, or another script."""
+    """Return the command for Vault's maintenance script, or None unless the container starts an unmodified copy."""
     command = [str(word) for word in container.get("command", ())]
-    found = _BESIDE.fullmatch(command[2]) if len(command) == 3 and command[:2] == ["sh", "-c"] else None
-    ours = data_file("vault-keeper.sh")
+    match = _BESIDE.fullmatch(command[2]) if len(command) == 3 and command[:2] == ["sh", "-c"] else None
+    bundled_script = data_file("vault-keeper.sh")
     if (
-        found is None
-        or not (folder / found[1]).is_file()
-        or (folder / found[1]).read_bytes() != ours.read_bytes()
+        match is None
+        or not (folder / match[1]).is_file()
+        or (folder / match[1]).read_bytes() != bundled_script.read_bytes()
     ):
         return None
-    return ["sh", str(ours), program, str(server), *found.groups()[1:]]
+    return ["sh", str(bundled_script), program, str(server), *match.groups()[1:]]
 
 
 @dataclass(frozen=True)
 class Ran:
-    """How a command ended that was run in a container, and what it wrote."""
+    """The exit status, stdout and stderr of a command run in a container."""
 
     status: int = 0
     output: bytes = b""
@@ -79,27 +82,27 @@ class Ran:
 
 
 def status(program: str, variables: Mapping[str, str]) -> Ran:
-    """Runs ``bao status`` or ``vault status``, with the variables of its container."""
+    """Run ``bao status`` or ``vault status`` with the container's environment."""
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [program, "status"], env=variables, capture_output=True, timeout=60.0, check=False
         )
     except subprocess.TimeoutExpired:
         return Ran(1, errors=b"Error checking seal status: context deadline exceeded\n")
-    return Ran(done.returncode, done.stdout, done.stderr)
+    return Ran(result.returncode, result.stdout, result.stderr)
 
 
 def run(command: Sequence[str], mounted: list[tuple[str, Path]], send: Callable[[int], None]) -> Ran:
-    """Does what a command would do; `send` sends a signal to the container's own process, which is number 1 there."""
-    words = list(command)
-    if words[:2] == ["sh", "-c"] and len(words) == 3:
-        words = shlex.split(words[2])
-    match words:
+    """Emulate an exec command. `send` delivers a signal to the container's main process (PID 1)."""
+    argv = list(command)
+    if argv[:2] == ["sh", "-c"] and len(argv) == 3:
+        argv = shlex.split(argv[2])
+    match argv:
         case ["cat", path]:
-            place = local_path(path, mounted)
-            if place is None or not place.is_file() or not inside((place,), mounted):
+            host_path = local_path(path, mounted)
+            if host_path is None or not host_path.is_file() or not inside((host_path,), mounted):
                 return Ran(1, errors=f"cat: can't open '{path}': No such file or directory\n".encode())
-            return Ran(output=place.read_bytes())
+            return Ran(output=host_path.read_bytes())
         case ["kill", name, "1"] if name in _SIGNALS:
             send(_SIGNALS[name])
             return Ran()

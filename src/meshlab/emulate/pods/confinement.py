@@ -1,6 +1,7 @@
-"""What a real container could not do, though a process of this machine can: act as any user, be reached anywhere.
+"""Enforce container restrictions that a local process lacks: file permissions, seccomp and listen addresses.
 
-The stand-ins are stricter: what a real program would write beside its volumes, and lose, is refused.
+The emulator is stricter in one respect: it rejects a data directory outside a volume, whose contents a real
+container would lose.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from meshlab.emulate.pods.vault import expand
 
 @dataclass(frozen=True)
 class _Server:
-    """By which options a program is told its data's folder, and whether, where and at which port it takes calls."""
+    """A chain client's default RPC port, and the names of its data directory and RPC options."""
 
     data: str
     port: int
@@ -26,7 +27,8 @@ class _Server:
     address_by: str = ""
 
 
-# The defaults are those of each program's help at the version of `data/programs.csv`; java-tron's, of its image's file.
+# Defaults come from each program's help at the version in `data/programs.csv`, and for java-tron from the
+# configuration file in its image.
 _SERVERS = {
     "agave-validator": _Server("--ledger", 0, "--rpc-port", "--rpc-port", "--rpc-bind-address"),
     "geth": _Server("--datadir", 8545, "--http", "--http.port", "--http.addr"),
@@ -36,31 +38,26 @@ _SERVERS = {
 
 
 def insist_on_rights(pod: Spec, container: Spec) -> None:
-    """Refuses a container whose user could not read or write what is mounted for it.
+    """Raise `ValueError`, with the kubelet's or program's message, if the container's user cannot access a mount.
 
-    Volumes are root's, and `fsGroup` gives them to a group, but not a `hostPath` (Kubernetes 1.36,
+    Volumes belong to root. `fsGroup` grants group access, except to a `hostPath` (Kubernetes 1.36,
     ``pkg/volume/volume_linux.go``).
-
-    Raises
-    ------
-    ValueError
-        It could not; in the words of the kubelet, or of the program.
     """
-    of_pod = pod["spec"].get("securityContext") or {}
-    context = of_pod | (container.get("securityContext") or {})
+    pod_context = pod["spec"].get("securityContext") or {}
+    context = pod_context | (container.get("securityContext") or {})
     if not context.get("runAsUser"):
         if context.get("runAsNonRoot"):
             raise ValueError("container has runAsNonRoot and image will run as root")
         return
-    volumes = {one["name"]: one for one in pod["spec"].get("volumes", [])}
+    volumes = {entry["name"]: entry for entry in pod["spec"].get("volumes", [])}
     for mount in container.get("volumeMounts", []):
         volume = volumes.get(mount["name"], {})
         files = volume.get("secret") or volume.get("configMap") or volume.get("projected")
         if files is not None:
-            denied = not files.get("defaultMode", 0o644) & 0o004 and "fsGroup" not in of_pod
+            denied = not files.get("defaultMode", 0o644) & 0o004 and "fsGroup" not in pod_context
         else:
-            ours = "persistentVolumeClaim" not in volume or "fsGroup" in of_pod
-            denied = not mount.get("readOnly") and ("hostPath" in volume or not ours)
+            writable = "persistentVolumeClaim" not in volume or "fsGroup" in pod_context
+            denied = not mount.get("readOnly") and ("hostPath" in volume or not writable)
         if denied:
             raise ValueError(f"open {mount['mountPath']}: permission denied to user {context['runAsUser']}")
 
@@ -81,18 +78,12 @@ def seccomp_refusal(pod: Spec, container: Spec) -> Refusal | None:
 
 
 def insist_on_a_volume(container: Spec) -> None:
-    """Refuses a chain node that is told to keep its data where no volume is mounted for writing.
-
-    Raises
-    ------
-    ValueError
-        It is.
-    """
+    """Raise `ValueError` if a chain node's data directory is not on a writable volume."""
     program, options = given(container)
     if program not in _SERVERS:
         return
     folder = PurePosixPath(options.get(_SERVERS[program].data, "."))
-    mounts = [one["mountPath"] for one in container.get("volumeMounts", []) if not one.get("readOnly")]
+    mounts = [entry["mountPath"] for entry in container.get("volumeMounts", []) if not entry.get("readOnly")]
     if not any(folder.is_relative_to(mount) for mount in mounts):
         raise ValueError(
             f"{_SERVERS[program].data} of {program} is not on a volume: a restart would lose its data"
@@ -100,7 +91,7 @@ def insist_on_a_volume(container: Spec) -> None:
 
 
 def served(container: Spec, variables: Mapping[str, str]) -> list[int] | None:
-    """Gives the port at which others can call a chain node, if any; None where its program is not known."""
+    """Return the RPC ports that other pods can reach, or None for an unknown program."""
     program, options = given(container)
     server = _SERVERS.get(program)
     if server is None:
@@ -114,7 +105,7 @@ def served(container: Spec, variables: Mapping[str, str]) -> list[int] | None:
 
 
 def _is_own(address: str) -> bool:
-    """Whether only the pod itself reaches what listens there; nothing listens at what is no address."""
+    """Return whether a listen address is loopback or invalid, and so unreachable from outside the pod."""
     try:
         return ipaddress.ip_address(address).is_loopback
     except ValueError:

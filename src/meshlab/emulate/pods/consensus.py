@@ -1,4 +1,4 @@
-"""Who leads an Ethereum execution client: a consensus client in the same pod, with the same secret."""
+"""Pair an Ethereum execution client with the consensus client in its pod that has the same JWT secret."""
 
 from __future__ import annotations
 
@@ -10,31 +10,27 @@ from meshlab.emulate.pods.pod_spec import Kind, Spec, local_path
 
 
 def engine(kind: Kind, container: Spec, mounted: list[tuple[str, Path]], shared: Path) -> list[str]:
-    """Gives what a stand-in is told of its other half; nothing where it has none.
+    """Return the chain node argument that emulates the Engine API, or nothing for other kinds of container.
 
-    Both name one file only where both were given the same secret.
-
-    Parameters
-    ----------
-    shared
-        A folder that the containers of the pod have in common, as they have their localhost.
+    The argument names a file in `shared_dir`, which all containers of the pod share. Both clients get the same
+    file only if their JWT secrets match.
     """
     option = {Kind.ETHEREUM: "--led-by", Kind.BEACON: "--leads"}.get(kind)
     if option is None:
         return []
     secret = _secret([*container.get("command", []), *container.get("args", [])], mounted)
-    called = hashlib.sha256(secret).hexdigest()[:16] if secret else f"none-of-{kind.value}"
+    file_name = hashlib.sha256(secret).hexdigest()[:16] if secret else f"none-of-{kind.value}"
     shared.mkdir(parents=True, exist_ok=True, mode=0o700)
-    return [f"{option}={shared / called}"]
+    return [f"{option}={shared / file_name}"]
 
 
 def _secret(words: Sequence[str], mounted: list[tuple[str, Path]]) -> bytes:
-    """Reads the file that an option with ``jwt`` in its name names, whichever client it is."""
-    for number, word in enumerate(words):
-        name, _, value = word.partition("=")
+    """Read the file named by any option containing ``jwt``, since the option's name varies by client."""
+    for index, argument in enumerate(words):
+        name, _, value = argument.partition("=")
         if name.startswith("-") and "jwt" in name.lower():
-            path = value or (words[number + 1] if number + 1 < len(words) else "")
-            place = local_path(path, mounted) if path.startswith("/") else None
-            if place is not None and place.is_file():
-                return place.read_bytes().strip()
+            path = value or (words[index + 1] if index + 1 < len(words) else "")
+            host_path = local_path(path, mounted) if path.startswith("/") else None
+            if host_path is not None and host_path.is_file():
+                return host_path.read_bytes().strip()
     return b""

@@ -1,4 +1,4 @@
-"""One container of a pod as a real process: started, restarted with back-off, probed, stopped."""
+"""Run one container as a local process, with probes and restart back-off."""
 
 from __future__ import annotations
 
@@ -39,15 +39,15 @@ from meshlab.live import private_file
 
 _SOURCES = Path(__file__).parents[3]
 _NOWHERE = Path("/")
-"""Where a process runs that needs no folder: nothing of a pod's is there."""
+"""A working directory that contains no pod files."""
 
 
 @dataclass(frozen=True)
 class Backoff:
-    """The kubelet's wait before a container that ended is started again, seconds.
+    """The kubelet's restart back-off.
 
-    The first restart is immediate; then ``initial_s``, doubled each time up to ``limit_s``; a container that ran
-    for ``reset_s`` starts over.
+    The first restart is immediate. The delay then starts at ``initial_s`` and doubles up to ``limit_s``. It
+    resets once a container has run for ``reset_s``.
     """
 
     initial_s: float = 10.0
@@ -57,24 +57,24 @@ class Backoff:
 
 @dataclass(frozen=True)
 class Surroundings:
-    """What a container finds around it: its pod, machine, directories, variables and neighbours.
+    """The pod, machine, directories and environment in which a container runs.
 
     Parameters
     ----------
     folders
-        Directory of this machine for each volume.
+        The host directory of each volume.
     scratch
-        Private directory for what is made for the container; also its log.
+        A private directory for the container's generated files and log.
     shared
-        A directory that all containers of the pod have in common.
+        A directory shared by all containers of the pod.
     address_of
-        Cluster address of a pod by "namespace/name".
+        Returns a pod's cluster address, given "namespace/name".
     expose
-        Serves ports of the pod at hidden ports: {pod port: hidden port}.
+        Forwards pod ports to ports on 127.0.0.1, given {pod port: internal port}.
     cloud
-        The variables by which a Vault reaches the cloud.
+        The environment variables that point Vault at the cloud API.
     account, proxy
-        The pod's service account, and the port of 127.0.0.1 by which a Vault asks the Kubernetes API as that.
+        The pod's service account, and the local proxy port through which Vault calls Kubernetes as that account.
     """
 
     namespace: str
@@ -101,7 +101,7 @@ class _Launch:
 
 
 class Container:
-    """One container; ``Kind.PLACEHOLDER`` ones simply run."""
+    """A supervised container process. A placeholder container has no process and always counts as running."""
 
     def __init__(
         self,
@@ -122,14 +122,13 @@ class Container:
         self.output = Output(self.log)
         self.restarts = 0
         self.ended_before: int | None = None
-        """The status with which the run before the present one ended."""
         self.started_at: float | None = None
         self.running = False
         self.exit_code: int | None = None
         self.message = ""
         self.account = f"{around.namespace}:{around.account}"
         self.label = ""
-        """By which its server would say on the pod that it leads; nothing where it is configured to say nothing."""
+        """The pod label that marks the active Vault server; empty without Kubernetes service registration."""
         self._launched: _Launch | None = None
         self._spec = spec
         self._around = around
@@ -160,16 +159,20 @@ class Container:
 
     @property
     def finished(self) -> bool:
-        """Whether it ended and will not be started again."""
+        """Whether the container has exited and will not restart."""
         return self.exit_code is not None
 
     async def start(self) -> None:
-        """Starts it and what watches over it."""
+        """Start the container and its restart loop."""
         self._around.scratch.mkdir(parents=True, exist_ok=True, mode=0o700)
         if self.kind is Kind.PLACEHOLDER:
-            as_klog = time.strftime("I%m%d %H:%M:%S.000000       1 main.go:1]", time.gmtime())
-            self.log.write_text(f"{as_klog} {self.image or 'no image'}: emulator placeholder; runs nothing\n")
-            self.running, self._past_startup, self.started_at = True, True, time.time()
+            klog_prefix = time.strftime("I%m%d %H:%M:%S.000000       1 main.go:1]", time.gmtime())
+            self.log.write_text(
+                f"{klog_prefix} {self.image or 'no image'}: emulator placeholder; runs nothing\n"
+            )
+            self.running = True
+            self._past_startup = True
+            self.started_at = time.time()
             return
         self._tasks.append(asyncio.create_task(self._keep_running(), name=f"{self.process_name} restarts"))
 
@@ -203,17 +206,17 @@ class Container:
         return self._policy == "Always" or (self._policy == "OnFailure" and code != 0)
 
     async def _run_once(self) -> int | None:
-        """Runs the process to its end and gives its status; None when it could not be started."""
+        """Run the process and return its exit status, or None if it could not be started."""
         if discontinued(self.image):
             self.message = f"ErrImagePull: failed to pull image {self.image}: not found"
             return None
         try:
-            refused = refusal(self._spec) or self._confined
-            if refused is not None:
+            failure = refusal(self._spec) or self._confined
+            if failure is not None:
                 with self.log.open("a") as log:
-                    log.write(refused.text + "\n")
-                self.started_at, self.message = time.time(), f"exited with status {refused.status}"
-                return refused.status
+                    log.write(failure.text + "\n")
+                self.started_at, self.message = time.time(), f"exited with status {failure.status}"
+                return failure.status
             async with self._launching:
                 launch = self._launch()
                 self._launched, self._ports = launch, launch.ports
@@ -234,7 +237,9 @@ class Container:
         readiness = self._spec.get("readinessProbe")
         self._ready = Verdict(Timing.of(readiness)) if readiness else None  # before it counts as running
         self._past_startup = False
-        self.running, self.started_at, self.message = True, time.time(), ""
+        self.running = True
+        self.started_at = time.time()
+        self.message = ""
         probing = asyncio.create_task(self._probe(), name=f"{self.process_name} probes")
         try:
             code = await child.wait()
@@ -249,6 +254,7 @@ class Container:
         return f"keeper-{self._around.namespace}-{self._around.pod_name}-{self.name}"
 
     async def _start_keeper(self, launch: _Launch, server: int) -> None:
+        """Start Vault's maintenance script if the container's command includes it."""
         argv = keeper_of(self._spec, launch.cwd, launch.argv[0], server) if self.kind is Kind.VAULT else None
         if argv is not None:
             env = {name: launch.env.get(name, "") for name in ("PATH", "HOME", "VAULT_API_ADDR")}
@@ -261,18 +267,19 @@ class Container:
         env = {"PATH": os.environ.get("PATH", os.defpath), "HOME": str(self._around.scratch)}
         if self.kind is Kind.VAULT:
             return self._vault(env | dict(self._around.cloud))
-        if _SOURCES.name not in ("site-packages", "dist-packages"):  # there Python finds us by itself
+        # an installed package is already importable
+        if _SOURCES.name not in ("site-packages", "dist-packages"):
             env["PYTHONPATH"] = str(_SOURCES)
         confinement.insist_on_a_volume(self._spec)
         data = self._data_folder() / self.kind.value
-        hidden = free_port()
+        internal_port = free_port()
         ports = confinement.served(self._spec, self._around.variables)
         if ports is None:
             ports = [port for _, port in declared_ports(self._spec)] or [RPC_PORTS[self.kind]]
-        # -P: nothing of where it runs is imported, only what this process itself was made of.
+        # -P prevents imports from the working directory.
         argv = [sys.executable, "-P", "-s", "-m", "meshlab.emulate.pods.chain.node"]
         chain = Kind.ETHEREUM if self.kind is Kind.BEACON else self.kind
-        argv += [f"--chain={chain.value}", f"--data={data}", f"--listen=127.0.0.1:{hidden}"]
+        argv += [f"--chain={chain.value}", f"--data={data}", f"--listen=127.0.0.1:{internal_port}"]
         argv += [f"--speed={self._around.chain_speed}"]
         argv += engine(
             self.kind,
@@ -280,90 +287,84 @@ class Container:
             self.mounted(),
             self._around.shared,
         )
-        return _Launch(argv, env, dict.fromkeys(ports, hidden), _NOWHERE)
+        return _Launch(argv, env, dict.fromkeys(ports, internal_port), _NOWHERE)
 
     def run(self, command: Sequence[str]) -> Ran:
-        """Runs a command in it; that may take seconds."""
-        own = "bao" if is_openbao(self.image) else "vault"
-        if self.kind is Kind.VAULT and self._launched and list(command) == [own, "status"]:
+        """Run a command in the container. This may block for several seconds."""
+        cli_name = "bao" if is_openbao(self.image) else "vault"
+        if self.kind is Kind.VAULT and self._launched and list(command) == [cli_name, "status"]:
             address = f"https://127.0.0.1:{self._ports[min(self._ports)]}"
             return commands.status(self._launched.argv[0], self._launched.env | {"VAULT_ADDR": address})
         mounted = mounts(self._spec, self._around.folders, self._around.variables)
         return commands.run(command, mounted, lambda number: self._processes.send(self.process_name, number))
 
     async def leads(self) -> bool:
-        """Whether its Vault server is the active one."""
+        """Return whether the container's Vault server is the active node."""
         return (
             await http_status(self._ports[min(self._ports)], "/v1/sys/health", https=True, timeout_s=5.0)
             == 200
         )
 
     def _data_folder(self) -> Path:
-        """Directory of the first mounted volume, else one that goes with the pod."""
+        """Return the first writable volume's directory, or a scratch directory that is deleted with the pod."""
         for mount in self._spec.get("volumeMounts", []):
             if mount["name"] in self._around.folders and not mount.get("readOnly", False):
                 return self._around.folders[mount["name"]]
         return self._around.scratch / "data"
 
     def mounted(self) -> list[tuple[str, Path]]:
-        """Mount paths with their places here; a folder that is missing is made, as by the kubelet."""
-        found = mounts(self._spec, self._around.folders, self._around.variables)
-        for _, place in found:
-            if not place.exists():
-                place.mkdir(parents=True)
-        return found
+        """Return (mount path, host path) pairs. Like the kubelet, create missing directories."""
+        mounted = mounts(self._spec, self._around.folders, self._around.variables)
+        for _, host_path in mounted:
+            if not host_path.exists():
+                host_path.mkdir(parents=True)
+        return mounted
 
     def _vault(self, env: dict[str, str]) -> _Launch:
-        around = self._around
+        context = self._around
         openbao = is_openbao(self.image)
         server = binaries.vault_for(openbao=openbao)
         mounted = self.mounted()
         source = self._vault_config(mounted)
         config = local_config(
             local_paths(source.read_text(), mounted),
-            pod_name=around.pod_name,
-            namespace=around.namespace,
-            environment=around.variables,
-            address_of=around.address_of,
+            pod_name=context.pod_name,
+            namespace=context.namespace,
+            environment=context.variables,
+            address_of=context.address_of,
             hidden_port=free_port,
         )
-        vault_limits.insist(config.text, [around.scratch, *(folder for _, folder in mounted)])
-        local = around.scratch / "config.hcl"
-        private_file.write(local, config.text + (AS_VAULT if server == "bao" and not openbao else ""))
-        for name, value in vault_limits.variables(around.variables).items():
+        vault_limits.insist(config.text, [context.scratch, *(folder for _, folder in mounted)])
+        config_path = context.scratch / "config.hcl"
+        private_file.write(config_path, config.text + (AS_VAULT if server == "bao" and not openbao else ""))
+        for name, value in vault_limits.variables(context.variables).items():
             env[name] = localise(
                 local_paths(value, mounted),
-                pod_name=around.pod_name,
-                namespace=around.namespace,
-                address_of=around.address_of,
+                pod_name=context.pod_name,
+                namespace=context.namespace,
+                address_of=context.address_of,
             )
         if re.search(REGISTERS, source.read_text()):
             self.label = "openbao-active" if openbao else "vault-active"
-        if around.proxy:
-            env["HTTPS_PROXY"] = f"http://{self.account}@127.0.0.1:{around.proxy}"
-        argv = [str(binaries.find(server)), "server", f"-config={local}"]
-        folder = working_directory(self._spec, mounted, around.scratch)
-        return _Launch(argv, env, {p.port: p.hidden for p in config.ports}, folder)
+        if context.proxy:
+            env["HTTPS_PROXY"] = f"http://{self.account}@127.0.0.1:{context.proxy}"
+        argv = [str(binaries.find(server)), "server", f"-config={config_path}"]
+        folder = working_directory(self._spec, mounted, context.scratch)
+        return _Launch(argv, env, {mapping.port: mapping.hidden for mapping in config.ports}, folder)
 
     def _vault_config(self, mounted: list[tuple[str, Path]]) -> Path:
-        """The configuration file: the one named in the arguments, else the first mounted HCL file.
-
-        Raises
-        ------
-        ValueError
-            There is none.
-        """
-        words = " ".join([*self._spec.get("command", []), *self._spec.get("args", [])]).split()
-        for word in words:
-            if word.startswith(("-config=", "--config=")):
-                named = local_path(word.partition("=")[2], mounted)
-                found = _hcl(named) if named is not None else None
-                if found is not None:
-                    return found
+        """Return the ``-config`` file, or else the first mounted HCL file. Raise `ValueError` if neither exists."""
+        argv = " ".join([*self._spec.get("command", []), *self._spec.get("args", [])]).split()
+        for argument in argv:
+            if argument.startswith(("-config=", "--config=")):
+                host_path = local_path(argument.partition("=")[2], mounted)
+                config_file = _hcl(host_path) if host_path is not None else None
+                if config_file is not None:
+                    return config_file
         for _, folder in sorted(mounted):
-            found = _hcl(folder)
-            if found is not None:
-                return found
+            config_file = _hcl(folder)
+            if config_file is not None:
+                return config_file
         raise ValueError(
             f"container {self.name} of {self._around.pod_name} mounts no HCL file to configure Vault"
         )
@@ -383,12 +384,12 @@ class Container:
                 group.create_task(self._watch(liveness, Verdict(Timing.of(liveness)), "liveness"))
 
     async def _passes(self, startup: Spec) -> bool:
-        """Asks the startup probe until it decides."""
-        verdict = Verdict(Timing.of(startup))
-        await asyncio.sleep(verdict.timing.initial_delay_s)
-        while not verdict.take(await self._ask(startup)):  # noqa: ASYNC110 (what is asked is another process)
-            await asyncio.sleep(verdict.timing.period_s)
-        return verdict.passing
+        """Repeat the startup probe until it reaches a threshold, and return whether it passed."""
+        tracker = Verdict(Timing.of(startup))
+        await asyncio.sleep(tracker.timing.initial_delay_s)
+        while not tracker.take(await self._ask(startup)):  # noqa: ASYNC110 (polls another process)
+            await asyncio.sleep(tracker.timing.period_s)
+        return tracker.passing
 
     async def _watch(self, probe: Spec, verdict: Verdict, kill_for: str | None) -> None:
         await asyncio.sleep(verdict.timing.initial_delay_s)
@@ -400,23 +401,23 @@ class Container:
 
     async def _ask(self, probe: Spec) -> bool:
         image = str(self._spec.get("image", ""))
-        named = dict(declared_ports(self._spec))
-        failure = await ask(probe, Asked(self.kind, image, self._around.variables, named, self._ports))
+        named_ports = dict(declared_ports(self._spec))
+        failure = await ask(probe, Asked(self.kind, image, self._around.variables, named_ports, self._ports))
         if self.running:
             self.message = f"probe failed: {failure}" if failure else ""
         return not failure
 
     async def _end_unhealthy(self, probe: str) -> None:
-        """Ends a container whose probe failed; it is then started again like one that ended by itself."""
+        """Terminate the process after a probe failure. The restart policy then applies as usual."""
         self.message = f"{probe} probe failed"
         child = self._processes.get(self.process_name)
         if child is not None and child.running:
-            ending = asyncio.create_task(self._processes.terminate(self.process_name, 30.0))
-            self._tasks.append(ending)
+            termination = asyncio.create_task(self._processes.terminate(self.process_name, 30.0))
+            self._tasks.append(termination)
 
     async def stop(self, grace_s: float) -> None:
-        """Stops it in order: SIGTERM, after ``grace_s`` seconds SIGKILL (at once for 0)."""
-        async with self._launching:  # never between the start of a process and its entry in the table
+        """Send SIGTERM, then SIGKILL after ``grace_s`` seconds. With 0, send SIGKILL immediately."""
+        async with self._launching:  # do not cancel between spawning a process and registering it
             tasks, self._tasks = self._tasks, []
             for task in tasks:
                 task.cancel()
@@ -430,8 +431,8 @@ class Container:
 
 
 def _hcl(place: Path) -> Path | None:
-    """The file itself, or the first HCL file of a directory."""
+    """Return the path itself if it is a configuration file, or the first HCL file in a directory."""
     if place.is_file():
         return place if place.suffix in (".hcl", ".json") else None
-    found = sorted(place.glob("*.hcl")) if place.is_dir() else []
-    return found[0] if found else None
+    files = sorted(place.glob("*.hcl")) if place.is_dir() else []
+    return files[0] if files else None

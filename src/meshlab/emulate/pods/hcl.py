@@ -1,4 +1,4 @@
-"""What a configuration in HCL says, read strictly: what could be read in two ways is refused."""
+"""A strict HCL parser that rejects ambiguous syntax."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ _CONTROL = re.compile(r"[^\n\t -~\u00a0-\uffff]")
 
 @dataclass(frozen=True)
 class Setting:
-    """One setting: the blocks it stands in (each with its labels), its name, its values, and its line.
+    """An attribute with its enclosing blocks (type and labels), name, values and line number.
 
-    A block without anything in it is given as a setting of no name.
+    Each block also produces a setting with an empty name, so that empty blocks are visible.
     """
 
     blocks: tuple[tuple[str, ...], ...]
@@ -38,31 +38,28 @@ class _Word:
 
 
 def settings(text: str) -> Iterator[Setting]:
-    """Gives every setting of a configuration, in order.
+    """Yield every setting of a configuration in order.
 
-    Raises
-    ------
-    ValueError
-        It is not plain HCL: here documents, templates in strings and control characters are none; the line is said.
+    Raise `ValueError` for invalid syntax, heredocs, string templates and control characters.
     """
     yield from _Reader(_words(text.replace("\r\n", "\n"))).body((), None)
 
 
 def _words(text: str) -> list[_Word]:
-    found = []
-    at = 0
-    strange = _CONTROL.search(text)
-    if strange is not None:
-        raise ValueError(f"line {_line(text, strange.start())}: invalid character {strange[0]!r}")
-    while at < len(text):
-        match = _TOKEN.match(text, at)
+    tokens = []
+    offset = 0
+    invalid = _CONTROL.search(text)
+    if invalid is not None:
+        raise ValueError(f"line {_line(text, invalid.start())}: invalid character {invalid[0]!r}")
+    while offset < len(text):
+        match = _TOKEN.match(text, offset)
         if match is None or match.lastgroup is None:
-            rest = text[at:].split("\n", 1)[0][:20]
-            raise ValueError(f"line {_line(text, at)} cannot be read as HCL: {rest!r}")
+            rest = text[offset:].split("\n", 1)[0][:20]
+            raise ValueError(f"line {_line(text, offset)} cannot be read as HCL: {rest!r}")
         if match.lastgroup != "space":
-            found.append(_Word(match.lastgroup, match[0], _line(text, at)))
-        at = match.end()
-    return found
+            tokens.append(_Word(match.lastgroup, match[0], _line(text, offset)))
+        offset = match.end()
+    return tokens
 
 
 def _line(text: str, at: int) -> int:
@@ -84,7 +81,7 @@ class _Reader:
         return self._at < len(self._words) and self._words[self._at].text in marks
 
     def body(self, blocks: tuple[tuple[str, ...], ...], end: str | None) -> Iterator[Setting]:
-        """The settings up to a closing brace, or to the end of the text."""
+        """Yield the settings up to the `end` token, or to the end of the input."""
         while self._at < len(self._words) and not (end is not None and self._comes(end)):
             first = self._next()
             name = _named(first)

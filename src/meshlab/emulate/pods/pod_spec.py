@@ -1,4 +1,4 @@
-"""What a pod's specification means on this machine: its address, environment, mounted files and kind of container."""
+"""Interpret a pod spec on the host: container kinds, pod addresses, environment variables and mounts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Spec = dict[str, Any]
 
 
 class Kind(Enum):
-    """What stands in for a container."""
+    """The implementation that the emulator runs for a container."""
 
     VAULT = "vault"
     SOLANA = "solana"
@@ -35,11 +35,11 @@ _IMAGES = (
     (Kind.TRON, ("java-tron", "tron")),
 )
 RPC_PORTS = {Kind.SOLANA: 8899, Kind.ETHEREUM: 8545, Kind.BEACON: 5052, Kind.TRON: 8090}
-"""Port of each chain's calls when the container declares none."""
+"""The default RPC port for a container that declares no ports."""
 
 
 def kind_of(image: str) -> Kind:
-    """What stands in for an image, by the last part of its name."""
+    """Return the container kind, based on the last component of the image name."""
     name = image.rpartition("/")[2].partition("@")[0].partition(":")[0].lower()
     for kind, names in _IMAGES:
         if name in names:
@@ -48,7 +48,7 @@ def kind_of(image: str) -> Kind:
 
 
 def is_openbao(image: str) -> bool:
-    """Whether the image of a Vault pod is one of OpenBao, and not of HashiCorp's."""
+    """Return whether a Vault pod's image is OpenBao rather than HashiCorp Vault."""
     return "bao" in image.rpartition("/")[2].partition(":")[0].lower()
 
 
@@ -59,15 +59,15 @@ def pod_key(pod: Spec) -> str:
 
 
 class PodAddresses:
-    """A cluster address per pod name, the same each time the pod starts, whatever the order of starting.
+    """Assigns each pod a stable cluster address, derived from its name rather than the start order.
 
     Parameters
     ----------
     network
-        The pod network; addresses ending in .0 and .255 are not given.
+        The pod CIDR. Addresses ending in .0 and .255 are skipped.
     machines
-        Addresses of the cluster's machines. They salt the choice, so that two clusters with the same pod network
-        get different pod addresses and can run side by side.
+        The machines' addresses. They salt the hash, so that two clusters with the same pod network get different
+        pod addresses and can run side by side.
     """
 
     def __init__(self, network: str = "10.244.0.0/16", machines: Iterable[str] = ()) -> None:
@@ -76,28 +76,25 @@ class PodAddresses:
         self._given: dict[str, str] = {}
 
     def of(self, key: str) -> str:
-        """The address of a pod by "namespace/name"."""
+        """Return the address for "namespace/name", assigning one on first use."""
         if key not in self._given:
             taken = set(self._given.values())
             start = int.from_bytes(hashlib.sha256((self._salt + key).encode()).digest()[:4], "big")
-            self._given[key] = next(a for a in self._candidates(start) if a not in taken)
+            self._given[key] = next(address for address in self._candidates(start) if address not in taken)
         return self._given[key]
 
     def _candidates(self, start: int) -> list[str]:
         size = self._network.num_addresses
-        tries = (self._network[(start + i) % size] for i in range(min(size, 1024)))
-        return [str(address) for address in tries if address.packed[3] not in (0, 255)]
+        addresses = (self._network[(start + i) % size] for i in range(min(size, 1024)))
+        return [str(address) for address in addresses if address.packed[3] not in (0, 255)]
 
 
 def environment(
     pod: Spec, container: Spec, *, address: str, host_address: str, config: Mapping[str, Mapping[str, bytes]]
 ) -> dict[str, str]:
-    """The container's variables, with ``$(NAME)`` put in, in order, as the kubelet does.
+    """Return the container's environment, expanding ``$(NAME)`` in order like the kubelet.
 
-    Raises
-    ------
-    ValueError
-        A variable comes from a ConfigMap or Secret that is not at hand.
+    Raise `ValueError` if a required ConfigMap or Secret value is missing.
     """
     fields = {
         "metadata.name": pod["metadata"]["name"],
@@ -117,9 +114,9 @@ def environment(
         elif "fieldRef" in source:
             variables[name] = str(fields.get(source["fieldRef"]["fieldPath"], ""))
         else:
-            found = _reference(source, config)
-            if found is not None:
-                variables[name] = found
+            value = _reference(source, config)
+            if value is not None:
+                variables[name] = value
             elif not _optional(source):
                 raise ValueError(f"variable {name} of container {container['name']} has no value: {source}")
     return variables
@@ -138,13 +135,7 @@ def _optional(source: Spec) -> bool:
 
 
 def below(folder: Path, path: str) -> Path:
-    """Gives a place below a folder by the path that a pod names for it.
-
-    Raises
-    ------
-    ValueError
-        The path leads out of the folder.
-    """
+    """Join a pod-supplied path to a directory. Raise `ValueError` if it could escape the directory."""
     parts = PurePosixPath(path).parts
     if not parts or parts[0] == "/" or ".." in parts or "\0" in path:
         raise ValueError(f"path {path!r} must stay inside its parent directory")
@@ -154,49 +145,44 @@ def below(folder: Path, path: str) -> Path:
 def mounts(
     container: Spec, folders: Mapping[str, Path], variables: Mapping[str, str]
 ) -> list[tuple[str, Path]]:
-    """Mount path in the container and directory (or file) of this machine, the longest path first.
+    """Return (mount path, host path) pairs, longest mount path first.
 
-    A subPathExpr names variables of the container.
-
-    Raises
-    ------
-    ValueError
-        A subPath leads out of its volume.
+    ``subPathExpr`` is expanded with `variables`. Raise `ValueError` if a subPath escapes its volume.
     """
-    found = []
+    mounted = []
     for mount in container.get("volumeMounts", []):
         folder = folders.get(mount["name"])
         if folder is not None:
-            inside = mount.get("subPath") or expand(mount.get("subPathExpr", ""), variables)
-            found.append((mount["mountPath"].rstrip("/"), below(folder, inside) if inside else folder))
-    return sorted(found, key=lambda pair: len(pair[0]), reverse=True)
+            sub_path = mount.get("subPath") or expand(mount.get("subPathExpr", ""), variables)
+            mounted.append((mount["mountPath"].rstrip("/"), below(folder, sub_path) if sub_path else folder))
+    return sorted(mounted, key=lambda pair: len(pair[0]), reverse=True)
 
 
 def working_directory(container: Spec, mounted: list[tuple[str, Path]], scratch: Path) -> Path:
-    """Gives a folder in which the volumes lie as in the container's own: relative paths mean the same in every pod."""
+    """Mirror the container's ``workingDir`` with symlinks to its volumes, so that relative paths work in every pod."""
     if "workingDir" not in container:
         return scratch
     folder = scratch / "w"
     folder.mkdir(exist_ok=True)
-    for path, place in mounted:
+    for path, host_path in mounted:
         mount = PurePosixPath(path)
         if mount.parent == PurePosixPath(container["workingDir"]) and mount.name != "..":
             (folder / mount.name).unlink(missing_ok=True)
-            (folder / mount.name).symlink_to(place)
+            (folder / mount.name).symlink_to(host_path)
     return folder
 
 
 def local_paths(text: str, mounted: list[tuple[str, Path]]) -> str:
-    """Replaces paths of the container that lie in a mounted volume by paths of this machine, in one pass."""
+    """Replace mount paths in a text with their host paths, in a single pass."""
     if not mounted:
         return text
-    places = dict(mounted)
+    host_paths = dict(mounted)
     pattern = "|".join(re.escape(path) for path, _ in mounted)
-    return re.sub(rf"(?<![\w/.-])({pattern})(?![\w.-])", lambda match: str(places[match[1]]), text)
+    return re.sub(rf"(?<![\w/.-])({pattern})(?![\w.-])", lambda match: str(host_paths[match[1]]), text)
 
 
 def local_path(path: str, mounted: list[tuple[str, Path]]) -> Path | None:
-    """Where a path of the container lies on this machine; None when it is in no mounted volume."""
+    """Return the host path for a container path, or None if it is outside all mounted volumes."""
     pure = PurePosixPath(path)
     if ".." in pure.parts:
         return None
@@ -207,12 +193,16 @@ def local_path(path: str, mounted: list[tuple[str, Path]]) -> Path | None:
 
 
 def inside(places: tuple[Path, ...], mounted: list[tuple[str, Path]]) -> bool:
-    """Whether places are in the volumes when links are followed: a pod must not lead out of them."""
+    """Return whether all paths are inside the mounted volumes after resolving symlinks."""
     volumes = [folder.resolve() for _, folder in mounted]
-    return all(any(place.resolve().is_relative_to(volume) for volume in volumes) for place in places)
+    return all(any(host_path.resolve().is_relative_to(volume) for volume in volumes) for host_path in places)
 
 
 def declared_ports(container: Spec) -> list[tuple[str, int]]:
-    """Name and number of the TCP ports that a container declares."""
+    """Return the name and number of each TCP port that a container declares."""
     ports = container.get("ports", [])
-    return [(p.get("name", ""), int(p["containerPort"])) for p in ports if p.get("protocol", "TCP") == "TCP"]
+    return [
+        (port.get("name", ""), int(port["containerPort"]))
+        for port in ports
+        if port.get("protocol", "TCP") == "TCP"
+    ]

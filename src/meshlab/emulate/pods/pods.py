@@ -1,4 +1,4 @@
-"""What a kubelet of the embedded cluster runs its pods with: real processes behind the fabric."""
+"""The pod runtime of the emulated kubelets: local processes exposed through the network fabric."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ _LOG_POLL_S = 0.1
 
 @dataclass(frozen=True)
 class ContainerState:
-    """What one container is doing; ``started`` is past its startup probe, ``message`` says what is wrong."""
+    """A container's status. ``started`` means that its startup probe passed; ``message`` describes any problem.
+
+    ``ended_before`` is the exit status of the previous run.
+    """
 
     running: bool
     started: bool
@@ -35,7 +38,7 @@ class ContainerState:
 
 @dataclass(frozen=True)
 class PodState:
-    """What a pod is doing; ``message`` says why it is not running, ``started_at`` is Unix seconds."""
+    """A pod's status. ``message`` describes any problem; ``started_at`` is in Unix seconds."""
 
     phase: str
     ready: bool
@@ -57,20 +60,20 @@ class _Pod:
 
 
 class Pods:
-    """All pods of the embedded cluster, on whatever machine.
+    """Runs the pods of all machines in an emulated cluster.
 
     Parameters
     ----------
     machines
-        Cluster address of each machine.
+        The cluster address of each machine.
     state_dir
-        What is made for pods (their configuration, logs, empty volumes) lives below it, until they are stopped.
+        Holds each pod's configuration, logs and ``emptyDir`` volumes until the pod stops.
     network
-        The pod network; each pod name has its own address in it.
+        The pod CIDR. Each pod name gets its own address.
     chain_speed
-        Chain nodes start and catch up so many times faster than real.
+        The speed-up factor for chain node startup and sync.
     cloud
-        Gives the variables by which a Vault on a machine reaches the cloud.
+        Returns the environment variables that point Vault at the cloud API, given a machine name.
     """
 
     def __init__(
@@ -97,7 +100,7 @@ class Pods:
         self._sleep = sleep
         self._pods: dict[str, _Pod] = {}
         self.proxies: dict[str, int] = {}
-        """By machine, the port of 127.0.0.1 by which its Vault reaches the Kubernetes API."""
+        """For each machine, the local proxy port through which Vault reaches the Kubernetes API."""
 
     async def start(
         self,
@@ -106,29 +109,28 @@ class Pods:
         volumes: Mapping[str, Path],
         config: Mapping[str, Mapping[str, bytes]],
     ) -> None:
-        """Starts a pod's containers; it returns before they are ready.
+        """Start a pod's containers without waiting for them to become ready.
 
         Parameters
         ----------
         volumes
-            Directory of each volume with data of its own, by volume name.
+            The host directory of each persistent volume, by volume name.
         config
-            Files of each mounted ConfigMap and Secret, by volume name (a variable's reference is looked up in it by
-            the object's name too).
+            The files of each ConfigMap and Secret: by volume name for mounts, by object name for variables.
 
         Raises
         ------
         RuntimeError
-            A pod of that name runs already.
+            A pod with this name is already running.
         """
         key = pod_key(pod)
         if key in self._pods:
             raise RuntimeError(f"pod {key} already runs on {self._pods[key].machine}")
         folder = self._folder / key.replace("/", "_")
         host = self._machines[machine]
-        own_network = not pod["spec"].get("hostNetwork", False)
-        address = self._addresses.of(key) if own_network else host
-        entry = _Pod(machine, address, loopback(address) if own_network else None, folder)
+        uses_pod_network = not pod["spec"].get("hostNetwork", False)
+        address = self._addresses.of(key) if uses_pod_network else host
+        entry = _Pod(machine, address, loopback(address) if uses_pod_network else None, folder)
         self._pods[key] = entry
         try:
             folders = self._materialise(pod, folder, volumes, config)
@@ -139,11 +141,13 @@ class Pods:
                 self._prepare(pod, spec, folders, variables, folder)
             for spec in pod["spec"].get("containers", []):
                 variables = environment(pod, spec, address=address, host_address=host, config=config)
-                around = self._surroundings(pod, entry, folders, below(folder / "c", spec["name"]), variables)
+                context = self._surroundings(
+                    pod, entry, folders, below(folder / "c", spec["name"]), variables
+                )
                 policy = str(pod["spec"].get("restartPolicy", "Always"))
                 container = Container(
                     spec,
-                    around,
+                    context,
                     self._processes,
                     policy=policy,
                     backoff=self._backoff,
@@ -161,19 +165,21 @@ class Pods:
         name = pod["metadata"]["name"]
         namespace = pod["metadata"].get("namespace", "default")
 
-        def local(text: str) -> str:
+        def rewrite_addresses(text: str) -> str:
             return localise(text, pod_name=name, namespace=namespace, address_of=self._addresses.of)
 
         scratch = below(folder / "c", spec["name"])
         scratch.mkdir(parents=True, exist_ok=True, mode=0o700)
-        prepare(spec, folders, variables, local, scratch / f"{spec['name']}.log")
+        prepare(spec, folders, variables, rewrite_addresses, scratch / f"{spec['name']}.log")
 
     def _surroundings(
         self, pod: Spec, entry: _Pod, folders: Mapping[str, Path], scratch: Path, variables: Mapping[str, str]
     ) -> Surroundings:
         async def expose(ports: dict[int, int]) -> None:
-            for port, hidden in ports.items():
-                await self._fabric.expose(entry.machine, port, ("127.0.0.1", hidden), address=entry.served_at)
+            for port, internal_port in ports.items():
+                await self._fabric.expose(
+                    entry.machine, port, ("127.0.0.1", internal_port), address=entry.served_at
+                )
                 entry.ports.add(port)
 
         return Surroundings(
@@ -196,9 +202,10 @@ class Pods:
     def _materialise(
         pod: Spec, folder: Path, volumes: Mapping[str, Path], config: Mapping[str, Mapping[str, bytes]]
     ) -> dict[str, Path]:
-        """Writes mounted ConfigMaps and Secrets (readable by this user only) and makes empty volumes.
+        """Create empty volumes and write ConfigMap and Secret files with owner-only permissions.
 
-        They lie apart from the containers' own folders: a volume's name must not make its files those of a process.
+        Volumes have their own parent directory, so that a volume's name cannot collide with a container's
+        scratch directory.
         """
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         folders = dict(volumes)
@@ -206,30 +213,24 @@ class Pods:
             name = volume["name"]
             if name in folders:
                 continue
-            place = folders[name] = below(folder / "v", name)
-            place.mkdir(parents=True, exist_ok=True, mode=0o700)
-            _write(place, config.get(name, {}))
+            volume_dir = folders[name] = below(folder / "v", name)
+            volume_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
+            _write(volume_dir, config.get(name, {}))
         return folders
 
     def renew(self, pod_key: str, config: Mapping[str, Mapping[str, bytes]]) -> None:
-        """Writes mounted ConfigMaps and Secrets anew for a pod that runs: its processes read them when they like."""
+        """Update the mounted ConfigMaps and Secrets of a running pod. Its processes are not notified."""
         entry = self._pods.get(pod_key)
         for name, files in config.items():
-            if entry is not None and (place := below(entry.folder / "v", name)).is_dir():
-                _write(place, files)
+            if entry is not None and (volume_dir := below(entry.folder / "v", name)).is_dir():
+                _write(volume_dir, files)
 
     def run(self, pod_key: str, container: str, command: Sequence[str]) -> Ran:
-        """Runs a command in a container.
-
-        Raises
-        ------
-        KeyError
-            There is no such pod or container; the message names it.
-        """
+        """Run a command in a container. Raise `KeyError` if the pod or container does not exist."""
         return _container_of(self._pods.get(pod_key), pod_key, container).run(command)
 
     async def stop(self, machine: str, pod_key: str, grace_s: float = 30.0) -> None:
-        """Stops a pod in order and forgets it; its volumes stay. Nothing happens when it does not run there."""
+        """Gracefully stop and remove a pod, keeping its persistent volumes. Do nothing if it is not on this machine."""
         entry = self._pods.get(pod_key)
         if entry is None or entry.machine != machine:
             return
@@ -240,19 +241,19 @@ class Pods:
         self._pods.pop(pod_key, None)
 
     async def lose_power(self, machine: str) -> None:
-        """Ends every pod of a machine at once and forgets them, as a power loss does; their volumes stay.
+        """Kill and remove all pods of a machine, keeping their persistent volumes.
 
-        Take the machine's power away in the fabric first, so that nobody hears them end.
+        Power the machine off in the fabric first, so that peers do not see connections close.
         """
         keys = [key for key, entry in self._pods.items() if entry.machine == machine]
         await asyncio.gather(*(self.stop(machine, key, 0.0) for key in keys))
 
     def running(self, machine: str | None = None) -> list[str]:
-        """Keys of the pods (of one machine)."""
+        """Return the keys of all pods, or of those on one machine."""
         return sorted(key for key, entry in self._pods.items() if machine in (None, entry.machine))
 
     def containers(self, machine: str, *, exited: bool = False) -> list[tuple[str, Container]]:
-        """The containers of a machine that run, or else those that ran and wait; each with the key of its pod."""
+        """Return (pod key, container) for a machine's running containers, or for its `exited` ones."""
         return [
             (key, container)
             for key in self.running(machine)
@@ -261,27 +262,21 @@ class Pods:
         ]
 
     def state(self, pod_key: str) -> PodState:
-        """What a pod is doing.
-
-        Raises
-        ------
-        KeyError
-            No pod of that name has been started here.
-        """
+        """Return a pod's status. Raise `KeyError` if it has not been started."""
         entry = self._pods[pod_key]
         containers = entry.containers
         for container in containers:
             container.output.look()
         restarts = sum(container.restarts for container in containers)
         message = entry.message or "; ".join(c.message for c in containers if c.message)
-        started = [c.started_at for c in containers if c.started_at is not None]
+        start_times = [c.started_at for c in containers if c.started_at is not None]
         ready = bool(containers) and not entry.message and all(c.ready for c in containers)
-        each = {
+        container_states = {
             c.name: ContainerState(c.running, c.started, c.ready, c.restarts, c.message, c.ended_before)
             for c in containers
         }
-        since = min(started) if started else None
-        return PodState(self._phase(entry), ready, restarts, message, since, each)
+        started_at = min(start_times) if start_times else None
+        return PodState(self._phase(entry), ready, restarts, message, started_at, container_states)
 
     @staticmethod
     def _phase(entry: _Pod) -> str:
@@ -293,20 +288,20 @@ class Pods:
         return "Running"
 
     def address(self, pod_key: str) -> str:
-        """The pod's cluster address; it has one before it is started."""
+        """Return a pod's cluster address, even before it has started."""
         entry = self._pods.get(pod_key)
         return entry.address if entry is not None else self._addresses.of(pod_key)
 
     def address_of_machine(self, machine: str) -> str:
-        """The cluster address of a machine; who is none of them is somewhere in a documentation's network."""
+        """Return a machine's cluster address, or an address in the documentation range for an unknown machine."""
         return self._machines.get(machine, "192.0.2.1")
 
     def at(self, host: str) -> str | None:
-        """The pod with a network of its own that is served at a loopback address."""
+        """Return the key of the pod at a loopback address, excluding ``hostNetwork`` pods."""
         return next((key for key, entry in self._pods.items() if entry.served_at == host), None)
 
     def of_process(self, pid: int | None) -> str | None:
-        """The pod with a network of its own that a process belongs to."""
+        """Return the key of the pod that owns a process, excluding ``hostNetwork`` pods."""
         for key, entry in self._pods.items():
             children = (self._processes.get(container.process_name) for container in entry.containers)
             if entry.served_at and any(child is not None and child.pid == pid for child in children):
@@ -314,18 +309,15 @@ class Pods:
         return None
 
     async def logs(self, pod_key: str, container: str | None, wish: Wish) -> AsyncGenerator[bytes, None]:
-        """The output of a container (the first one if not named), in whole lines; followed until the pod is stopped.
+        """Stream complete log lines of a container, by default the first. Following stops when the pod does.
 
-        Raises
-        ------
-        LookupError
-            There is no such pod, container or run of it; the message names it.
+        Raise `LookupError` if the pod, container or requested run does not exist.
         """
         entry = self._pods.get(pod_key)
         output = _container_of(entry, pod_key, container).output
-        place = None
+        position = None
         while True:
-            lines, place = output.read(wish, place)
+            lines, position = output.read(wish, position)
             if lines:
                 yield lines
             if wish.previous or not wish.follow or self._pods.get(pod_key) is not entry:
@@ -333,14 +325,14 @@ class Pods:
             await asyncio.sleep(_LOG_POLL_S)
 
     async def close(self, grace_s: float = 5.0) -> None:
-        """Stops every pod."""
+        """Stop all pods."""
         pods = [(entry.machine, key) for key, entry in self._pods.items()]
         await asyncio.gather(*(self.stop(machine, key, grace_s) for machine, key in pods))
         shutil.rmtree(self._folder, ignore_errors=True)
 
 
 def _write(place: Path, files: Mapping[str, bytes]) -> None:
-    """Writes files below a volume's folder, readable by this user only."""
+    """Write files into a volume with owner-only permissions."""
     for file, content in files.items():
         target = below(place, file)
         target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)

@@ -1,4 +1,4 @@
-"""The kubelet's probes of a container, asked for real: a request or a connection to what runs for it."""
+"""Run kubelet probes as real requests and connections to a container's process."""
 
 from __future__ import annotations
 
@@ -15,19 +15,14 @@ from meshlab.emulate.pods.pod_spec import Kind, Spec
 from meshlab.emulate.pods.programs import image_of
 
 _VAULT_HEALTH = "/v1/sys/health?standbyok=true&perfstandbyok=true"
-"""What a command that would run in Vault's container is taken to ask."""
+"""The request that replaces any exec probe of a Vault container."""
 
 
 @dataclass(frozen=True)
 class Asked:
-    """A container as its probes meet it.
+    """The container to probe.
 
-    Parameters
-    ----------
-    named
-        Port of the pod by its name in the specification.
-    hidden
-        Port of 127.0.0.1 by port of the pod.
+    `named_ports` maps port names to pod ports. `internal_ports` maps pod ports to ports on 127.0.0.1.
     """
 
     kind: Kind
@@ -39,7 +34,7 @@ class Asked:
 
 @dataclass(frozen=True)
 class Timing:
-    """When a probe asks, and how many answers in a row decide; seconds, the kubelet's defaults."""
+    """A probe's schedule and its failure and success thresholds, with the kubelet's defaults."""
 
     initial_delay_s: float = 0.0
     period_s: float = 10.0
@@ -49,7 +44,6 @@ class Timing:
 
     @staticmethod
     def of(probe: Spec) -> Timing:
-        """The timing that a probe of a pod specification asks for."""
         return Timing(
             float(probe.get("initialDelaySeconds", 0)),
             float(probe.get("periodSeconds", 10)),
@@ -60,7 +54,7 @@ class Timing:
 
 
 async def ask(probe: Spec, of: Asked) -> str:
-    """Asks once; gives why the answer counts as a failure, nothing where it is a success."""
+    """Run a probe once. Return the failure reason, or an empty string on success."""
     timeout_s = Timing.of(probe).timeout_s
     if "httpGet" in probe:
         get = probe["httpGet"]
@@ -84,8 +78,8 @@ async def _get(port: int | None, path: str, https: bool, timeout_s: float) -> st
 
 async def _command(command: list[str], of: Asked, timeout_s: float) -> str:
     async def call(port: int, method: str, path: str, body: str) -> tuple[int, str]:
-        hidden = of.hidden.get(port)
-        return (0, "") if hidden is None else await _exchange(hidden, method, path, body)
+        internal_port = of.hidden.get(port)
+        return (0, "") if internal_port is None else await _exchange(internal_port, method, path, body)
 
     try:
         async with asyncio.timeout(timeout_s):
@@ -95,20 +89,20 @@ async def _command(command: list[str], of: Asked, timeout_s: float) -> str:
 
 
 async def _exchange(port: int, method: str, path: str, body: str) -> tuple[int, str]:
-    """One HTTP exchange with 127.0.0.1: status and text; 0 where nothing answers."""
+    """Send an HTTP request to 127.0.0.1 and return the status and body. Status 0 means no response."""
     head = f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n"
     data = body.encode()
     writer = None
     try:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(f"{head}Content-Length: {len(data)}\r\n\r\n".encode() + data)
-        answer, _, text = (await reader.read()).partition(b"\r\n\r\n")
+        response_head, _, text = (await reader.read()).partition(b"\r\n\r\n")
     except OSError:
         return 0, ""
     finally:
         if writer is not None:
             writer.transport.abort()
-    status = re.match(rb"HTTP/1\.\d (\d{3})", answer)
+    status = re.match(rb"HTTP/1\.\d (\d{3})", response_head)
     return int(status[1]) if status is not None else 0, text.decode(errors="replace")
 
 
@@ -119,7 +113,7 @@ def _port(wanted: int | str, named: Mapping[str, int]) -> int:
 
 
 async def http_status(port: int, path: str, *, https: bool, timeout_s: float) -> int | None:
-    """The status of the answer to a GET to 127.0.0.1, None when there is none in time."""
+    """Return the status of a GET request to 127.0.0.1, or None on failure or timeout."""
     context = _unchecked() if https else None
     request = f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nUser-Agent: kube-probe\r\nConnection: close\r\n\r\n"
     writer = None
@@ -156,7 +150,7 @@ async def _accepts(port: int, timeout_s: float) -> bool:
 
 @dataclass
 class Verdict:
-    """What the answers of one probe add up to."""
+    """Tracks consecutive probe results against the thresholds."""
 
     timing: Timing
     passing: bool = False
@@ -164,7 +158,7 @@ class Verdict:
     _last: bool | None = None
 
     def take(self, answer: bool) -> bool:
-        """Takes an answer in; gives whether it decided something (a threshold was reached)."""
+        """Record a result and return whether a threshold has been reached."""
         self._run = self._run + 1 if answer == self._last else 1
         self._last = answer
         decided = self._run >= (self.timing.successes if answer else self.timing.failures)

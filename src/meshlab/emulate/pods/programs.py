@@ -1,6 +1,6 @@
-"""What a container's command would meet in its real image: programs that are there, and options that they take.
+"""Validate a container's command against the programs and options of its real image.
 
-Both are in `data/images.csv` and `data/programs.csv`. An image or a program that is not there is not judged.
+The reference data is in `data/images.csv` and `data/programs.csv`. Unlisted images and programs are not checked.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from meshlab.model.spec import data_file
 
 @dataclass(frozen=True)
 class Image:
-    """A container image: what it starts where a pod names no command, and the programs that it has."""
+    """A container image's entrypoint and the programs that it contains."""
 
     name: str
     entrypoint: str
@@ -26,7 +26,7 @@ class Image:
 
 @dataclass(frozen=True)
 class Option:
-    """An option, or a word, of a program. ``names`` are all its spellings; ``value`` is yes, may or nothing."""
+    """An option or subcommand. ``names`` lists its spellings; ``value`` is ``yes``, ``may`` or empty for no value."""
 
     names: tuple[str, ...]
     value: str
@@ -35,7 +35,7 @@ class Option:
 
 @dataclass(frozen=True)
 class Words:
-    """How a kind of command line refuses: with which status, and in which words."""
+    """The exit status and message templates of an argument parsing library."""
 
     status: int
     unknown: str
@@ -66,45 +66,43 @@ _WORDS = {"agave-validator": _CLAP_2, "geth": _GO, "lighthouse": _CLAP_4, "FullN
 
 
 class NoSuchProgram(ValueError):
-    """The image has no program of that name; the text is the container runtime's."""
+    """The image lacks the program. The message is the container runtime's."""
 
 
 @dataclass(frozen=True)
 class Refusal:
-    """A program ended at once, for its command line."""
+    """The exit status and output of a program that fails immediately."""
 
     status: int
     text: str
 
 
 def image_of(reference: str) -> Image | None:
-    """Gives what is known of an image by the last part of its name; None where that is nothing."""
+    """Look up an image by the last component of its name. Return None if it is unknown."""
     name = reference.rpartition("/")[2].partition("@")[0].partition(":")[0].lower()
     return _images().get(name)
 
 
 def refusal(container: Mapping[str, Any]) -> Refusal | None:
-    """Gives how the real program would refuse a container's command line; None where it would go on.
+    """Return the usage error that the real program would report, or None if it would start.
 
-    Raises
-    ------
-    NoSuchProgram
-        The image does not have the program, or names none to start.
+    Raise `NoSuchProgram` if the image lacks the program or there is no command to run.
     """
     image = image_of(str(container.get("image", "")))
     if image is None:
         return None
-    words = _words(container, image)
-    if not words:
+    argv = _words(container, image)
+    if not argv:
         raise NoSuchProgram("no command specified")
-    program = insist(image, words[0])
-    return check(program, words[1:])
+    program = insist(image, argv[0])
+    return check(program, argv[1:])
 
 
 def given(container: Mapping[str, Any]) -> tuple[str, dict[str, str]]:
-    """Gives a container's program and the value of each option, by its first name; nothing of an unknown image."""
+    """Return a container's program and its option values by canonical name. Both are empty for an unknown image."""
     image = image_of(str(container.get("image", "")))
-    program, *rest = (_words(container, image) if image else []) or [""]
+    argv = _words(container, image) if image else []
+    program, *rest = argv or [""]
     program = PurePosixPath(program).name
     values = dict[str, str]()
     _read(program, rest, values)
@@ -113,52 +111,47 @@ def given(container: Mapping[str, Any]) -> tuple[str, dict[str, str]]:
 
 def _words(container: Mapping[str, Any], image: Image) -> list[str]:
     command = container.get("command") or ([image.entrypoint] if image.entrypoint else [])
-    return [str(word) for word in (*command, *(container.get("args") or ()))]
+    return [str(argument) for argument in (*command, *(container.get("args") or ()))]
 
 
 def insist(image: Image, program: str) -> str:
-    """Gives a program's own name.
-
-    Raises
-    ------
-    NoSuchProgram
-        The image does not have it.
-    """
+    """Return a program's base name. Raise `NoSuchProgram` if the image lacks it."""
     name = PurePosixPath(program).name
     if name not in image.programs:
-        where = "no such file or directory" if "/" in program else "executable file not found in $PATH"
-        raise NoSuchProgram(f'exec: "{program}": {where}: unknown')
+        reason = "no such file or directory" if "/" in program else "executable file not found in $PATH"
+        raise NoSuchProgram(f'exec: "{program}": {reason}: unknown')
     return name
 
 
 def check(program: str, words: Sequence[str]) -> Refusal | None:
-    """Gives how a program refuses its arguments; None where it takes them, or where its options are not known."""
+    """Return the program's usage error, or None if the arguments are valid or its options are unknown."""
     return _read(program, words, {})
 
 
 def _read(program: str, words: Sequence[str], values: dict[str, str]) -> Refusal | None:
+    """Store option values in `values`, and return the first usage error, if any."""
     options = _options().get(program)
     if options is None:
         return None
-    says = _WORDS[program]
-    known = {name: option for option in options for name in option.names}
+    messages = _WORDS[program]
+    options_by_name = {name: option for option in options for name in option.names}
     rest = list(words)
     while rest:
-        word = rest.pop(0)
-        name, _, value = word.partition("=") if word.startswith("-") else (word, "", "")
-        option = known.get(name)
+        argument = rest.pop(0)
+        name, _, value = argument.partition("=") if argument.startswith("-") else (argument, "", "")
+        option = options_by_name.get(name)
         if option is None:
-            return Refusal(says.status, says.unknown.format(name))
-        has_value = bool(value) or "=" in word or bool(rest and not rest[0].startswith("--"))
+            return Refusal(messages.status, messages.unknown.format(name))
+        has_value = bool(value) or "=" in argument or bool(rest and not rest[0].startswith("--"))
         if option.value == "yes" and not has_value:
-            return Refusal(says.status, says.no_value.format(name))
-        if option.value == "yes" and "=" not in word:
+            return Refusal(messages.status, messages.no_value.format(name))
+        if option.value == "yes" and "=" not in argument:
             value = rest.pop(0)
-        if option.value == "may" and "=" not in word and rest and not rest[0].startswith("-"):
+        if option.value == "may" and "=" not in argument and rest and not rest[0].startswith("-"):
             value = rest.pop(0)
         values[option.names[0]] = value
     missing = [option.names[0] for option in options if option.required and option.names[0] not in values]
-    return Refusal(says.status, says.missing.format(missing[0])) if missing else None
+    return Refusal(messages.status, messages.missing.format(missing[0])) if missing else None
 
 
 @cache
@@ -172,11 +165,11 @@ def _images() -> dict[str, Image]:
 
 @cache
 def _options() -> dict[str, list[Option]]:
-    found: dict[str, list[Option]] = {}
+    by_program: dict[str, list[Option]] = {}
     for row in _rows("programs.csv"):
         option = Option(tuple(row["option"].split()), row["value"], row["required"] == "yes")
-        found.setdefault(row["program"], []).append(option)
-    return found
+        by_program.setdefault(row["program"], []).append(option)
+    return by_program
 
 
 def _rows(name: str) -> Iterable[TableRow]:

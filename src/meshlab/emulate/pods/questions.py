@@ -1,12 +1,14 @@
-"""The commands of exec probes, asked for what they ask: no program of the pod runs here.
+"""Interpret exec probe commands without running any program from the pod.
 
-Understood are ``sh -c`` scripts of pipes joined by ``&&``, from ``curl``, ``geth attach --exec``, ``grep`` and
-``jq -e`` with a comparison. All else fails, with the reason: a stand-in may be stricter than a shell, never kinder.
+The interpreter supports ``sh -c`` scripts of pipelines joined by ``&&``, using ``curl``, ``geth attach
+--exec``, ``grep`` and ``jq -e`` with a comparison. Anything else fails with an explanation, so the emulator
+never passes a probe that a real shell would fail.
 """
 
 from __future__ import annotations
 
 import json
+import operator
 import re
 import shlex
 import time
@@ -17,30 +19,25 @@ from urllib.parse import urlsplit
 from meshlab.emulate.pods.programs import Image, insist
 
 Call = Callable[[int, str, str, str], Awaitable[tuple[int, str]]]
-"""Sends (port of the pod, method, path, body) and gives (HTTP status, text); 0 where nothing answers."""
+"""Takes (pod port, method, path, body) and returns (HTTP status, body). Status 0 means no response."""
 
 
 class Failed(Exception):
-    """The command ended with an error; the text is what it said."""
+    """A probe command failed. The message is its error output."""
 
 
 async def ask(command: Sequence[str], call: Call, image: Image | None, variables: Mapping[str, str]) -> str:
-    """Gives what a probe's command says when it fails; nothing where it succeeds.
+    """Return the command's error output, or an empty string on success.
 
-    Parameters
-    ----------
-    image
-        What the container's image has; None where that is not known: then every program is there.
-    variables
-        The container's environment.
+    If `image` is None, every program is assumed to exist. `variables` is the container's environment.
     """
     try:
-        for pipe in _pipes(command, image, variables):
+        for pipeline in _pipes(command, image, variables):
             text = ""
-            for words in pipe:
+            for words in pipeline:
                 program = insist(image, words[0]) if image is not None else words[0]
                 text = await _run(program, words[1:], text, call)
-    except (Failed, ValueError, re.error) as error:  # what a shell would refuse is an answer too
+    except (Failed, ValueError, re.error) as error:  # syntax errors also fail the probe
         return str(error)
     return ""
 
@@ -48,7 +45,7 @@ async def ask(command: Sequence[str], call: Call, image: Image | None, variables
 def _pipes(
     command: Sequence[str], image: Image | None, variables: Mapping[str, str]
 ) -> list[list[list[str]]]:
-    """Gives the pipes of a command, one after the other, each with the words of its programs."""
+    """Split a command into pipelines, each a list of argument lists."""
     if len(command) == 3 and command[1] == "-c" and command[0] in ("sh", "bash", "/bin/sh", "/bin/bash"):
         if image is not None:
             insist(image, command[0])
@@ -58,19 +55,19 @@ def _pipes(
         words = list(lexer)
     else:
         words = list(command)
-    pipes: list[list[list[str]]] = [[[]]]
+    pipelines: list[list[list[str]]] = [[[]]]
     for word in words:
         if word == "&&":
-            pipes.append([[]])
+            pipelines.append([[]])
         elif word == "|":
-            pipes[-1].append([])
+            pipelines[-1].append([])
         elif set(word) <= set("|&;<>()"):
             raise Failed(f"the emulator does not support {word} in a probe")
         else:
-            pipes[-1][-1].append(word)
-    if not all(program for pipe in pipes for program in pipe):
+            pipelines[-1][-1].append(word)
+    if not all(program for pipeline in pipelines for program in pipeline):
         raise Failed("syntax error: a command is empty")
-    return pipes
+    return pipelines
 
 
 async def _run(program: str, words: Sequence[str], text: str, call: Call) -> str:
@@ -111,7 +108,7 @@ _HEAD_AGE = re.compile(r'Date\.now\(\) / 1000 - eth\.getBlock\("latest"\)\.times
 
 
 async def _geth(script: str, call: Call) -> str:
-    """Evaluates how old the latest block is, through the calls that geth's console makes for it."""
+    """Evaluate a check of the latest block's age, using the same RPC as geth's console."""
     match = _HEAD_AGE.fullmatch(script.strip())
     if match is None:
         raise Failed(f"the emulator does not support {script[:100]!r} in geth's console")
@@ -119,8 +116,8 @@ async def _geth(script: str, call: Call) -> str:
     status, text = await call(8545, "POST", "/", json.dumps(request))
     if not status:
         raise Failed("Fatal: Unable to attach to remote geth: connection refused")
-    block = _member(json.loads(text), ["result", "timestamp"])
-    return "true" if block is not None and time.time() - int(block, 16) < int(match[1]) else "false"
+    timestamp = _member(json.loads(text), ["result", "timestamp"])
+    return "true" if timestamp is not None and time.time() - int(timestamp, 16) < int(match[1]) else "false"
 
 
 def _grep(words: Sequence[str], text: str) -> str:
@@ -128,10 +125,12 @@ def _grep(words: Sequence[str], text: str) -> str:
     letters = "".join(options).replace("-", "")
     match = re.fullmatch if "x" in letters else re.search
     expression = re.escape(pattern) if "F" in letters else pattern
-    found = [line for line in text.splitlines() if match(expression, line)]
-    if not found or not set(letters) <= set("qxFE"):
-        raise Failed(f"grep: no line with {pattern}" if not found else f"grep: unknown option in {letters}")
-    return "" if "q" in letters else "\n".join(found)
+    matching_lines = [line for line in text.splitlines() if match(expression, line)]
+    if not matching_lines or not set(letters) <= set("qxFE"):
+        raise Failed(
+            f"grep: no line with {pattern}" if not matching_lines else f"grep: unknown option in {letters}"
+        )
+    return "" if "q" in letters else "\n".join(matching_lines)
 
 
 _COMPARED = re.compile(r"(\.[\w.]+)(?: / (\d+))? (==|<|>) (?:(now)(?: - (\d+))?|(\S+))")
@@ -141,17 +140,16 @@ def _jq(expression: str, text: str) -> str:
     match = _COMPARED.fullmatch(expression.strip())
     if match is None:
         raise Failed(f"the emulator does not support the jq filter {expression[:100]!r} in a probe")
-    path, over, how, now, minus, literal = match.groups()
+    path, divisor, comparison, now, offset_s, literal = match.groups()
     try:
         value = _member(json.loads(text), path.strip(".").split("."))
-        wanted = time.time() - int(minus or 0) if now else json.loads(literal)
-        value = value / int(over) if over else value
-        holds = {"==": lambda: value == wanted, "<": lambda: value < wanted, ">": lambda: value > wanted}[
-            how
-        ]()
+        expected = time.time() - int(offset_s or 0) if now else json.loads(literal)
+        value = value / int(divisor) if divisor else value
+        compare = {"==": operator.eq, "<": operator.lt, ">": operator.gt}[comparison]
+        passed = compare(value, expected)
     except (TypeError, ValueError):
-        holds = False
-    if not holds:
+        passed = False
+    if not passed:
         raise Failed(f"jq: {expression} is false")
     return "true"
 

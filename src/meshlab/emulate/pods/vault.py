@@ -1,8 +1,7 @@
-"""How the configuration of a Vault pod is carried over to a real OpenBao or Vault process of this machine.
+"""Rewrite a Vault pod's configuration for a local OpenBao or Vault process.
 
-The pod's configuration stays the customer's own text; only what is bound to a place changes: listeners move to hidden
-ports, cluster names and addresses become the loopback addresses they are served at, and paths of mounted volumes
-become directories. TLS still checks the name that the configuration meant.
+Only location-dependent settings change. Listeners move to internal ports, cluster names and addresses become
+loopback addresses, and mount paths become host directories. TLS still verifies the configured name.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from meshlab.emulate.network.addresses import loopback, range_of
 API_PORT = 8200
 CLUSTER_PORT = 8201
 AS_VAULT = "\nunsafe_allow_api_audit_creation = true\n"
-"""What OpenBao is told where it stands in for HashiCorp Vault, which takes its audit devices over the API only."""
+"""Appended when OpenBao substitutes for HashiCorp Vault, which enables audit devices only through the API."""
 REGISTERS = r'service_registration\s+"kubernetes"'
 _HELM_WORDS = ("HOST_IP", "POD_IP", "HOSTNAME", "API_ADDR", "TRANSIT_ADDR", "RAFT_ADDR")
 """Bare words that the Vault Helm chart's start script replaces by the variable of that name."""
@@ -26,7 +25,7 @@ _HOST_PORT = re.compile(r":(\d+)$")
 
 @dataclass(frozen=True)
 class Listening:
-    """A port of the pod and the hidden port of 127.0.0.1 where the process serves it."""
+    """A pod port and the port on 127.0.0.1 that serves it."""
 
     port: int
     hidden: int
@@ -34,26 +33,26 @@ class Listening:
 
 @dataclass(frozen=True)
 class LocalConfig:
-    """A configuration that runs here, and the ports it listens on."""
+    """A rewritten configuration and the ports it listens on."""
 
     text: str
     ports: list[Listening] = field(default_factory=list)
 
 
 def expand(text: str, environment: Mapping[str, str]) -> str:
-    """Puts in variables: ``$(NAME)``, ``${NAME}`` and the bare words of the Vault Helm chart."""
+    """Expand ``$(NAME)``, ``${NAME}`` and the bare placeholders of the Vault Helm chart."""
 
-    def value(match: re.Match[str]) -> str:
+    def substitute(match: re.Match[str]) -> str:
         return environment.get(match[1], match[0])
 
-    text = re.sub(r"\$[({](\w+)[)}]", value, text)
-    return re.sub(rf"(?<![\w$])({'|'.join(_HELM_WORDS)})(?!\w)", value, text)
+    text = re.sub(r"\$[({](\w+)[)}]", substitute, text)
+    return re.sub(rf"(?<![\w$])({'|'.join(_HELM_WORDS)})(?!\w)", substitute, text)
 
 
 def pod_names(pod_name: str) -> re.Pattern[str]:
-    """Matches the stable names of a StatefulSet's pods, group 1 the pod, group 2 the namespace if named.
+    """Return a pattern for the DNS names of a StatefulSet's pods. Its groups are the pod and optional namespace.
 
-    ``vault-1.vault-internal``, ``vault-1.vault-internal.vault.svc.cluster.local`` for a pod ``vault-0``.
+    For ``vault-0``, it matches ``vault-1.vault-internal`` and ``vault-1.vault-internal.vault.svc.cluster.local``.
     """
     base = re.escape(pod_name.rpartition("-")[0] or pod_name)
     return re.compile(
@@ -68,16 +67,17 @@ def localise(
     namespace: str,
     address_of: Callable[[str], str],
 ) -> str:
-    """Turns pod names in URLs and cluster addresses into loopback addresses.
+    """Replace cluster addresses, and pod names in URLs, with loopback addresses.
 
-    A name that stands alone (a TLS server name, a node id) stays. ``address_of`` maps "namespace/pod" to its address.
+    A bare name, such as a TLS server name or node ID, is unchanged. ``address_of`` maps "namespace/pod" to its
+    address.
     """
 
-    def served(match: re.Match[str]) -> str:
+    def replace_name(match: re.Match[str]) -> str:
         in_url = match.string[: match.start()].endswith("//") or match.string[match.end() :].startswith(":")
         return loopback(address_of(f"{match[2] or namespace}/{match[1]}")) if in_url else match[0]
 
-    text = pod_names(pod_name).sub(served, text)
+    text = pod_names(pod_name).sub(replace_name, text)
     return _ADDRESS.sub(lambda match: loopback(match[0]) if range_of(match[0]) else match[0], text)
 
 
@@ -90,18 +90,18 @@ def local_config(
     address_of: Callable[[str], str],
     hidden_port: Callable[[], int],
 ) -> LocalConfig:
-    """Carries a server configuration over to this machine.
+    """Rewrite a server configuration to run on the host.
 
     Parameters
     ----------
     text
-        HCL, as mounted in the pod, with paths already those of this machine.
+        The pod's HCL, with mount paths already replaced by host paths.
     environment
-        The container's variables.
+        The container's environment variables.
     address_of
-        Cluster address of a pod by "namespace/name".
-    hidden_port
-        Gives a free port of 127.0.0.1.
+        Returns a pod's cluster address, given "namespace/name".
+    allocate_port
+        Returns a free port on 127.0.0.1.
 
     Raises
     ------
@@ -116,12 +116,12 @@ def local_config(
     text = _edit(text, REGISTERS, lambda block: "")
     ports: list[Listening] = []
 
-    def move(block: str) -> str:
+    def rebind_listener(block: str) -> str:
         block, port = _rebind(block, "address", API_PORT, hidden_port, ports)
         block, _ = _rebind(block, "cluster_address", port + 1, hidden_port, ports)
         return block
 
-    text = _edit(text, r'listener\s+"tcp"', move)
+    text = _edit(text, r'listener\s+"tcp"', rebind_listener)
     if not ports:
         raise ValueError(f'the configuration of {pod_name} has no listener "tcp" block')
     return LocalConfig(text, ports)
@@ -130,45 +130,45 @@ def local_config(
 def _rebind(
     block: str, key: str, default: int, hidden_port: Callable[[], int], ports: list[Listening]
 ) -> tuple[str, int]:
-    """Moves one address of a listener to a hidden port; gives the block and the port it meant."""
-    found = re.search(rf'(?m)^(\s*|.*[{{\s]){key}\s*=\s*"([^"]*)"', block)
-    named = _HOST_PORT.search(found[2]) if found is not None else None
-    port = int(named[1]) if named is not None else default
-    hidden = hidden_port()
-    ports.append(Listening(port, hidden))
-    line = f'{key} = "127.0.0.1:{hidden}"'
-    if found is None:
+    """Move a listener address to an internal port. Return the new block and the original port."""
+    match = re.search(rf'(?m)^(\s*|.*[{{\s]){key}\s*=\s*"([^"]*)"', block)
+    port_match = _HOST_PORT.search(match[2]) if match is not None else None
+    port = int(port_match[1]) if port_match is not None else default
+    internal_port = hidden_port()
+    ports.append(Listening(port, internal_port))
+    line = f'{key} = "127.0.0.1:{internal_port}"'
+    if match is None:
         opened = block.index("{") + 1
         return f"{block[:opened]}\n  {line}{block[opened:]}", port
-    start = block.index(key, found.start(1) + len(found[1]))
-    return block[:start] + line + block[found.end() :], port
+    start = block.index(key, match.start(1) + len(match[1]))
+    return block[:start] + line + block[match.end() :], port
 
 
 def _keep_names(text: str, names: re.Pattern[str]) -> str:
-    """Makes each retry_join over HTTPS check the certificate for the name that was configured."""
+    """Make each HTTPS ``retry_join`` verify the certificate against the originally configured name."""
 
-    def keep(block: str) -> str:
+    def pin_name(block: str) -> str:
         leader = re.search(r'leader_api_addr\s*=\s*"https://([^":/]+)', block)
         if leader is None or "leader_tls_servername" in block or names.fullmatch(leader[1]) is None:
             return block
         opened = block.index("{") + 1
         return f'{block[:opened]}\n    leader_tls_servername = "{leader[1]}"{block[opened:]}'
 
-    return _edit(text, "retry_join", keep)
+    return _edit(text, "retry_join", pin_name)
 
 
 def _edit(text: str, head: str, change: Callable[[str], str]) -> str:
-    """Replaces every block ``head { ... }`` by what ``change`` makes of it."""
-    out = []
-    at = 0
+    """Replace every ``header { ... }`` block with ``change(block)``."""
+    parts = []
+    offset = 0
     for start, end in _blocks(text, head):
-        out += [text[at:start], change(text[start:end])]
-        at = end
-    return "".join([*out, text[at:]])
+        parts += [text[offset:start], change(text[start:end])]
+        offset = end
+    return "".join([*parts, text[offset:]])
 
 
 def _blocks(text: str, head: str) -> Iterator[tuple[int, int]]:
-    """Spans of the blocks that begin with ``head`` at the start of a line or after a brace."""
+    """Yield the spans of blocks that begin with ``header`` at the start of a line or after a brace."""
     for match in re.finditer(rf"(?m)(?:(?<=\{{)|^)[ \t]*({head}\s*\{{)", text):
         yield match.start(1), _closing(text, match.end(1) - 1)
 
@@ -177,7 +177,7 @@ _TOKEN = re.compile(r'"(?:\\.|[^"\\])*"|#[^\n]*|//[^\n]*|/\*.*?\*/|[{}]', re.DOT
 
 
 def _closing(text: str, opened: int) -> int:
-    """Where the block that opens at ``opened`` ends; braces in strings and comments do not count."""
+    """Return the end offset of the block that opens at ``opened``, ignoring braces in strings and comments."""
     depth = 0
     for token in _TOKEN.finditer(text, opened):
         depth += {"{": 1, "}": -1}.get(token[0], 0)

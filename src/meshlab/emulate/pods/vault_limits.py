@@ -1,7 +1,7 @@
-"""What a Vault pod may make of a real Vault process of this machine: listed settings and variables, files of its own.
+"""Allowlists for the settings, environment variables and files that a pod may pass to a real Vault process.
 
-The process runs as the user whose laptop it is, so that a pod's configuration must not choose programs or libraries to
-load (plugins, PKCS#11 modules, AWS profiles with a command) nor files outside of what is mounted.
+The process runs as the local user. A pod must therefore not select programs or libraries to load (plugins,
+PKCS#11 modules, AWS profiles with a command), or files outside its volumes.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ _TELEMETRY = (
     "maximum_gauge_cardinality unauthenticated_metrics_access metrics_prefix"
 )
 _ALLOWED: dict[tuple[str, ...], frozenset[str]] = {
-    place: frozenset(names.split())
-    for place, names in {
+    block_path: frozenset(names.split())
+    for block_path, names in {
         (): "ui disable_mlock cluster_name cluster_addr api_addr log_level log_format max_lease_ttl "
         "default_lease_ttl disable_cache cache_size disable_clustering disable_sealwrap introspection_endpoint "
         "enable_response_header_hostname enable_response_header_raft_node_id disable_performance_standby "
@@ -65,21 +65,15 @@ _NAMED_LOCAL = re.compile(r"(?:^|\w+://)(/[^?]*)$")
 
 
 def insist(text: str, folders: Iterable[Path]) -> None:
-    """Refuses a configuration, as the process would get it, that asks for more than these settings and folders.
-
-    Raises
-    ------
-    ValueError
-        It does; the message names the setting.
-    """
+    """Raise `ValueError` if a rendered configuration uses an unlisted setting or a path outside `folders`."""
     roots = [folder.resolve() for folder in folders]
     for setting in settings(text):
-        place = tuple(_place(block) for block in setting.blocks)
-        allowed = _ALLOWED.get(place)
+        block_path = tuple(_place(block) for block in setting.blocks)
+        allowed = _ALLOWED.get(block_path)
         if allowed is None or (setting.name and setting.name not in allowed):
-            what = ": ".join([*place, *([setting.name] if setting.name else [])])
+            full_name = ": ".join([*block_path, *([setting.name] if setting.name else [])])
             raise ValueError(
-                f"the emulator does not allow the Vault setting {what} (line {setting.line} of the rendered "
+                f"the emulator does not allow the Vault setting {full_name} (line {setting.line} of the rendered "
                 "configuration): a pod must not be able to run programs or write files as your user"
             )
         for value in setting.values:
@@ -87,20 +81,20 @@ def insist(text: str, folders: Iterable[Path]) -> None:
 
 
 def variables(given: Mapping[str, str]) -> dict[str, str]:
-    """Gives the variables of a Vault container that its process gets."""
+    """Return only the variables that may be passed to the Vault process."""
     return {name: value for name, value in given.items() if name in _VARIABLES}
 
 
 def _place(block: tuple[str, ...]) -> str:
-    """The kind of a block, with the label that says which one it is; an audit device's own name says nothing."""
+    """Return a block's allowlist key: its type and labels, without the name of an audit device."""
     return " ".join(block[:2]) if block[0] == "audit" else " ".join(block)
 
 
 def _insist_on_own_files(setting: Setting, value: str, roots: list[Path]) -> None:
     if value.startswith(("http://", "https://")):
         return
-    named = _NAMED_LOCAL.search(value)
-    path = Path(named[1]).resolve() if named else None
+    match = _NAMED_LOCAL.search(value)
+    path = Path(match[1]).resolve() if match else None
     outside = path is not None and not any(path.is_relative_to(root) for root in roots)
     if outside or ".." in value.split("/"):
         raise ValueError(

@@ -1,1 +1,4 @@
-"""The small chain node that stands in for Solana, Ethereum and Tron: a process that follows a clock."""
+"""A minimal Solana, Ethereum or Tron node whose chain advances with the clock.
+
+Start with `node`, the process entry point. `head` tracks sync progress and `calls` implements the RPCs.
+"""

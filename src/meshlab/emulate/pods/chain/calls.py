@@ -1,6 +1,6 @@
-"""What chain nodes answer to the calls that probes and operators make, in each chain's own words.
+"""The Solana, Ethereum and Tron RPCs that probes and operators use.
 
-Each function is pure: a request and what the node knows give an HTTP status and a body.
+The handlers are pure functions from a request and a `SyncState` to an HTTP response.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class _RpcError(Exception):
 
 
 def answer(view: View, method: str, path: str, body: bytes) -> Answer:
-    """Answers one HTTP request as the node of ``view``'s chain does."""
+    """Respond to an HTTP request using the API of ``view.chain``."""
     path = path.partition("?")[0].rstrip("/") or "/"
     serve = {"solana": _solana, "ethereum": _ethereum, "tron": _tron}[view.chain.name]
     return serve(view, method, path, body)
@@ -46,13 +46,13 @@ def _digest(view: View, *parts: object) -> str:
 
 
 def _rpc(view: View, body: bytes, methods: dict[str, Callable[[View], object]]) -> Answer:
-    """JSON-RPC 2.0, single or batch."""
+    """Handle a single or batch JSON-RPC 2.0 request."""
     try:
         request = json.loads(body)
     except ValueError:
         return _json({"jsonrpc": "2.0", "id": None, "error": {"code": -32700, "message": "parse error"}})
     if isinstance(request, list):
-        return _json([_rpc_one(view, one, methods) for one in request])
+        return _json([_rpc_one(view, item, methods) for item in request])
     return _json(_rpc_one(view, request, methods))
 
 
@@ -72,8 +72,10 @@ def _rpc_one(view: View, request: Any, methods: dict[str, Callable[[View], objec
 
 
 def _solana(view: View, method: str, path: str, body: bytes) -> Answer:
-    if method == "GET" and path == "/health":  # agave answers 200 whatever the state; the body tells
-        return _text("ok" if view.healthy else "behind" if view.following else "unknown")
+    if method == "GET" and path == "/health":  # Agave always returns 200, with the state in the body
+        if view.healthy:
+            return _text("ok")
+        return _text("behind" if view.following else "unknown")
     if method == "POST":
         return _rpc(view, body, _SOLANA)
     return _text("Used HTTP Method is not allowed. POST or OPTIONS is required", 405)
@@ -103,7 +105,7 @@ def _solana_nodes(view: View) -> object:
 
 
 def _solana_clock(view: View) -> object:
-    """The account that the probes of head age ask for; other accounts do not exist here."""
+    """Return the clock sysvar, which head-age probes read. No other account is emulated."""
     info = {
         "slot": view.head,
         "epoch": view.head // _SLOTS_PER_EPOCH,
@@ -137,13 +139,13 @@ _SOLANA: dict[str, Callable[[View], object]] = {
 def _ethereum(view: View, method: str, path: str, body: bytes) -> Answer:
     if path.startswith("/eth/v1/node/"):
         return _beacon(view, path.removeprefix("/eth/v1/node/"))
-    if method == "GET":  # geth says 200 with an empty body: good for liveness only
+    if method == "GET":  # geth returns an empty 200, which indicates only liveness
         return _text("")
     return _rpc(view, body, _ETHEREUM)
 
 
 def _syncing(view: View) -> object:
-    if view.healthy or not view.led:  # geth that nobody leads does not know that there is more
+    if view.healthy or not view.led:  # without a consensus client, geth cannot tell that it is behind
         return False
     head = hex(view.head)
     tip = hex(view.tip)
@@ -152,7 +154,7 @@ def _syncing(view: View) -> object:
 
 _ETHEREUM: dict[str, Callable[[View], object]] = {
     "eth_blockNumber": lambda view: hex(view.head),
-    "eth_getBlockByNumber": lambda view: {  # the latest, whichever is asked for
+    "eth_getBlockByNumber": lambda view: {  # always the latest block
         "number": hex(view.head),
         "timestamp": hex(int(view.chain.time_of(view.head))),
     },
@@ -171,7 +173,9 @@ _BEACON_GENESIS = 1_606_824_023
 def _beacon(view: View, call: str) -> Answer:
     slot = int(view.now - _BEACON_GENESIS) // 12
     if call == "health":
-        return 200 if view.healthy else 206 if view.following else 503, _JSON, b""
+        if view.healthy:
+            return 200, _JSON, b""
+        return (206 if view.following else 503), _JSON, b""
     data: dict[str, dict[str, object]] = {
         "syncing": {
             "head_slot": str(slot - view.behind),

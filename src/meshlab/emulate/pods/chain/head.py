@@ -1,7 +1,7 @@
-"""How far a chain node has come: the tip of its network by the clock, and a head that follows it.
+"""Sync progress of an emulated chain node: the network's tip and the local head that follows it.
 
-The tip is a function of wall time alone, so a stopped node falls behind. Numbers that are not the chain's own
-rules come from the parameter table (group H.*) and are marked with its provenance.
+The tip depends only on wall time, so a stopped node falls behind. Values that the protocols do not fix come
+from the parameter table (group H.*) and carry its provenance tags.
 """
 
 from __future__ import annotations
@@ -16,29 +16,29 @@ from dataclasses import dataclass
 from pathlib import Path
 
 _STEP_S = 1.0
-"""A head moves by at most so many seconds' worth per look, so that a paused node has stood still."""
+"""The most time credited per update, so that a paused process makes no progress."""
 
 
 @dataclass(frozen=True)
 class Chain:
-    """How one chain's network and node behave.
+    """The timing of a chain and its node software.
 
     Parameters
     ----------
     block_s
         Seconds per slot or block.
     anchor_height, anchor_time
-        A block of the main network and its Unix time; the tip is reckoned from there.
+        A mainnet block and its Unix time, from which the tip is extrapolated.
     catch_up_per_s
-        Blocks per second that a node behind the tip replays.
+        Blocks replayed per second while catching up.
     warm_start_s
-        From the start of the process until it follows the chain, seconds.
+        The time from process start until the node follows the chain.
     fresh_behind_s
-        How old the snapshot or checkpoint is that an empty data directory starts from, seconds.
+        The age of the snapshot or checkpoint that an empty data directory starts from.
     unclean_rewind
-        Blocks lost when the node did not shut down in order.
+        Blocks lost in an unclean shutdown.
     unhealthy_behind
-        So many blocks behind the tip the node says that it is not healthy.
+        The lag in blocks at which the node reports itself unhealthy.
     """
 
     name: str
@@ -52,11 +52,11 @@ class Chain:
     unhealthy_behind: int
 
     def tip(self, now: float) -> float:
-        """Height of the network at a Unix time; the fraction is how far the next block is."""
+        """Return the network's height at a Unix time. The fraction is the progress towards the next block."""
         return self.anchor_height + (now - self.anchor_time) / self.block_s
 
     def time_of(self, height: int) -> float:
-        """Unix time of a block."""
+        """Return the Unix time of a block."""
         return self.anchor_time + (height - self.anchor_height) * self.block_s
 
 
@@ -67,7 +67,7 @@ CHAINS = {
         # unhealthy at 128 slots [S health_behind_slots]
         Chain("solana", 0.4, 398_664_619, 1_770_422_400, 5.0, 600.0, 600.0, 0, 128),
         # first block after the Merge [K]; catch-up 20 blocks/s, warm start 2 min [E]; geth keeps dirty state
-        # in memory and goes back up to 128 blocks after an unclean end [K]
+        # in memory and rewinds up to 128 blocks after an unclean shutdown [K]
         Chain("ethereum", 12.0, 15_537_394, 1_663_224_179, 20.0, 120.0, 600.0, 128, 8),
         # genesis of the main network [K]; catch-up 30 blocks/s [E], warm start 3 min [E]
         Chain("tron", 3.0, 0, 1_529_891_469, 30.0, 180.0, 600.0, 0, 20),
@@ -77,9 +77,9 @@ CHAINS = {
 
 @dataclass(frozen=True)
 class View:
-    """What a node knows at one moment: its head, the network's tip, and whether it follows the chain yet.
+    """A snapshot of a node's head, the network's tip, and whether the node is following the chain.
 
-    ``led`` is whether it is told which head to follow: an Ethereum execution client is, by its consensus client.
+    ``has_consensus`` is False only for an Ethereum execution client without a live consensus client.
     """
 
     chain: Chain
@@ -98,26 +98,26 @@ class View:
 
     @property
     def healthy(self) -> bool:
-        """Whether it follows the chain closely enough by the chain's own rule."""
+        """Whether the node is following the chain within the allowed lag."""
         return self.following and self.behind < self.chain.unhealthy_behind
 
 
 class Head:
-    """The head of one node, kept in its data directory.
+    """Advances a node's head and persists it in the data directory.
 
     Parameters
     ----------
     speed
-        Start-up and catch-up run so many times faster than real; block times stay real.
+        The speed-up factor for startup and catch-up. Block times are unaffected.
     clock
-        Gives Unix time, seconds.
-    led
-        Says whether the node is told which head to follow; while it is not, its own stands still.
+        Returns Unix time in seconds.
+    has_consensus
+        Returns whether a consensus client is driving the node. The head stalls without one.
 
     Raises
     ------
     ValueError
-        The directory holds the data of another chain, or a damaged record.
+        The directory holds another chain's data or a corrupt record.
     """
 
     def __init__(
@@ -144,7 +144,7 @@ class Head:
         self.save(clean=False)
 
     def halt(self, halted: bool) -> None:
-        """Lets its network make no more blocks from now on, or make them again."""
+        """Halt or resume the network's block production."""
         self._halted = self._clock() if halted else math.inf
 
     def _load(self, now: float) -> tuple[float, str]:
@@ -162,37 +162,37 @@ class Head:
         return max(0, record["height"] - lost), str(record["identity"])
 
     def view(self) -> View:
-        """Where the node is now; the head moves on by the time since the last look."""
+        """Advance the head by the time since the last call and return the current state."""
         now = self._clock()
-        led = self._led()
-        passed = min(now - max(self._seen, self._follows_at), _STEP_S) if led else 0.0
+        has_consensus = self._led()
+        elapsed_s = min(now - max(self._seen, self._follows_at), _STEP_S) if has_consensus else 0.0
         self._seen = now
         tip = self._chain.tip(min(now, self._halted))
-        if passed > 0:
-            self._height = min(tip, self._height + self._rate * passed)
-        following = led and now >= self._follows_at
+        if elapsed_s > 0:
+            self._height = min(tip, self._height + self._rate * elapsed_s)
+        following = has_consensus and now >= self._follows_at
         return View(
             self._chain,
             now,
             int(self._height),
             int(tip),
             following,
-            25 if following or not led else 0,
+            25 if following or not has_consensus else 0,
             self._identity,
-            led,
+            has_consensus,
         )
 
     def save(self, *, clean: bool) -> None:
-        """Writes the head to disk, durably; ``clean`` at an orderly end."""
+        """Write the head durably to disk. Set ``clean`` on a graceful shutdown."""
         record = {
             "chain": self._chain.name,
             "height": int(self._height),
             "identity": self._identity,
             "clean": clean,
         }
-        fresh = self._file.with_suffix(".new")
-        with fresh.open("w") as file:
+        temporary = self._file.with_suffix(".new")
+        with temporary.open("w") as file:
             json.dump(record, file)
             file.flush()
             os.fsync(file.fileno())
-        fresh.replace(self._file)
+        temporary.replace(self._file)

@@ -1,5 +1,4 @@
-"""A small real chain node: a process with a data directory, a head that follows its network, and the usual
-calls.
+"""Run an emulated chain node, which persists its head in a data directory and serves common RPCs.
 
 ``python -m meshlab.emulate.pods.chain.node --chain solana --data DIR --listen 127.0.0.1:8899``
 """
@@ -21,9 +20,8 @@ from meshlab.emulate.pods.chain.calls import answer
 from meshlab.emulate.pods.chain.head import CHAINS, Head
 
 _SAVE_S = 0.5
-"""How often the head is written to disk, seconds."""
 _LED_S = 30.0
-"""So long after its consensus client's last word an execution client stands still, seconds."""
+"""An execution client stalls this long after its consensus client's last heartbeat."""
 _LARGEST_BODY = 1 << 20
 
 
@@ -41,7 +39,7 @@ class _Node(ThreadingHTTPServer):
 
     def get_request(self) -> tuple[socket.socket, tuple[str, int]]:
         accepted, peer = self.socket.accept()
-        accepted.setblocking(True)  # some systems hand the listening socket's own way of waiting on
+        accepted.setblocking(True)  # on some systems it inherits the listener's non-blocking mode
         return accepted, peer
 
 
@@ -82,7 +80,7 @@ LINES = {
     "ethereum": "INFO [%m-%d|%H:%M:%S.000] ",
     "tron": "%H:%M:%S.000 INFO  [main] [app](StandIn.java:1) ",
 }
-"""How lines begin in the log of each chain's own program: who reads them there can read them here."""
+"""Each real client's log prefix, so that the same parsers can read the emulator's logs."""
 
 
 def _say(chain: str, text: str) -> None:
@@ -90,7 +88,7 @@ def _say(chain: str, text: str) -> None:
 
 
 def _led_by(file: Path | None) -> bool:
-    """Whether an Ethereum consensus client says which head to follow: it renews a file as long as it runs."""
+    """Return whether the consensus client touched its heartbeat file recently, or True if none is needed."""
     if file is None:
         return True
     try:
@@ -108,14 +106,10 @@ def run(
     leads: Path | None = None,
     led_by: Path | None = None,
 ) -> None:
-    """Runs a node until SIGTERM or SIGINT, then writes its head and ends in order.
+    """Run a node until SIGTERM or SIGINT, then save its head and exit.
 
-    From SIGUSR1 until SIGUSR2 its network makes no blocks.
-
-    Parameters
-    ----------
-    leads, led_by
-        The file that stands for the engine calls of a consensus client to its execution client.
+    SIGUSR1 halts block production and SIGUSR2 resumes it. A heartbeat file emulates the Engine API: a consensus
+    client touches `leads`, and an execution client watches `led_by`.
     """
     head = Head(CHAINS[chain], data, speed=speed, led=lambda: _led_by(led_by))
     node = _Node(listen, head)
@@ -130,19 +124,24 @@ def run(
         chain,
         f"{chain} node: head {start.head}, {start.behind} behind, listens on {listen[0]}:{node.server_port}",
     )
-    was = ""
+    previous_state = ""
     while not stop.wait(_SAVE_S):
         with node.lock:
             view = head.view()
             head.save(clean=False)
         if leads is not None:
             leads.touch()
-        state = "healthy" if view.healthy else "catching up" if view.following else "starting"
         if not view.led:
             state = "no consensus client, no new head"
-        if state != was:
+        elif view.healthy:
+            state = "healthy"
+        elif view.following:
+            state = "catching up"
+        else:
+            state = "starting"
+        if state != previous_state:
             _say(chain, f"{state}: head {view.head}, tip {view.tip}, {view.behind} behind")
-            was = state
+            previous_state = state
     node.shutdown()
     with node.lock:
         head.save(clean=True)
@@ -150,7 +149,7 @@ def run(
 
 
 def main(argv: list[str] | None = None) -> int:
-    """The command line of a node."""
+    """Parse the command line, run a node and return the exit status."""
     parser = argparse.ArgumentParser(prog="python -m meshlab.emulate.pods.chain.node", description=__doc__)
     parser.add_argument("--chain", choices=sorted(CHAINS), required=True)
     parser.add_argument("--data", type=Path, required=True, help="data directory; created if missing")
@@ -158,16 +157,16 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("--speed", type=float, default=1.0, help="speed-up factor for startup and sync")
     parser.add_argument("--leads", type=Path, metavar="FILE", help="file shared with the execution client")
     parser.add_argument("--led-by", type=Path, metavar="FILE", help="file shared with the consensus client")
-    given = parser.parse_args(argv)
-    host, _, port = given.listen.rpartition(":")
+    args = parser.parse_args(argv)
+    host, _, port = args.listen.rpartition(":")
     if not host or not port.isdecimal():
-        parser.error(f"--listen must be HOST:PORT, got {given.listen!r}")
-    if given.speed <= 0:
+        parser.error(f"--listen must be HOST:PORT, got {args.listen!r}")
+    if args.speed <= 0:
         parser.error("--speed must be above 0")
     try:
-        run(given.chain, given.data, (host, int(port)), given.speed, leads=given.leads, led_by=given.led_by)
+        run(args.chain, args.data, (host, int(port)), args.speed, leads=args.leads, led_by=args.led_by)
     except (OSError, ValueError) as error:
-        print(f"{given.chain} node cannot run: {error}", file=sys.stderr)
+        print(f"{args.chain} node cannot run: {error}", file=sys.stderr)
         return 1
     return 0
 
