@@ -3,7 +3,7 @@ pods-network-too-small:
   sound: {networks: {pods: 10.244.0.0/21}}
 ranges-overlap:
   warning: {networks: {operators: [10.96.7.0/24]}}
-  sound: {networks: {operators: [10.40.0.0/24]}} # people who sit where the machines are
+  sound: {networks: {operators: [10.40.0.0/24]}} # operators on the node network
 range-taken-elsewhere:
   warning: {networks: {operators: [172.17.4.0/24]}}
   sound: {networks: {operators: [172.29.4.0/24]}}

@@ -1,7 +1,7 @@
-"""The examples of the rules: each a change of the design in `small.yaml`.
+"""Example designs for the review rules, each written as a patch to `small.yaml`.
 
-A change is written as the spec is. Maps are merged; a list of named parts is changed by their names: a new name is a
-new part, and null takes one away.
+A patch uses the spec's syntax. Mappings are merged. Lists of components are patched by name: a new name adds a
+component, and null removes one.
 """
 
 from __future__ import annotations
@@ -20,27 +20,26 @@ HERE = Path(__file__).parent
 
 @cache
 def read(name: str) -> dict[str, Any]:
-    """Gives a YAML file beside this one."""
+    """Read a YAML file in this directory."""
     file = HERE / name
     return dict(plain(parse_yaml(file.read_text(encoding="utf-8"), name)))
 
 
 def examples() -> dict[str, dict[str, Any]]:
-    """Gives the examples of every rule, by its id."""
-    found: dict[str, dict[str, Any]] = {}
+    """Return the examples of every rule, keyed by rule id."""
+    by_rule: dict[str, dict[str, Any]] = {}
     for file in sorted(HERE.glob("*.yaml")):
         if file.name != "small.yaml":
-            found |= read(file.name)
-    return found
+            by_rule |= read(file.name)
+    return by_rule
 
 
 def design(change: dict[str, Any] | None = None) -> Topology:
-    """Gives the small design with a change, read as a spec is."""
+    """Parse the small design with a patch applied."""
     return parse(json.dumps(merged(read("small.yaml"), change or {})))
 
 
 def merged(before: Any, change: Any) -> Any:
-    """Gives a part of a spec with a change."""
     if not isinstance(change, dict):
         return change
     if isinstance(before, list):

@@ -1,5 +1,5 @@
 machine-overcommitted:
-  error: {workloads: {solana: {role: solana, machines: [worker-1], memory: 64GiB}}} # all that there is
+  error: {workloads: {solana: {role: solana, machines: [worker-1], memory: 64GiB}}} # the whole memory of the machine
   sound: {workloads: {solana: {role: solana, machines: [worker-1], memory: 60GiB}}}
 hardly-ever-up:
   warning: {machines: {worker-1: {fails: 1/y, repair: 3y}}}

@@ -1,5 +1,5 @@
-# Each rule with a change by which it says `error`, `warning` or `info`, and one with which all is well (`sound`; where that is
-# not given, the small design itself).
+# For each rule: a patch that triggers an `error`, `warning` or `info`, and one that passes (`sound`).
+# Without `sound`, the unpatched small design must pass.
 asg-around-etcd:
   error: {groups: {masters: {technology: autoscaling-group, machines: [master-1, master-2, master-3]}}}
   sound: {groups: {workers: {technology: autoscaling-group, machines: [worker-1, worker-2]}}}

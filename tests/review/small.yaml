@@ -1,5 +1,5 @@
-# Three masters in three zones, two workers in a data centre: a design that no rule of the review has a word against.
-# The examples beside this file are changes of it.
+# Three control-plane nodes in three zones and two workers in a data centre. This design passes every review rule.
+# The other examples in this directory are patches to it.
 meshlab: v1
 name: small
 networks: {pods: 10.244.0.0/16, services: 10.96.0.0/16, operators: [10.50.0.0/24], endpoint: "https://k8s.small.example:6443", pod-mtu: 1370}

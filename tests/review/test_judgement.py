@@ -1,4 +1,4 @@
-"""Where the review holds back, and where it speaks: what is a choice, not stated, not known, or said already."""
+"""Edge cases of review rules: severity, assumed values and unknown versions."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from meshlab.review.interface import stated
 
 
 def found(rule: str, topology: Topology) -> Finding:
-    """The one finding of a rule."""
+    """Return a rule's only finding."""
     (finding,) = [finding for finding in review(topology) if finding.rule == rule]
     return finding
 
 
 def grave(change: dict[str, Any]) -> set[str]:
-    """The rules that find an error or a warning in the small design with a change."""
+    """Return the rules that report an error or warning for the patched small design."""
     return {finding.rule for finding in review(design(change)) if finding.severity != "info"}
 
 
@@ -43,9 +43,9 @@ def test_a_size_that_an_import_assumed_is_not_held_against_a_design() -> None:
 @pytest.mark.parametrize(
     ("endpoint", "severity"),
     [
-        ("https://10.20.1.200:6443", "info"),  # in the masters' network: a load balancer that is not stated
+        ("https://10.20.1.200:6443", "info"),  # In the node network: perhaps an unlisted load balancer.
         ("https://3.5.7.9:6443", "info"),
-        ("https://10.96.0.1", "error"),  # a service's address ends at the cluster's edge
+        ("https://10.96.0.1", "error"),  # A Service IP is unreachable from outside the cluster.
         ("https://localhost:7445", "error"),
         ("http://k8s.small.example:6443", "error"),
     ],
@@ -124,7 +124,7 @@ ASSUMABLE = {
     "workloads": {"cores", "memory", "storage"},
     "sites": {"network", "place"},
 }
-"""What imports fill in where a design is silent."""
+"""Fields that importers fill in if a design omits them."""
 
 
 BESIDE = {
@@ -133,12 +133,12 @@ BESIDE = {
     "single-replica-local-disk",
     "too-many-voters",
 }
-"""Rules whose examples have to say such a thing of a new machine or workload and do not argue from it."""
+"""Rules whose examples must set such a field on a new component, but whose findings do not depend on it."""
 
 
 def assumed(change: dict[str, Any]) -> dict[str, Any]:
-    """The same change, as if an import had assumed all that it can assume of it."""
-    found = dict(change)
+    """Return the patch with every assumable field marked as assumed."""
+    marked = dict(change)
     for kind, fields in ASSUMABLE.items():
         for name, part in change.get(kind, {}).items():
             gaps = [
@@ -147,8 +147,8 @@ def assumed(change: dict[str, Any]) -> dict[str, Any]:
                 if field in fields
             ]
             if gaps:
-                found[kind] = found[kind] | {name: part | {"gaps": gaps}}
-    return found
+                marked[kind] = marked[kind] | {name: part | {"gaps": gaps}}
+    return marked
 
 
 ARGUED = [
@@ -161,7 +161,7 @@ ARGUED = [
 
 @pytest.mark.parametrize(("rule", "severity"), ARGUED)
 def test_what_was_assumed_is_no_reproach(rule: str, severity: str) -> None:
-    """A template that names no places was told that one zone holds its quorum: the import had put it there."""
+    """For example, a template without zones must not be blamed for the single zone that the importer chose."""
     for finding in review(design(assumed(examples()[rule][severity]))):
         if finding.rule == rule and finding.severity != "info":
             assert "assumed" in finding.message or "specif" in finding.message

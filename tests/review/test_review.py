@@ -1,4 +1,4 @@
-"""The design review: every rule with a design that it finds fault with and one that it does not."""
+"""Tests of the design review. Every rule has a failing and a passing example."""
 
 from __future__ import annotations
 
@@ -43,18 +43,17 @@ def edit(name: str, **changes: Any) -> Topology:
 
 
 def rules(*given: tuple[str, int, str]) -> Topology:
-    """The reference with these rules alone around the masters: protocol, port, source."""
-    made = tuple(FirewallRule(p, (port, port), (source,)) for p, port, source in given)  # type: ignore[arg-type]
-    return edit("control-plane-firewall", rules=made)
+    """Return the reference cluster with only these (protocol, port, source) rules on the control plane."""
+    ingress = tuple(FirewallRule(p, (port, port), (source,)) for p, port, source in given)  # type: ignore[arg-type]
+    return edit("control-plane-firewall", rules=ingress)
 
 
 def said(rule: str, topology: Topology, *severities: str) -> list[Finding]:
-    """What a rule finds, of these severities; of all where none is given."""
+    """Return a rule's findings, optionally filtered by severity."""
     return [f for f in BY_ID[rule].look(topology) if not severities or f.severity in severities]
 
 
 def severity_of(rule: str) -> str:
-    """How grave the fault is that a rule's example has."""
     (severity,) = set(EXAMPLES[rule]) - {"sound"}
     return severity
 
@@ -72,10 +71,10 @@ def test_a_rule_finds_what_it_is_for(rule: str) -> None:
     severity = severity_of(rule)
     faulty = design(EXAMPLES[rule][severity])
 
-    found = said(rule, faulty, severity)
+    findings = said(rule, faulty, severity)
 
-    assert found
-    for finding in found:
+    assert findings
+    for finding in findings:
         assert finding.rule == rule
         assert finding.components
         assert all(name in faulty for name in finding.components)
@@ -146,24 +145,26 @@ def test_wireguard_for_a_known_range_only_is_not_enough_for_peers_behind_nat() -
 
 
 def test_a_port_range_that_holds_6443_is_seen() -> None:
-    wall = CLUSTER["control-plane-firewall"]
-    assert isinstance(wall, Firewall)
+    firewall = CLUSTER["control-plane-firewall"]
+    assert isinstance(firewall, Firewall)
     wide = FirewallRule("tcp", (1, 65535), ("0.0.0.0/0",))
 
-    found = review(CLUSTER.with_component(replace(wall, rules=(*wall.rules, wide))))
+    findings = review(CLUSTER.with_component(replace(firewall, rules=(*firewall.rules, wide))))
 
     assert {"api-public", "talos-api-public", "etcd-ports-public"} <= {
-        f.rule for f in found if f.severity != "info"
+        f.rule for f in findings if f.severity != "info"
     }
 
 
 def test_three_voters_over_the_ocean_break_the_ten_round_trips_rule() -> None:
-    far = Link(name="us-east-1--dc-1", a="us-east-1", b="dc-1", latency=Distribution.lognormal(0.08, 0.2))
-    ocean = CLUSTER.with_component(far).with_component(
+    slow_link = Link(
+        name="us-east-1--dc-1", a="us-east-1", b="dc-1", latency=Distribution.lognormal(0.08, 0.2)
+    )
+    topology = CLUSTER.with_component(slow_link).with_component(
         replace(CLUSTER.raft_group("etcd"), voters=("master-1", "master-2", "worker-1"))
     )
 
-    (finding,) = said("etcd-over-slow-link", ocean)
+    (finding,) = said("etcd-over-slow-link", topology)
 
     assert finding.severity == "error"
     assert "us-east-1--dc-1" in finding.components
@@ -185,9 +186,9 @@ def test_the_order_is_gravest_first_and_the_same_every_time() -> None:
 
 def test_the_json_form_has_the_fields_that_scripts_read() -> None:
     for finding in review(CLUSTER):
-        again = json.loads(json.dumps(finding.as_json()))
-        assert set(again) == {"rule", "severity", "components", "message", "fix", "why", "evidence"}
-        assert isinstance(again["components"], list)
+        document = json.loads(json.dumps(finding.as_json()))
+        assert set(document) == {"rule", "severity", "components", "message", "fix", "why", "evidence"}
+        assert isinstance(document["components"], list)
 
 
 def test_every_component_that_is_named_is_there() -> None:
@@ -209,13 +210,13 @@ def test_discovery_in_omni_is_told_to_give_no_help_with_nat() -> None:
 
 
 def test_an_nlb_of_which_nothing_is_said_may_keep_the_clients_address() -> None:
-    def found(technology: str) -> list[Finding]:
+    def check_hairpin(technology: str) -> list[Finding]:
         balancer = {"technology": technology, "targets": list(MASTERS)}
         return said("load-balancer-hairpin", design({"load-balancers": {"api": balancer}}))
 
-    (doubt,) = found("aws-nlb")
-    assert "may get" in doubt.message
-    assert not found("haproxy")
+    (finding,) = check_hairpin("aws-nlb")
+    assert "may get" in finding.message
+    assert not check_hairpin("haproxy")
 
 
 def test_decorated_rule_offers_the_module_interface() -> None:

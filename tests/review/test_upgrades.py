@@ -1,4 +1,4 @@
-"""An upgrade on paper: every published change with a design that it concerns and one that it does not, and the way."""
+"""Tests of the upgrade review: step order, and an affected and an unaffected design for each vendor change."""
 
 from __future__ import annotations
 
@@ -27,19 +27,19 @@ EXAMPLES = {
 BY_ID = {change.id: change for change in CHANGES}
 OMNI = {"versions": {"omni": "v1.14.0"}, "orchestrator": {"name": "omni", "hosted": "self"}}
 CAREFUL = {"networks": {"time-servers": ["time.small.example"]}, **OMNI}
-"""What the small design lacks for an upgrade without a word: time of its own, and an Omni that is new."""
+"""The small design needs an explicit time server and a recent Omni to upgrade without warnings."""
 
 
 def careful(*changes: dict[str, Any]) -> Topology:
-    """The small design, made careful, with changes one over the other."""
-    all_of_them: dict[str, Any] = CAREFUL
+    """Return the upgrade-ready design with these patches applied in order."""
+    patch: dict[str, Any] = CAREFUL
     for change in changes:
-        all_of_them = merged(all_of_them, change)
-    return design(all_of_them)
+        patch = merged(patch, change)
+    return design(patch)
 
 
 def of(id: str, kind: str) -> list[Finding]:
-    """What the rehearsal says of a change where its example is as it is there."""
+    """Return a change's findings for its ``concerned`` or ``sound`` example."""
     example = EXAMPLES[id]
     versions = {"versions": example.get("versions", {})}
     return [
@@ -48,7 +48,7 @@ def of(id: str, kind: str) -> list[Finding]:
 
 
 def refused(to: str, topology: Topology | None = None) -> list[str]:
-    """Why an upgrade is refused, a reason for each thing that is wrong."""
+    """Return the error messages of a rejected upgrade."""
     with pytest.raises(InputError) as error:
         rehearse(topology or careful(), to)
     return [problem.message for problem in error.value.problems]
@@ -109,9 +109,9 @@ def test_kubernetes_goes_first_where_the_new_talos_would_find_it_too_old() -> No
 def test_a_kubernetes_that_the_new_talos_does_not_run_is_an_error_of_that_step() -> None:
     old = careful({"versions": {"talos": "v1.12.8", "kubernetes": "v1.30.4"}})
 
-    found = {f.rule: f for f in rehearse(old, "talos=1.14").findings}
+    findings = {f.rule: f for f in rehearse(old, "talos=1.14").findings}
 
-    assert (found["kubernetes-talos-mismatch"].severity, found["kubernetes-talos-mismatch"].step) == (
+    assert (findings["kubernetes-talos-mismatch"].severity, findings["kubernetes-talos-mismatch"].step) == (
         "error",
         1,
     )
@@ -145,13 +145,13 @@ def test_what_a_spec_cannot_say_is_said_once_as_not_judged() -> None:
 
     (last,) = [f for f in rehearse(old, "talos=1.14,kubernetes=1.36").findings if f.rule == "not-judged"]
 
-    assert "Kubernetes 1.33" in last.message  # its notes are in no table
+    assert "Kubernetes 1.33" in last.message  # meshlab has no release notes for 1.33.
     assert all(BY_ID[id].message in last.message for id in ("no-flexvolume", "no-git-repo-volumes"))
-    assert BY_ID["selinux-labels-of-whole-volumes"].message not in last.message  # from 1.37 on
+    assert BY_ID["selinux-labels-of-whole-volumes"].message not in last.message  # Applies from 1.37.
 
 
 @pytest.mark.parametrize(
-    ("to", "why"),
+    ("to", "expected"),
     [
         ("talos=1.12", "current 1.13.9"),
         ("kubernetes=1.36.1", "current 1.36.3"),
@@ -167,10 +167,10 @@ def test_what_a_spec_cannot_say_is_said_once_as_not_judged() -> None:
         ("vault=1.20", "specify the current Vault"),
     ],
 )
-def test_what_cannot_be_is_refused_with_the_reason(to: str, why: str) -> None:
+def test_invalid_target_is_rejected(to: str, expected: str) -> None:
     (reason,) = refused(to)
 
-    assert why in reason
+    assert expected in reason
 
 
 def test_all_that_is_wrong_is_said_at_once() -> None:
@@ -185,9 +185,9 @@ def test_versions_that_an_import_assumed_are_said_to_be(tmp_path: Path) -> None:
     drawing = tmp_path / "design.md"
     drawing.write_text("```mermaid\nflowchart LR\n  a[k8s-control-01] --> b[worker-1]\n```\n")
 
-    found = rehearse(import_design(drawing).topology, "talos=1.14").findings
+    findings = rehearse(import_design(drawing).topology, "talos=1.14").findings
 
-    assert "assumed" in found[-1].message
+    assert "assumed" in findings[-1].message
 
 
 def test_where_meshlab_itself_does_not_follow_is_said() -> None:
@@ -199,8 +199,8 @@ def test_where_meshlab_itself_does_not_follow_is_said() -> None:
     } == known
 
     old = careful({"versions": {"talos": "v1.12.8", "kubernetes": "v1.35.4"}})
-    found = {f.rule: f.step for f in rehearse(old, "talos=1.14").findings}
-    assert found["meshlab-does-not-configure-it"] == 2
+    findings = {f.rule: f.step for f in rehearse(old, "talos=1.14").findings}
+    assert findings["meshlab-does-not-configure-it"] == 2
 
 
 def test_where_one_is_already_there_is_no_way_to_go() -> None:
@@ -245,7 +245,7 @@ def test_arguments_in_an_omni_template_are_found_with_their_lines(used: bool, tm
 
     rehearsal = rehearse(import_design(file).topology, "talos=1.14,kubernetes=1.35")
 
-    found = {f.rule: f.evidence for f in rehearsal.findings}
-    assert "shop.yaml:10" in found["etcd-experimental-arguments-gone"]
-    assert "shop.yaml:9" in found["ipvs-is-on-its-way-out"]
-    assert ("kernel-arguments-are-dropped" in found) is not used
+    findings = {f.rule: f.evidence for f in rehearsal.findings}
+    assert "shop.yaml:10" in findings["etcd-experimental-arguments-gone"]
+    assert "shop.yaml:9" in findings["ipvs-is-on-its-way-out"]
+    assert ("kernel-arguments-are-dropped" in findings) is not used

@@ -1,4 +1,8 @@
-"""Design review: findings with a reason, evidence and a fix."""
+"""Design review: check a topology against rules and report findings with a reason, evidence and a fix.
+
+Start with `table`, which lists and runs the rules. They are grouped by topic (`quorum`, `firewall`, ...), and
+`interface` defines their types. `upgrade` reviews a planned version upgrade.
+"""
 
 from __future__ import annotations
 

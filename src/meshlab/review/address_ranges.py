@@ -1,4 +1,4 @@
-"""Every range of addresses that a design names, and whose it is."""
+"""The IP address ranges that a design specifies, with their owners."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 @dataclass(frozen=True)
 class Range:
-    """A range, what it is for, the component that has it ("" for the cluster's own), and how people call it."""
+    """An IP range and its purpose. `owner` is a component name, or "" for a cluster-wide range."""
 
     network: Network
     kind: Literal["site", "zone", "machine", "pods", "services", "operators"]
@@ -29,7 +29,7 @@ class Range:
 
 
 def ranges(topology: Topology) -> Iterator[Range]:
-    """Gives the ranges that are stated; a machine's address counts where its place has no range."""
+    """Yield the specified ranges. A machine's primary address is included only if its site and zone have no range."""
     networks = topology.networks
     covered = {site.name for site in topology.sites if site.network}
     covered |= {zone.name for zone in topology.zones if zone.subnet}
@@ -42,20 +42,20 @@ def ranges(topology: Topology) -> Iterator[Range]:
         if zone.subnet and stated(zone, "subnet"):
             yield Range(_network(zone.subnet), "zone", zone.name, zone.site, f"{zone.subnet} of {zone.name}")
     for machine in topology.machines:
-        own = (machine.address,) if not {machine.site, machine.zone} & covered else ()
-        for address in filter(None, (*own, *machine.other_addresses)):
+        primary = (machine.address,) if not {machine.site, machine.zone} & covered else ()
+        for address in filter(None, (*primary, *machine.other_addresses)):
             if stated(machine, "address"):
-                words = f"{address} of {machine.name}"
-                yield Range(_network(address), "machine", machine.name, machine.site, words)
+                description = f"{address} of {machine.name}"
+                yield Range(_network(address), "machine", machine.name, machine.site, description)
     for balancer in topology.of(LoadBalancer):
         if balancer.address:
-            words = f"{balancer.address} of {balancer.name}"
-            yield Range(_network(balancer.address), "machine", balancer.name, "", words)
+            description = f"{balancer.address} of {balancer.name}"
+            yield Range(_network(balancer.address), "machine", balancer.name, "", description)
     yield Range(_network(networks.pods), "pods", "", "", f"the pod CIDR {networks.pods}")
     yield Range(_network(networks.services), "services", "", "", f"the service CIDR {networks.services}")
-    # A range of half of all addresses or more is everybody, and no place.
-    for text in (text for text in networks.operators if _network(text).prefixlen > 1):
-        yield Range(_network(text), "operators", "", "", f"the operators' range {text}")
+    # A /0 or /1 stands for the whole internet, not for a specific network.
+    for cidr in (cidr for cidr in networks.operators if _network(cidr).prefixlen > 1):
+        yield Range(_network(cidr), "operators", "", "", f"the operators' range {cidr}")
 
 
 def _network(text: str) -> Network:

@@ -27,28 +27,34 @@ TAKEN: tuple[tuple[str, Severity, str], ...] = (
     ],
 )
 def check_etcd_advertised_subnet(topology: Topology) -> Iterator[Finding]:
-    """A master with several addresses may tell its etcd peers another one after a reboot, at which nobody finds it."""
-    several = [machine for machine in topology.control_plane if _choice(machine)]
-    if not several or topology.settings.advertised_subnets:
+    """Flag multihomed control-plane nodes, which may advertise an unreachable etcd address after a reboot."""
+    multihomed = [machine for machine in topology.control_plane if _choice(machine)]
+    if not multihomed or topology.settings.advertised_subnets:
         return
     yield Finding(
         "etcd-address-open",
         "warning",
-        tuple(machine.name for machine in several),
-        f"{names([machine.name for machine in several])}: multiple addresses, but etcd's advertised subnet is not set",
+        tuple(machine.name for machine in multihomed),
+        f"{names([machine.name for machine in multihomed])}: multiple addresses, "
+        "but etcd's advertised subnet is not set",
         "Talos advertises the first address it finds to etcd peers. A late interface, a new VLAN or an address added "
         "by a pod can change that choice.",
-        f"machines {several[0].name}: address {several[0].address}, other-addresses; no advertised-subnets",
+        f"machines {multihomed[0].name}: address {multihomed[0].address}, other-addresses; no advertised-subnets",
         "Set control-plane.advertised-subnets (Talos: cluster.etcd.advertisedSubnets) to the control-plane network, "
         "and likewise machine.kubelet.nodeIP.validSubnets.",
     )
 
 
 def _choice(machine: Machine) -> bool:
-    """Whether a machine has two addresses of one family; a public one may be its cloud's, which is not on it."""
-    known = [ipaddress.ip_address(text) for text in (machine.address, *machine.other_addresses) if text]
-    own = [address.version for address in known if not (address.is_global and machine.public_address)]
-    return stated(machine, "address") and len(own) > len(set(own))
+    """Return whether a machine has two addresses of the same IP family.
+
+    Its public address is ignored: a cloud provider may map it without assigning it to an interface.
+    """
+    addresses = [ipaddress.ip_address(text) for text in (machine.address, *machine.other_addresses) if text]
+    families = [
+        address.version for address in addresses if not (address.is_global and machine.public_address)
+    ]
+    return stated(machine, "address") and len(families) > len(set(families))
 
 
 @review_rule(
@@ -56,19 +62,19 @@ def _choice(machine: Machine) -> bool:
     sources=["https://kubernetes.io/docs/reference/command-line-tools-reference/kube-controller-manager/"],
 )
 def check_pod_network_size(topology: Topology) -> Iterator[Finding]:
-    """Kubernetes gives each node a /24 of the pods network (a /64 of IPv6), until there are none left."""
+    """Flag a pod CIDR that is too small to give each node a /24 (a /64 for IPv6)."""
     pods = ipaddress.ip_network(topology.networks.pods)
-    each = 24 if pods.version == 4 else 64
-    room = 2 ** max(0, each - pods.prefixlen)
-    count = len(topology.machines)
-    if room < count:
+    node_prefix = 24 if pods.version == 4 else 64
+    subnet_count = 2 ** max(0, node_prefix - pods.prefixlen)
+    node_count = len(topology.machines)
+    if subnet_count < node_count:
         yield Finding(
             "pods-network-too-small",
             "error",
-            tuple(machine.name for machine in topology.machines[room:]),
-            f"the pod CIDR {pods} has only {room} /{each} subnets for {count} nodes",
+            tuple(machine.name for machine in topology.machines[subnet_count:]),
+            f"the pod CIDR {pods} has only {subnet_count} /{node_prefix} subnets for {node_count} nodes",
             "Each node needs its own pod subnet. Without one, its CNI has no addresses and it stays NotReady.",
-            f"networks: pods {pods}; {count} machines",
+            f"networks: pods {pods}; {node_count} machines",
             "Use a larger pod CIDR; it cannot be changed after the cluster is created.",
         )
 
@@ -82,24 +88,25 @@ def check_pod_network_size(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_reserved_ranges(topology: Topology) -> Iterator[Finding]:
-    """Some ranges are in use on every machine that people work with, or are no addresses for machines at all."""
-    everybody = tuple(machine.name for machine in topology.machines)
-    for text, severity, whose in TAKEN:
-        taken = ipaddress.ip_network(text)
-        found = [
-            one
-            for one in ranges(topology)
-            if one.network.version == taken.version and one.network.overlaps(taken)
+    """Flag ranges that overlap Docker's default bridge or special-purpose addresses."""
+    all_machines = tuple(machine.name for machine in topology.machines)
+    for cidr, severity, used_by in TAKEN:
+        reserved = ipaddress.ip_network(cidr)
+        overlapping = [
+            address_range
+            for address_range in ranges(topology)
+            if address_range.network.version == reserved.version and address_range.network.overlaps(reserved)
         ]
-        if found:
-            words = names([one.words for one in found])
+        if overlapping:
+            description = names([address_range.words for address_range in overlapping])
             yield Finding(
                 "range-taken-elsewhere",
                 severity,
-                tuple(one.owner for one in found if one.owner) or everybody,
-                f"{text} is used by {whose}, and overlaps {words}",
+                tuple(address_range.owner for address_range in overlapping if address_range.owner)
+                or all_machines,
+                f"{cidr} is used by {used_by}, and overlaps {description}",
                 "Hosts that use this range locally do not route it, so they cannot reach nodes or APIs in it.",
-                words,
+                description,
                 "Choose a private CIDR that does not overlap this range.",
             )
 
@@ -113,20 +120,20 @@ def check_reserved_ranges(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
-    """An address that two ranges hold leads to one of them, and the other is not reached."""
-    everybody = tuple(machine.name for machine in topology.machines)
+    """Flag overlapping ranges, of which only one can be routed."""
+    all_machines = tuple(machine.name for machine in topology.machines)
     for a, b in combinations(ranges(topology), 2):
         if not a.overlaps(b) or _may(a, b):
             continue
-        people = "operators" in (a.kind, b.kind)
+        affects_operators = "operators" in (a.kind, b.kind)
         yield Finding(
             "ranges-overlap",
-            "warning" if people else "error",
-            tuple(filter(None, (a.owner, b.owner))) or everybody,
+            "warning" if affects_operators else "error",
+            tuple(filter(None, (a.owner, b.owner))) or all_machines,
             f"{b.words} overlaps {a.words}",
             "Nodes route pod and service addresses inside the cluster. Once a pod or service gets an operator's "
             "address, that operator receives no replies."
-            if people
+            if affects_operators
             else "Nodes route pod and service addresses inside the cluster, and KubeSpan routes a range to the first "
             "peer that announces it. Other hosts in the overlapping range become unreachable.",
             f"{a.words}; {b.words}",
@@ -140,7 +147,7 @@ def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
 
 
 def _may(a: Range, b: Range) -> bool:
-    """Whether one range may lie in the other: a zone or address in its site, people who sit where machines are."""
+    """Return whether an overlap is expected: a zone or address within its site, or operators on a node network."""
     kinds = {a.kind, b.kind}
     if kinds <= {"site", "zone", "machine"}:
         return "machine" in kinds or (a.site == b.site and a.kind != b.kind)

@@ -14,27 +14,24 @@ _FEW = 3
 
 @review_rule("not-judged", sources=["https://aws.amazon.com/elasticloadbalancing/sla/"])
 def check_unreviewed_components(topology: Topology) -> Iterator[Finding]:
-    """What a design has beside the model is said, so that silence about it is not taken for praise."""
+    """List what is not modelled, so that the absence of findings is not mistaken for approval."""
     applications = [w.name for w in topology.applications if not (w.cores or w.memory)]
     balancers = [b.name for b in topology.of(LoadBalancer) if b.reliability is None]
-    said = [
-        ""
-        if topology.control_plane
-        else "the design has no control plane, so etcd and the API were not reviewed",
-        f"{names(applications)}: no CPU or memory request, so resource use is not counted"
-        if applications
-        else "",
-        f"{names(balancers)}: assumed to never fail, as `fails` (failure rate) is not set"
-        if balancers
-        else "",
-        f"items left out of the import: {len(topology.left_out)}" if topology.left_out else "",
-    ]
-    if any(said):
+    notes = []
+    if not topology.control_plane:
+        notes.append("the design has no control plane, so etcd and the API were not reviewed")
+    if applications:
+        notes.append(f"{names(applications)}: no CPU or memory request, so resource use is not counted")
+    if balancers:
+        notes.append(f"{names(balancers)}: assumed to never fail, as `fails` (failure rate) is not set")
+    if topology.left_out:
+        notes.append(f"items left out of the import: {len(topology.left_out)}")
+    if notes:
         yield Finding(
             "not-judged",
             "info",
             (*applications, *balancers) or tuple(site.name for site in topology.sites),
-            "; ".join(filter(None, said)),
+            "; ".join(notes),
             "Availability, simulations and advice exclude failures of components that are not modelled.",
             "; ".join(topology.left_out[:_FEW]) + _more(topology) or "applications, load-balancers",
             "Set `fails` and `repair` on load balancers, and check `left-out` for missing dependencies.",
@@ -42,8 +39,8 @@ def check_unreviewed_components(topology: Topology) -> Iterator[Finding]:
 
 
 def _more(topology: Topology) -> str:
-    more = len(topology.left_out) - _FEW
-    return f"; and {more} more (see `left-out` in the spec)" if more > 0 else ""
+    remaining = len(topology.left_out) - _FEW
+    return f"; and {remaining} more (see `left-out` in the spec)" if remaining > 0 else ""
 
 
 @review_rule(
@@ -53,7 +50,7 @@ def _more(topology: Topology) -> str:
     ],
 )
 def check_import_incomplete(topology: Topology) -> Iterator[Finding]:
-    """The absence of findings proves nothing about the parts of a cluster that were not read."""
+    """Warn that the review does not cover the parts of a cluster that were not imported."""
     scope = scope_of(topology)
     if scope.missing:
         yield Finding(

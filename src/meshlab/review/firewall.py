@@ -27,38 +27,38 @@ SERVICES = (
 
 @review_rule("api-public", sources=["https://kubernetes.io/docs/concepts/security/security-checklist/"])
 def check_api_public(topology: Topology) -> Iterator[Finding]:
-    """The Kubernetes API on the open internet is what scanners look for first."""
-    why = (
+    """Flag a Kubernetes API that is, or may be, open to the internet."""
+    reason = (
         "Scanners find a public API server within minutes, and one authentication bug or leaked kubeconfig "
         "compromises it. Workers can connect through KubeSpan, and operators through Omni or a VPN."
     )
     public = open_to_world(topology, 6443)
-    for wall, rule in public:
+    for firewall, rule in public:
         yield Finding(
             "api-public",
             "error",
-            (wall.name, *wall.machines),
-            f"{wall.name} opens the Kubernetes API (TCP 6443) to the internet",
-            why,
-            f"firewalls {wall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
+            (firewall.name, *firewall.machines),
+            f"{firewall.name} opens the Kubernetes API (TCP 6443) to the internet",
+            reason,
+            f"firewalls {firewall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
             "Allow TCP 6443 only from the security group itself and your administrators' CIDR.",
         )
-    unguarded = unwalled(topology)
-    if unguarded:
+    unprotected = unwalled(topology)
+    if unprotected:
         yield Finding(
             "api-public",
             "warning",
-            unguarded,
-            f"no inbound rules are specified for {names(unguarded)}, so TCP 6443 may be public",
-            why,
+            unprotected,
+            f"no inbound rules are specified for {names(unprotected)}, so TCP 6443 may be public",
+            reason,
             "no `firewalls` entry lists these machines",
             f"Add the rules to `firewalls`. {GUIDE} opens 6443 to the internet; do not copy that rule.",
         )
     elif topology.control_plane and not public:
         rules = [
-            f"{wall.name}: tcp {port_range(rule)} from {names(rule.sources)}"
-            for wall in topology.of(Firewall)
-            for rule in wall.rules
+            f"{firewall.name}: tcp {port_range(rule)} from {names(rule.sources)}"
+            for firewall in topology.of(Firewall)
+            for rule in firewall.rules
             if opens(rule, "tcp", 6443)
         ]
         yield Finding(
@@ -66,7 +66,7 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
             "info",
             tuple(dict.fromkeys(w.name for m in topology.control_plane for w in walls_around(topology, m))),
             "checked: the Kubernetes API (TCP 6443) is open only to known ranges",
-            why,
+            reason,
             "firewalls " + ("; ".join(rules) or "allow no traffic on tcp 6443"),
             f"No action needed. {GUIDE} opens 6443 to 0.0.0.0/0: do not copy that rule or add a "
             "public load balancer, as either would expose the Kubernetes API to the internet.",
@@ -77,16 +77,20 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
     "etcd-ports-public", sources=["https://docs.siderolabs.com/talos/v1.13/networking/ingress-firewall"]
 )
 def check_etcd_ports_public(topology: Topology) -> Iterator[Finding]:
-    """etcd holds every secret of the cluster."""
-    found = {wall.name: (wall, rule) for port in (2379, 2380) for wall, rule in open_to_world(topology, port)}
-    for wall, rule in found.values():
+    """Flag etcd ports open to the internet."""
+    exposed = {
+        firewall.name: (firewall, rule)
+        for port in (2379, 2380)
+        for firewall, rule in open_to_world(topology, port)
+    }
+    for firewall, rule in exposed.values():
         yield Finding(
             "etcd-ports-public",
             "error",
-            (wall.name, *wall.machines),
-            f"{wall.name} opens the etcd ports to the internet",
+            (firewall.name, *firewall.machines),
+            f"{firewall.name} opens the etcd ports to the internet",
             "etcd stores all cluster secrets; only API servers and other etcd members need access.",
-            f"firewalls {wall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
+            f"firewalls {firewall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
             "Allow the etcd ports (TCP 2379-2380) only from members of the same security group.",
         )
 
@@ -95,14 +99,14 @@ def check_etcd_ports_public(topology: Topology) -> Iterator[Finding]:
     "no-worker-firewall", sources=["https://docs.siderolabs.com/talos/v1.13/networking/ingress-firewall"]
 )
 def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
-    """A worker without rules shows its kubelet and node ports to its whole network."""
-    open_ = tuple(m.name for m in topology.workers if not walls_around(topology, m))
-    if open_:
+    """Flag workers without a firewall, which expose the kubelet and NodePorts to their whole network."""
+    unprotected = tuple(m.name for m in topology.workers if not walls_around(topology, m))
+    if unprotected:
         yield Finding(
             "no-worker-firewall",
             "warning",
-            open_,
-            f"no firewall is specified for {names(open_)}",
+            unprotected,
+            f"no firewall is specified for {names(unprotected)}",
             "The Talos API (50000), the kubelet (10250), unauthenticated VXLAN (4789) and all NodePorts are open to "
             "the whole data centre network.",
             "no `firewalls` entry lists these machines",
@@ -119,29 +123,31 @@ def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
-    """Without an overlay the machines meet at their own ports, and a firewall must let them."""
+    """Flag firewalls that block node-to-node ports in a cluster without an overlay."""
     if topology.overlay is not None:
-        return  # everything between machines travels in its one UDP port
-    shut = {service: list(closed(topology, service)) for service in services(topology)}
-    missing = {service: pairs for service, pairs in shut.items() if pairs}
-    if not missing:
+        return  # All node-to-node traffic uses the overlay's single UDP port.
+    pairs_by_service = {service: list(closed(topology, service)) for service in services(topology)}
+    blocked = {service: pairs for service, pairs in pairs_by_service.items() if pairs}
+    if not blocked:
         return
-    targets = {target.name: target for pairs in missing.values() for _, target in pairs}
-    walls = dict.fromkeys(wall.name for target in targets.values() for wall in walls_around(topology, target))
-    source, target = next(iter(missing.values()))[0]
+    targets = {target.name: target for pairs in blocked.values() for _, target in pairs}
+    firewalls = dict.fromkeys(
+        firewall.name for target in targets.values() for firewall in walls_around(topology, target)
+    )
+    source, target = next(iter(blocked.values()))[0]
     yield Finding(
         "node-ports-closed",
         "error",
-        (*walls, *targets),
-        f"{names(list(walls))} block node-to-node traffic to {names([s.words for s in missing])}, so {source.name} "
+        (*firewalls, *targets),
+        f"{names(list(firewalls))} block node-to-node traffic to {names([s.words for s in blocked])}, so {source.name} "
         f"cannot reach {target.name}"
-        if len(walls) > 1
-        else f"{names(list(walls))} blocks node-to-node traffic to {names([s.words for s in missing])}, so "
+        if len(firewalls) > 1
+        else f"{names(list(firewalls))} blocks node-to-node traffic to {names([s.words for s in blocked])}, so "
         f"{source.name} cannot reach {target.name}",
         "Nodes need 2380 for etcd peers, 50001 for certificates, 10250 for kubelets, and VXLAN for pod traffic. A "
         "blocked port looks like a failed node; if etcd's ports are blocked, the first etcd member waits forever.",
         "overlay: not set; "
-        + "; ".join(f"{s.words}: {len(pairs)} node pairs blocked" for s, pairs in missing.items()),
+        + "; ".join(f"{s.words}: {len(pairs)} node pairs blocked" for s, pairs in blocked.items()),
         "Allow each port from the firewall's own machines, a site or the node CIDR; or use KubeSpan, "
         "which needs only UDP "
         "51820.",
@@ -157,23 +163,23 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_node_ports_public(topology: Topology) -> Iterator[Finding]:
-    """What machines tell each other is no business of the internet."""
-    found: dict[str, dict[str, str]] = {}
+    """Flag kubelet, trustd and VXLAN ports open to the internet."""
+    exposed: dict[str, dict[str, str]] = {}
     for name, protocol, port in SERVICES:
-        for wall, rule in open_to_world(topology, port, protocol):
-            found.setdefault(wall.name, {})[name] = (
+        for firewall, rule in open_to_world(topology, port, protocol):
+            exposed.setdefault(firewall.name, {})[name] = (
                 f"{protocol} {port_range(rule)} from {names(rule.sources)}"
             )
-    for wall in (wall for wall in topology.of(Firewall) if wall.name in found):
-        services = found[wall.name]
+    for firewall in (firewall for firewall in topology.of(Firewall) if firewall.name in exposed):
+        exposed_services = exposed[firewall.name]
         yield Finding(
             "node-ports-public",
-            "error" if "pod VXLAN" in services else "warning",
-            (wall.name, *wall.machines),
-            f"{wall.name} exposes {names(list(services))} to the internet",
+            "error" if "pod VXLAN" in exposed_services else "warning",
+            (firewall.name, *firewall.machines),
+            f"{firewall.name} exposes {names(list(exposed_services))} to the internet",
             "The kubelet can run commands in any pod on its node, trustd signs certificates for anyone with the "
             "machine token, and VXLAN is unauthenticated, so outsiders can forge pod traffic.",
-            f"firewalls {wall.name}: " + "; ".join(dict.fromkeys(services.values())),
+            f"firewalls {firewall.name}: " + "; ".join(dict.fromkeys(exposed_services.values())),
             "Allow these ports only from cluster nodes; with KubeSpan, close them entirely.",
         )
 
@@ -182,51 +188,51 @@ def check_node_ports_public(topology: Topology) -> Iterator[Finding]:
     "talos-api-public", sources=["https://docs.siderolabs.com/talos/v1.13/networking/ingress-firewall"]
 )
 def check_talos_api_public(topology: Topology) -> Iterator[Finding]:
-    """The Talos API can wipe a machine; mTLS is its only door."""
-    for wall, rule in open_to_world(topology, 50000):
+    """Flag a Talos API open to the internet. It can wipe a node and is protected only by mTLS."""
+    for firewall, rule in open_to_world(topology, 50000):
         yield Finding(
             "talos-api-public",
             "warning",
-            (wall.name, *wall.machines),
-            f"{wall.name} opens the Talos API (TCP 50000) to the internet",
+            (firewall.name, *firewall.machines),
+            f"{firewall.name} opens the Talos API (TCP 50000) to the internet",
             "The Talos API can reboot, reset and wipe nodes, and is unauthenticated in maintenance mode.",
-            f"firewalls {wall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
+            f"firewalls {firewall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
             "Allow TCP 50000 only from your administrators' CIDR, or close the port if all access goes through Omni.",
         )
 
 
 @review_rule("wireguard-port-closed", sources=["https://docs.siderolabs.com/talos/v1.13/networking/kubespan"])
 def check_wireguard_port_closed(topology: Topology) -> Iterator[Finding]:
-    """Without UDP 51820 let in on one side of each pair, there is no mesh."""
+    """Check that the control plane accepts WireGuard traffic. KubeSpan needs one open side per pair of peers."""
     overlay = topology.overlay
     if overlay is None:
         return
     port = overlay.port
-    why = (
+    reason = (
         f"Unless the control plane allows UDP {port} (WireGuard), workers behind NAT cannot join or run pods."
     )
-    unguarded = unwalled(topology)
-    if unguarded:
+    unprotected = unwalled(topology)
+    if unprotected:
         yield Finding(
             "wireguard-port-closed",
             "warning",
-            (overlay.name, *unguarded),
-            f"no inbound rules are specified for {names(unguarded)}, so UDP {port} may be closed",
-            why,
+            (overlay.name, *unprotected),
+            f"no inbound rules are specified for {names(unprotected)}, so UDP {port} may be closed",
+            reason,
             "no `firewalls` entry lists these machines; a new AWS security group denies all inbound traffic",
             f"Allow UDP {port} from all peer addresses. {GUIDE} incorrectly lists TCP.",
         )
-    walls = {w.name: w for m in topology.control_plane for w in walls_around(topology, m)}
-    for wall in walls.values():
-        yield from _wireguard_at(topology, wall, port, why)
+    firewalls = {w.name: w for m in topology.control_plane for w in walls_around(topology, m)}
+    for firewall in firewalls.values():
+        yield from _wireguard_at(topology, firewall, port, reason)
 
 
 def _wireguard_at(topology: Topology, wall: Firewall, port: int, why: str) -> Iterator[Finding]:
     rules = [rule for rule in wall.rules if opens(rule, "udp", port)]
-    mistaken = [rule for rule in wall.rules if opens(rule, "tcp", port) and rule.ports[0] == rule.ports[1]]
+    tcp_rules = [rule for rule in wall.rules if opens(rule, "tcp", port) and rule.ports[0] == rule.ports[1]]
     sources = {source for rule in rules for source in rule.sources}
-    inside = {topology.machine(name).site for name in wall.machines}
-    hidden = [m.name for m in topology.machines if m.site not in inside and m.nat]
+    local_sites = {topology.machine(name).site for name in wall.machines}
+    behind_nat = [m.name for m in topology.machines if m.site not in local_sites and m.nat]
     name = (wall.name, *wall.machines)
     if not rules:
         yield Finding(
@@ -234,20 +240,20 @@ def _wireguard_at(topology: Topology, wall: Firewall, port: int, why: str) -> It
             "error",
             name,
             f"{wall.name} blocks inbound UDP {port}"
-            + (" (it allows TCP, but WireGuard uses UDP)" if mistaken else ""),
+            + (" (it allows TCP, but WireGuard uses UDP)" if tcp_rules else ""),
             why,
             f"firewalls {wall.name}: no udp rule for {port}"
-            + (f"; tcp {port} is allowed" if mistaken else ""),
+            + (f"; tcp {port} is allowed" if tcp_rules else ""),
             f"Add the firewall rule {{protocol: udp, ports: {port}, sources: [0.0.0.0/0]}}.",
         )
-    elif hidden and not any(is_everybody(source) for source in sources):
+    elif behind_nat and not any(is_everybody(source) for source in sources):
         yield Finding(
             "wireguard-port-closed",
             "warning",
-            (*name, *hidden),
-            f"{wall.name} allows UDP {port} only from {names(sorted(sources))}, but {names(hidden)} are behind NAT",
+            (*name, *behind_nat),
+            f"{wall.name} allows UDP {port} only from {names(sorted(sources))}, but {names(behind_nat)} are behind NAT",
             f"{why} Their traffic arrives from the NAT's public address.",
-            f"firewalls {wall.name}: udp {port}; machines {names(hidden)}: nat true",
+            f"firewalls {wall.name}: udp {port}; machines {names(behind_nat)}: nat true",
             "Allow the NAT's public address if it is static, otherwise 0.0.0.0/0; WireGuard ignores unknown peers.",
         )
     else:

@@ -1,4 +1,4 @@
-"""What a rule of the review is, and what it finds."""
+"""The types of review rules and their findings."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.model.topology import Topology
 
 Severity = Literal["error", "warning", "info"]
 Ground = tuple[Component, str]
-"""A field that a finding argues from."""
+"""A component and the name of a field that a finding depends on."""
 ORDER: tuple[Severity, ...] = ("error", "warning", "info")
 
 
@@ -50,12 +50,12 @@ class Finding:
     def on(self, *grounds: Ground) -> Self:
         """Return the finding, downgraded to ``info`` with a note if any of these fields is assumed."""
         assumed = dict.fromkeys(
-            f"{field} of {part.name}" for part, field in grounds if not stated(part, field)
+            f"{field} of {component.name}" for component, field in grounds if not stated(component, field)
         )
         if not assumed:
             return self
-        said = f"{self.message}; based on assumed values: {names(list(assumed))}"
-        return replace(self, severity="info", message=said)
+        message = f"{self.message}; based on assumed values: {names(list(assumed))}"
+        return replace(self, severity="info", message=message)
 
     def as_json(self) -> dict[str, Any]:
         """Return the finding as ``meshlab review --json`` prints it."""
@@ -100,11 +100,11 @@ def review_rule(rule_id: str, *, sources: Iterable[str]) -> Callable[[RuleFuncti
 
 
 def whereabouts(topology: Topology, machine: Machine) -> tuple[Ground, ...]:
-    """Gives what says where a machine stands: its zone, its site, and that this site is one place."""
+    """Return the fields that determine a machine's location: its zone, its site, and the site's own definition."""
     sites = [site for site in topology.sites if site.name == machine.site]
     return (machine, "zone"), (machine, "site"), *((site, "site") for site in sites)
 
 
 def names(given: tuple[str, ...] | list[str]) -> str:
-    """Gives names as a person lists them: ``a, b and c``."""
+    """Join names as ``a, b and c``."""
     return " and ".join(filter(None, [", ".join(given[:-1]), *given[-1:]]))

@@ -15,7 +15,7 @@ from meshlab.review.interface import Finding, review_rule, stated
     ],
 )
 def check_discovery_down_reboot(topology: Topology) -> Iterator[Finding]:
-    """A machine that boots while discovery is away learns of no peers, and joins no mesh."""
+    """Report that a node that boots without the discovery service cannot find its KubeSpan peers."""
     discovery = topology.discovery
     overlay = topology.overlay
     if overlay is not None and discovery is None:
@@ -47,7 +47,7 @@ def check_discovery_down_reboot(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_discovery_embedded(topology: Topology) -> Iterator[Finding]:
-    """With the discovery service inside Omni, one outage takes management and the meeting of peers."""
+    """Flag a discovery service embedded in Omni: one outage stops both management and peer discovery."""
     discovery = topology.discovery
     if discovery is not None and discovery.within:
         yield Finding(
@@ -67,7 +67,7 @@ def check_discovery_embedded(topology: Topology) -> Iterator[Finding]:
     sources=["https://docs.siderolabs.com/omni/security-and-authentication/break-glass-emergency-access"],
 )
 def check_omni_only_access(topology: Topology) -> Iterator[Finding]:
-    """kubectl and talosctl go through Omni; without it there must be another way in, prepared before."""
+    """Advise preparing break-glass access, because Omni proxies kubectl and talosctl."""
     omni = topology.orchestrator
     if omni is None:
         return
@@ -92,11 +92,11 @@ def check_omni_only_access(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
-    """Disks encrypted with keys that Omni holds cannot be opened while Omni is away."""
+    """Flag disk encryption keys held by Omni, which nodes cannot fetch during an Omni outage."""
     omni = topology.orchestrator
     if omni is None:
         return
-    why = (
+    reason = (
         "With Omni as the disk encryption KMS, a node fetches its key at every boot. If Omni is unreachable, the node "
         "cannot unlock its disk partitions, so a power failure during an Omni outage keeps the cluster down."
     )
@@ -106,7 +106,7 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
             "warning",
             (omni.name,),
             "the design does not specify whether Omni holds disk encryption keys",
-            why,
+            reason,
             f"orchestrator {omni.name}: disk-encryption is assumed",
             "Set `orchestrator.disk-encryption`. For encrypted disks, add a TPM or static key in a second key slot.",
         )
@@ -116,7 +116,7 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
             "error" if omni.hosted == "saas" else "warning",
             (omni.name, *(m.name for m in topology.machines)),
             "nodes cannot boot while Omni is unreachable, because it holds their disk encryption keys",
-            why,
+            reason,
             f"orchestrator {omni.name}: disk-encryption true, hosted {omni.hosted}",
             "Add a second key slot that works offline (TPM), or disable Omni's disk encryption.",
         )
@@ -126,7 +126,7 @@ def check_omni_kms_reboot(topology: Topology) -> Iterator[Finding]:
             "info",
             (omni.name,),
             "checked: Omni holds no disk encryption keys, so nodes can reboot without it",
-            why,
+            reason,
             f"orchestrator {omni.name}: disk-encryption false",
             "No action needed unless you enable disk encryption in the Omni cluster template.",
         )

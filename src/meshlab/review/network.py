@@ -13,10 +13,10 @@ from meshlab.review.interface import Finding, names, review_rule, stated, wherea
 
 LOSS = 0.2
 VXLAN = 50
-"""Bytes that VXLAN adds to a packet (outer Ethernet, IPv4, UDP, VXLAN)."""
+"""The outer Ethernet, IPv4, UDP and VXLAN headers."""
 _POD_MTU = {"flannel": 1450, "cilium": 1450, "calico": 1450}
 WIREGUARD = 80
-"""Bytes that WireGuard adds over IPv6, the worse case: what KubeSpan's documentation subtracts."""
+"""The overhead over IPv6, which is the worst case. The KubeSpan documentation uses the same figure."""
 
 
 @review_rule(
@@ -27,7 +27,7 @@ WIREGUARD = 80
     ],
 )
 def check_cilium_bypasses_kubespan(topology: Topology) -> Iterator[Finding]:
-    """Cilium sends packets past the kernel's routes, and with them past KubeSpan."""
+    """Note that Cilium's eBPF host routing bypasses the kernel's routes, and therefore KubeSpan."""
     if topology.overlay is None or topology.versions.cni != "cilium":
         return
     yield Finding(
@@ -47,7 +47,7 @@ def check_cilium_bypasses_kubespan(topology: Topology) -> Iterator[Finding]:
     sources=["https://docs.siderolabs.com/talos/v1.13/reference/configuration/network/kubespanconfig"],
 )
 def check_clear_text_bypass(topology: Topology) -> Iterator[Finding]:
-    """With the bypass, traffic to a peer that is down leaves the tunnel and travels in clear text."""
+    """Flag `allowDownPeerBypass`, which sends traffic unencrypted while a peer's tunnel is down."""
     overlay = topology.overlay
     if overlay is not None and overlay.allow_down_peer_bypass:
         yield Finding(
@@ -66,7 +66,7 @@ def check_clear_text_bypass(topology: Topology) -> Iterator[Finding]:
     sources=["https://docs.siderolabs.com/talos/v1.13/reference/configuration/network/kubespanconfig"],
 )
 def check_double_encapsulation(topology: Topology) -> Iterator[Finding]:
-    """Advertising pod networks is for CNIs that route natively; with an encapsulating one it overlaps."""
+    """Flag KubeSpan advertising pod networks with flannel. That option is for CNIs with native routing."""
     overlay = topology.overlay
     if overlay is not None and overlay.advertise_kubernetes_networks and topology.versions.cni == "flannel":
         yield Finding(
@@ -82,7 +82,7 @@ def check_double_encapsulation(topology: Topology) -> Iterator[Finding]:
 
 @review_rule("link-loses-much", sources=["https://etcd.io/docs/v3.6/tuning/"])
 def check_link_packet_loss(topology: Topology) -> Iterator[Finding]:
-    """A link that loses a fifth of its packets carries no TCP worth the name."""
+    """Flag links whose packet loss is too high for TCP to work."""
     for link in topology.links:
         if link.loss > LOSS and stated(link, "loss"):
             yield Finding(
@@ -99,41 +99,49 @@ def check_link_packet_loss(topology: Topology) -> Iterator[Finding]:
 
 @review_rule("mtu-pod-overlay", sources=["https://github.com/siderolabs/talos/issues/13457"])
 def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
-    """A pod's packet in VXLAN must fit the tunnel, or every large packet is fragmented or lost."""
+    """Check that VXLAN-encapsulated pod packets fit the KubeSpan tunnel."""
     overlay = topology.overlay
     if overlay is None or topology.versions.cni not in _POD_MTU:
         return
-    chosen = topology.networks.pod_mtu
-    pod_mtu = chosen or _POD_MTU[topology.versions.cni]
-    most = overlay.mtu - VXLAN
-    if not chosen and topology.versions.cni == "flannel" and _minor(topology.versions.talos) >= (1, 14):
+    configured_mtu = topology.networks.pod_mtu
+    pod_mtu = configured_mtu or _POD_MTU[topology.versions.cni]
+    max_mtu = overlay.mtu - VXLAN
+    if (
+        not configured_mtu
+        and topology.versions.cni == "flannel"
+        and _minor(topology.versions.talos) >= (1, 14)
+    ):
         pod_mtu = min(pod_mtu, 1370)  # Talos PR 13547
-    how = f"{topology.versions.cni} defaults to {pod_mtu}" if not chosen else f"pod-mtu is {chosen}"
-    if not all(stated(part, "cni") for part in topology):
-        how += " (assuming the default Talos CNI)"
+    mtu_origin = (
+        f"{topology.versions.cni} defaults to {pod_mtu}"
+        if not configured_mtu
+        else f"pod-mtu is {configured_mtu}"
+    )
+    if not all(stated(component, "cni") for component in topology):
+        mtu_origin += " (assuming the default Talos CNI)"
     unfixed = f"Talos issue 13457, not fixed in {topology.versions.talos}"
-    evidence = f"overlay {overlay.name}: mtu {overlay.mtu}; {how}; VXLAN adds {VXLAN}"
-    why = (
+    evidence = f"overlay {overlay.name}: mtu {overlay.mtu}; {mtu_origin}; VXLAN adds {VXLAN}"
+    reason = (
         "Pod traffic between sites is encapsulated in both VXLAN and WireGuard. Oversized packets are fragmented or "
         "dropped, so small requests work and large responses hang. KubeSpan does not clamp TCP MSS for pods."
     )
-    if pod_mtu > most:
+    if pod_mtu > max_mtu:
         yield Finding(
             "mtu-pod-overlay",
             "warning",
             (overlay.name,),
-            f"the pod MTU is {pod_mtu}, but only {most} bytes fit the KubeSpan tunnel after VXLAN overhead",
-            why,
-            evidence + ("" if chosen or topology.versions.cni != "flannel" else f"; {unfixed}"),
-            f"Set networks.pod-mtu and the CNI's MTU to {most} (flannel: net-conf Backend MTU).",
+            f"the pod MTU is {pod_mtu}, but only {max_mtu} bytes fit the KubeSpan tunnel after VXLAN overhead",
+            reason,
+            evidence + ("" if configured_mtu or topology.versions.cni != "flannel" else f"; {unfixed}"),
+            f"Set networks.pod-mtu and the CNI's MTU to {max_mtu} (flannel: net-conf Backend MTU).",
         ).on((overlay, "overlay"))
     else:
         yield Finding(
             "mtu-pod-overlay",
             "info",
             (overlay.name,),
-            f"checked: the pod MTU of {pod_mtu} fits the KubeSpan tunnel (maximum {most})",
-            why,
+            f"checked: the pod MTU of {pod_mtu} fits the KubeSpan tunnel (maximum {max_mtu})",
+            reason,
             evidence,
             "No action needed unless you raise the CNI's MTU or lower the KubeSpan tunnel's MTU.",
         )
@@ -152,44 +160,46 @@ def _minor(version: str) -> tuple[int, int]:
     ],
 )
 def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
-    """Two peers that are both behind a NAT never find each other: KubeSpan punches no holes."""
+    """Flag KubeSpan peers that NAT prevents from connecting. KubeSpan has no hole punching."""
     if topology.overlay is None:
         return
-    hidden = [m for m in topology.machines if m.nat]
-    known = [m for m in hidden if all(stated(*g) for g in ((m, "nat"), *whereabouts(topology, m)))]
-    apart = [(a, b) for a, b in combinations(known, 2) if a.site != b.site]
-    why = (
+    behind_nat = [m for m in topology.machines if m.nat]
+    confirmed = [
+        m for m in behind_nat if all(stated(*field) for field in ((m, "nat"), *whereabouts(topology, m)))
+    ]
+    nat_pairs = [(a, b) for a, b in combinations(confirmed, 2) if a.site != b.site]
+    reason = (
         "KubeSpan has no hole punching or relay: one peer of each pair must accept inbound UDP 51820 (Talos issues "
         "12897, 9038). Otherwise they cannot connect, although discovery lists both."
     )
-    if apart:
-        sites = sorted({m.site for pair in apart for m in pair})
+    if nat_pairs:
+        sites = sorted({m.site for pair in nat_pairs for m in pair})
         yield Finding(
             "nat-peers-cannot-meet",
             "error",
-            tuple(sorted({m.name for pair in apart for m in pair})),
-            f"{len(apart)} node pairs in {names(sites)} cannot connect because both ends are behind NAT",
-            why,
+            tuple(sorted({m.name for pair in nat_pairs for m in pair})),
+            f"{len(nat_pairs)} node pairs in {names(sites)} cannot connect because both ends are behind NAT",
+            reason,
             "nat: true on both, in different sites: "
-            + "; ".join(f"{a.name} - {b.name}" for a, b in apart[:4]),
+            + "; ".join(f"{a.name} - {b.name}" for a, b in nat_pairs[:4]),
             "Forward UDP 51820 to the machines of one site and announce the public address "
             "(KubeSpanEndpointsConfig extraAnnouncedEndpoints), or give them public addresses.",
         )
         return
-    closed = [
+    unreachable_pairs = [
         (a, b)
-        for a in known
+        for a in confirmed
         for b in topology.machines
         if b.site != a.site and not b.nat and not b.public_address and _is_cloud(topology, b)
     ]
-    if closed:
+    if unreachable_pairs:
         yield Finding(
             "nat-peers-cannot-meet",
             "warning",
-            tuple(sorted({m.name for pair in closed for m in pair})),
-            f"nodes behind NAT in {names(sorted({a.site for a, _ in closed}))} cannot reach "
-            f"{names(sorted({b.name for _, b in closed}))}: no public address",
-            why,
+            tuple(sorted({m.name for pair in unreachable_pairs for m in pair})),
+            f"nodes behind NAT in {names(sorted({a.site for a, _ in unreachable_pairs}))} cannot reach "
+            f"{names(sorted({b.name for _, b in unreachable_pairs}))}: no public address",
+            reason,
             "nat: true on one side, no public-address on the other",
             "Set public-address: true and open UDP 51820, or connect the sites with a private link.",
         )
@@ -200,20 +210,20 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             "warning",
             unknown,
             f"the design does not specify whether other sites can reach {names(unknown)} on UDP 51820",
-            why,
+            reason,
             "`nat` is assumed: the imported files do not specify it",
             "Check whether the site is behind NAT and set `nat`. If it is, nodes in other sites need public addresses.",
         )
-    elif hidden:
-        sites = sorted({m.site for m in hidden})
+    elif behind_nat:
+        sites = sorted({m.site for m in behind_nat})
         yield Finding(
             "nat-peers-cannot-meet",
             "info",
-            tuple(m.name for m in hidden),
+            tuple(m.name for m in behind_nat),
             f"checked: only {names(sites)} is behind NAT; its nodes reach each other locally and other sites by "
             "public address",
-            why,
-            f"nat: true on {names([m.name for m in hidden])}; public-address: true on the others",
+            reason,
+            f"nat: true on {names([m.name for m in behind_nat])}; public-address: true on the others",
             "No action needed unless you add a second site behind NAT or remove the public addresses.",
         )
 
@@ -227,7 +237,7 @@ def _is_cloud(topology: Topology, machine: Machine) -> bool:
     sources=["https://github.com/siderolabs/talos/blob/v1.13.9/pkg/machinery/resources/network/ula.go"],
 )
 def check_overlay_subnet(topology: Topology) -> Iterator[Finding]:
-    """KubeSpan has no /24 and no IPv4 at all: an address plan that counts on one is void."""
+    """Flag a design that expects an overlay subnet such as an IPv4 /24. KubeSpan has only an IPv6 /64."""
     overlay = topology.overlay
     if overlay is None or not overlay.claimed_prefix or overlay.claimed_prefix == 64:
         return
@@ -253,13 +263,13 @@ def check_overlay_subnet(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_pod_isolation(topology: Topology) -> Iterator[Finding]:
-    """A network policy is kept by the CNI or by nobody; the API takes it either way."""
-    guarded = tuple(w.name for w in topology.workloads if w.role)
-    if guarded and not topology.versions.keeps_policies:
+    """Note a CNI that does not enforce NetworkPolicy objects, which the API server accepts regardless."""
+    sensitive_workloads = tuple(w.name for w in topology.workloads if w.role)
+    if sensitive_workloads and not topology.versions.keeps_policies:
         yield Finding(
             "pods-reach-all-pods",
             "info",
-            guarded,
+            sensitive_workloads,
             f"pods are not isolated: {topology.versions.without_policies}",
             "A compromised pod can reach unauthenticated blockchain APIs and Vault's Raft port. NetworkPolicy objects "
             "are accepted but have no effect.",
@@ -278,26 +288,30 @@ def check_pod_isolation(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
-    """Without an overlay, machines with private addresses in two sites have no way to each other."""
+    """Flag pairs of sites whose machines cannot reach each other without an overlay."""
     if topology.overlay is not None:
         return
     for a, b in combinations(topology.sites, 2):
-        here = [machine for machine in topology.machines if machine.site == a.name]
-        there = [machine for machine in topology.machines if machine.site == b.name]
-        if all(meet(topology, one, other) for one in here for other in there):
+        machines_a = [machine for machine in topology.machines if machine.site == a.name]
+        machines_b = [machine for machine in topology.machines if machine.site == b.name]
+        if all(meet(topology, source, target) for source in machines_a for target in machines_b):
             continue
-        hidden = [machine for machine in (*here, *there) if not reached(machine)]
-        walled = [machine.name for machine in hidden if machine.nat and stated(machine, "nat")]
+        unreachable = [machine for machine in (*machines_a, *machines_b) if not reached(machine)]
+        behind_nat = [machine.name for machine in unreachable if machine.nat and stated(machine, "nat")]
         yield Finding(
             "sites-cannot-meet",
-            "error" if walled else "warning",
-            (a.name, b.name, *(machine.name for machine in hidden)),
+            "error" if behind_nat else "warning",
+            (a.name, b.name, *(machine.name for machine in unreachable)),
             f"{a.name} and {b.name} cannot form one cluster: without an overlay, the other site cannot reach "
-            f"{names([machine.name for machine in hidden])}",
+            f"{names([machine.name for machine in unreachable])}",
             "API server, kubelet and pod traffic needs every node to reach every other node. Private addresses are "
-            "not routed between sites" + (", and NAT blocks inbound connections." if walled else "."),
+            "not routed between sites" + (", and NAT blocks inbound connections." if behind_nat else "."),
             "overlay: not set; "
-            + (f"nat true on {names(walled)}" if walled else "private addresses, and no link is `routed`"),
+            + (
+                f"nat true on {names(behind_nat)}"
+                if behind_nat
+                else "private addresses, and no link is `routed`"
+            ),
             "Enable KubeSpan (`overlay`), or set `routed: true` on the link if it is a VPN, peering or leased line.",
         )
 
@@ -306,7 +320,7 @@ def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
     "underlay-mtu-too-small", sources=["https://docs.siderolabs.com/talos/v1.13/networking/kubespan"]
 )
 def check_underlay_mtu_too_small(topology: Topology) -> Iterator[Finding]:
-    """The tunnel's packets must fit the links they travel on."""
+    """Flag links whose MTU is too small for the tunnel's packets."""
     overlay = topology.overlay
     if overlay is None:
         return

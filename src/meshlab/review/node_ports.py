@@ -1,4 +1,4 @@
-"""The ports at which the machines of a cluster answer each other."""
+"""The ports that nodes use to reach each other, and whether firewalls allow them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from meshlab.review.interface import stated
 
 @dataclass(frozen=True)
 class Service:
-    """Something of Talos or Kubernetes that listens on machines: who asks it (`by`), and where it runs (`on`)."""
+    """A Talos or Kubernetes service that listens on nodes."""
 
     name: str
     protocol: Literal["tcp", "udp"]
@@ -39,11 +39,11 @@ SERVICES = (
     Service("kubelet", "tcp", (10250, 10250), _MASTERS, _ALL),
     Service("trustd", "tcp", (50001, 50001), _ALL, _MASTERS),
 )
-"""Talos' documentation, "Ingress Firewall"; the pods' network is beside them in :func:`services`."""
+"""From "Ingress Firewall" in the Talos documentation."""
 
 
 def services(topology: Topology) -> Iterator[Service]:
-    """Gives what listens on the machines of a cluster; the port of the pods' packets is the CNI's."""
+    """Yield the standard node services and, if the CNI is known, its VXLAN port."""
     yield from SERVICES
     port = VXLAN.get(topology.versions.cni)
     if port:
@@ -51,25 +51,26 @@ def services(topology: Topology) -> Iterator[Service]:
 
 
 def closed(topology: Topology, service: Service) -> Iterator[tuple[Machine, Machine]]:
-    """Gives the pairs of machines of which the first must reach the second's service, and is not let in.
+    """Yield the (client, server) pairs of machines for which a firewall blocks a service.
 
-    Of a machine that no firewall names it is not known what it lets in, and machines that have no way to each other
-    need no door: they are in no pair.
+    Servers without a firewall are skipped because their rules are unknown. So are pairs without a network path.
     """
     for target in (machine for machine in topology.machines if machine.role in service.on):
-        walls = walls_around(topology, target)
-        for source in topology.machines if walls else ():
+        firewalls = walls_around(topology, target)
+        for source in topology.machines if firewalls else ():
             if source == target or source.role not in service.by or not meet(topology, source, target):
                 continue
-            if not all(_admits(topology, walls, service.protocol, port, source) for port in service.ports):
+            if not all(
+                _admits(topology, firewalls, service.protocol, port, source) for port in service.ports
+            ):
                 yield source, target
 
 
 def _admits(topology: Topology, walls: list[Firewall], protocol: str, port: int, source: Machine) -> bool:
     return any(
         opens(rule, protocol, port) and any(_is(topology, text, source) for text in rule.sources)
-        for wall in walls
-        for rule in wall.rules
+        for firewall in walls
+        for rule in firewall.rules
     )
 
 
@@ -78,15 +79,15 @@ def _within(address: str, network: str) -> bool:
 
 
 def _is(topology: Topology, text: str, machine: Machine) -> bool:
-    """Whether a source of a firewall's rule is, or holds, a machine."""
+    """Return whether a firewall source (a CIDR or a component name) includes a machine."""
     if "/" in text:
-        known = bool(machine.address) and stated(machine, "address")
-        return is_everybody(text) or not known or _within(machine.address, text)
+        has_address = bool(machine.address) and stated(machine, "address")
+        return is_everybody(text) or not has_address or _within(machine.address, text)
     if text not in topology:
         return False
-    named = topology[text]
+    component = topology[text]
     return (
-        machine.name in named.machines
-        if isinstance(named, Firewall)
+        machine.name in component.machines
+        if isinstance(component, Firewall)
         else machine in topology.machines_in(text)
     )

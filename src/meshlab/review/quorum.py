@@ -23,7 +23,7 @@ MOST_VOTERS = 7
     ],
 )
 def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
-    """An Auto Scaling group replaces machines by EC2's idea of health, and knows nothing of a quorum."""
+    """Flag etcd voters in an Auto Scaling group, which replaces instances without regard to quorum."""
     for group in topology.of(MachineGroup):
         voters = [v for raft in etcd_groups(topology) for v in raft.voters if v in group.machines]
         if group.technology != "autoscaling-group" or not voters:
@@ -65,22 +65,23 @@ def check_etcd_in_scaling_group(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_control_plane_without_vote(topology: Topology) -> Iterator[Finding]:
-    """Talos makes every control-plane machine a member of etcd, whatever a list of voters says."""
+    """Flag control-plane nodes that are not listed as voters. Talos makes them etcd members anyway."""
     groups = etcd_groups(topology)
     voters = {voter for group in groups for voter in group.voters}
-    masters = tuple(machine.name for machine in topology.control_plane)
-    silent = [name for name in masters if name not in voters]
-    if not silent or len(groups) != 1 or not stated(groups[0], "voters"):
+    control_plane = tuple(machine.name for machine in topology.control_plane)
+    unlisted = [name for name in control_plane if name not in voters]
+    if not unlisted or len(groups) != 1 or not stated(groups[0], "voters"):
         return
     (group,) = groups
     yield Finding(
         "control-plane-without-vote",
         "warning",
-        (group.name, *silent),
-        f"{names(silent)} will also join {group.name}, giving it {len(masters)} voters, not {len(group.voters)}",
-        f"Talos makes every control-plane node an etcd voter. With {len(masters)} voters, quorum is "
-        f"{len(masters) // 2 + 1}, so results computed from the listed voters are wrong.",
-        f"raft-groups {group.name}: voters {names(group.voters)}; machines {names(silent)}: role control-plane",
+        (group.name, *unlisted),
+        f"{names(unlisted)} will also join {group.name}, "
+        f"giving it {len(control_plane)} voters, not {len(group.voters)}",
+        f"Talos makes every control-plane node an etcd voter. With {len(control_plane)} voters, quorum is "
+        f"{len(control_plane) // 2 + 1}, so results computed from the listed voters are wrong.",
+        f"raft-groups {group.name}: voters {names(group.voters)}; machines {names(unlisted)}: role control-plane",
         "List all control-plane nodes in etcd's `voters`, or make the unlisted nodes workers.",
     )
 
@@ -89,24 +90,24 @@ def check_control_plane_without_vote(topology: Topology) -> Iterator[Finding]:
     "etcd-edge-to-workers", sources=["https://docs.siderolabs.com/talos/v1.13/learn-more/control-plane"]
 )
 def check_etcd_edge_to_workers(topology: Topology) -> Iterator[Finding]:
-    """A drawing that joins workers to the etcd quorum is read as if they were members."""
+    """Flag diagram arrows that wrongly suggest that workers are etcd members."""
     voters = {v for group in etcd_groups(topology) for v in group.voters}
     for edge in topology.drawn:
         if not re.search(r"etcd|quorum", edge.label, re.IGNORECASE):
             continue
-        strangers = [
+        non_members = [
             machine.name
             for end in (edge.source, edge.target)
             if end in topology
             for machine in topology.machines_in(end)
             if machine.name not in voters
         ]
-        if strangers:
+        if non_members:
             yield Finding(
                 "etcd-edge-to-workers",
                 "warning",
-                (edge.source, edge.target, *strangers),
-                f"the diagram's arrow {edge.label!r} points to {names(strangers)}, which are not etcd members",
+                (edge.source, edge.target, *non_members),
+                f"the diagram's arrow {edge.label!r} points to {names(non_members)}, which are not etcd members",
                 "Workers connect to the API server (6443, through KubePrism), never to etcd. Readers of the diagram "
                 "may open 2379-2380 to workers, miscount voters, or put a voter behind the slow link.",
                 f"drawn: {edge.source} -> {edge.target}; etcd voters: {names(sorted(voters)) or 'none'}",
@@ -117,25 +118,25 @@ def check_etcd_edge_to_workers(topology: Topology) -> Iterator[Finding]:
 
 @review_rule("etcd-over-slow-link", sources=["https://etcd.io/docs/v3.6/tuning/"])
 def check_etcd_over_slow_link(topology: Topology) -> Iterator[Finding]:
-    """etcd wants a heartbeat of about one round trip and an election time-out of ten (etcd tuning guide)."""
+    """Flag a heartbeat below one round trip, or an election timeout below ten (etcd tuning guide)."""
     for group in topology.raft_groups:
-        slow = []
+        slow_links = []
         for a, b in combinations([v for v in group.voters if v in topology], 2):
             link = topology.link_between(a, b)
             if link is not None:
                 round_trip = 2 * link.latency.quantile(0.99)
                 if group.election < 10 * round_trip or group.heartbeat < round_trip:
-                    slow.append((round_trip, link))
-        if not slow:
+                    slow_links.append((round_trip, link))
+        if not slow_links:
             continue
-        round_trip, link = max(slow, key=lambda pair: pair[0])
-        hard = group.election < 10 * round_trip
-        said = "" if stated(link, "latency") else " (assumed)"
+        round_trip, link = max(slow_links, key=lambda pair: pair[0])
+        election_too_short = group.election < 10 * round_trip
+        note = "" if stated(link, "latency") else " (assumed)"
         yield Finding(
             "etcd-over-slow-link",
-            "error" if hard else "warning",
+            "error" if election_too_short else "warning",
             (group.name, link.name),
-            f"{group.name} replicates over {link.name} with a round trip of {round_trip * 1000:.3g} ms (p99){said}; "
+            f"{group.name} replicates over {link.name} with a round trip of {round_trip * 1000:.3g} ms (p99){note}; "
             f"its heartbeat is {group.heartbeat * 1000:.4g} ms and its election timeout {group.election * 1000:.4g} ms",
             "Late heartbeats trigger needless elections, which pause writes. The heartbeat should be about one round "
             "trip, and the election timeout at least ten.",
@@ -149,24 +150,24 @@ def check_etcd_over_slow_link(topology: Topology) -> Iterator[Finding]:
     "etcd-voter-on-worker", sources=["https://docs.siderolabs.com/talos/v1.13/learn-more/control-plane"]
 )
 def check_etcd_voter_on_worker(topology: Topology) -> Iterator[Finding]:
-    """Talos runs etcd on control-plane machines only."""
+    """Flag workers listed as etcd voters. Talos runs etcd only on control-plane nodes."""
     for group in etcd_groups(topology):
-        strangers = [v for v in group.voters if v in topology and topology.machine(v).role == "worker"]
-        if strangers:
+        workers = [v for v in group.voters if v in topology and topology.machine(v).role == "worker"]
+        if workers:
             yield Finding(
                 "etcd-voter-on-worker",
                 "error",
-                (group.name, *strangers),
-                f"workers are listed as {group.name} voters: {names(strangers)}",
+                (group.name, *workers),
+                f"workers are listed as {group.name} voters: {names(workers)}",
                 "Talos runs etcd only on control-plane nodes, so these voters never start or help form a quorum.",
-                f"raft-groups {group.name}: voters; machines {names(strangers)}: role worker",
+                f"raft-groups {group.name}: voters; machines {names(workers)}: role worker",
                 "Make these machines control-plane nodes, or remove them from `voters`.",
-            ).on(*((topology.machine(name), "role") for name in strangers))
+            ).on(*((topology.machine(name), "role") for name in workers))
 
 
 @review_rule("even-voters", sources=["https://etcd.io/docs/v3.6/faq/#why-an-odd-number-of-cluster-members"])
 def check_even_voters(topology: Topology) -> Iterator[Finding]:
-    """An even number of voters tolerates no more than one fewer, and has one more that can fail."""
+    """Flag an even number of voters: the last one adds a point of failure but no fault tolerance."""
     for group in topology.raft_groups:
         count = len(group.voters)
         if count and count % 2 == 0:
@@ -190,37 +191,40 @@ def check_even_voters(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
-    """Voters over two sites go with the one that holds most of them."""
+    """Flag multi-site Raft groups that lose quorum when a single site fails."""
     for group in topology.raft_groups:
         voters = [topology.machine(name) for name in group.voters if name in topology]
         sites = Counter(machine.site for machine in voters)
         places = Counter(machine.place for machine in voters)
-        # All in one site is a choice, and a single zone with the quorum is another rule's.
+        # Using one site is a deliberate choice, and quorum-in-one-zone reports dependence on one zone.
         if len(sites) < 2 or max(places.values()) > group.tolerance:
             continue
-        decisive = sorted(site for site, count in sites.items() if count > group.tolerance)
-        if not decisive:
+        critical_sites = sorted(site for site, count in sites.items() if count > group.tolerance)
+        if not critical_sites:
             continue
-        (most, first), *others = sorted((-count, site) for site, count in sites.items())
-        spread = names([f"{-most} are in {first}", *(f"{-count} in {site}" for count, site in others)])
+        by_size = sorted(sites.items(), key=lambda item: (-item[1], item[0]))
+        (largest_site, largest_count), *others = by_size
+        spread = names(
+            [f"{largest_count} are in {largest_site}", *(f"{count} in {site}" for site, count in others)]
+        )
         yield Finding(
             "quorum-in-one-site",
             "warning",
-            (group.name, *decisive),
-            f"of the {len(voters)} voters of {group.name}, {spread}: losing {' or '.join(decisive)} loses quorum",
+            (group.name, *critical_sites),
+            f"of the {len(voters)} voters of {group.name}, {spread}: losing {' or '.join(critical_sites)} loses quorum",
             "With two sites, quorum always depends on at least one of them. Voters in the other site add write latency "
             "without protecting against the loss of the first.",
             f"raft-groups {group.name}: voters {names(group.voters)}, quorum {group.quorum}",
             "Add a voter in a third site so that no site has a majority, or keep all voters in one site's zones and "
             "store snapshots in the other.",
-        ).on(*(ground for m in voters if m.site in decisive for ground in whereabouts(topology, m)))
+        ).on(*(field for m in voters if m.site in critical_sites for field in whereabouts(topology, m)))
 
 
 @review_rule(
     "quorum-in-one-zone", sources=["https://kubernetes.io/docs/setup/best-practices/multiple-zones/"]
 )
 def check_quorum_in_one_zone(topology: Topology) -> Iterator[Finding]:
-    """A zone that holds so many voters that losing it loses the quorum makes the zones useless."""
+    """Flag Raft groups that lose quorum when a single zone fails."""
     for group in topology.raft_groups:
         if len(group.voters) < 3:
             continue
@@ -236,39 +240,39 @@ def check_quorum_in_one_zone(topology: Topology) -> Iterator[Finding]:
                     "A power, cooling or network failure in this one location stops the whole Raft group.",
                     f"raft-groups {group.name}: {count} voters in {place}, quorum {group.quorum}",
                     "Spread the voters across three zones or three nearby sites.",
-                ).on(*(ground for m in voters if m.place == place for ground in whereabouts(topology, m)))
+                ).on(*(field for m in voters if m.place == place for field in whereabouts(topology, m)))
 
 
 @review_rule("shared-fate-vault-etcd", sources=["https://etcd.io/docs/v3.6/op-guide/hardware/"])
 def check_shared_fate_vault_etcd(topology: Topology) -> Iterator[Finding]:
-    """Two raft groups on the same machines fall together, and each is the other's noisy neighbour."""
+    """Flag Vault and etcd voters on the same machines, where they fail together and compete for resources."""
     for etcd in etcd_groups(topology):
-        for other in (g for g in topology.raft_groups if g.engine == "hashicorp"):
-            shared = [v for v in etcd.voters if v in other.voters]
+        for vault in (g for g in topology.raft_groups if g.engine == "hashicorp"):
+            shared = [v for v in etcd.voters if v in vault.voters]
             if not shared:
                 continue
-            whole = len(shared) >= other.quorum and len(shared) >= etcd.quorum
-            known = [topology.machine(v) for v in shared if v in topology]
-            disks = [m.name for m in known if len(m.disks) == 1 and stated(m, "disks")]
+            shares_quorum = len(shared) >= vault.quorum and len(shared) >= etcd.quorum
+            machines = [topology.machine(v) for v in shared if v in topology]
+            single_disk = [m.name for m in machines if len(m.disks) == 1 and stated(m, "disks")]
             yield Finding(
                 "shared-fate-vault-etcd",
                 "warning",
-                (etcd.name, other.name, *shared),
-                f"{other.name} and {etcd.name} share {len(shared)} machines, {names(shared)}"
-                + (", so they lose quorum together" if whole else ""),
+                (etcd.name, vault.name, *shared),
+                f"{vault.name} and {etcd.name} share {len(shared)} machines, {names(shared)}"
+                + (", so they lose quorum together" if shares_quorum else ""),
                 "Vault and the control plane fail together, when each is needed to repair the other. Every "
                 "control-plane reboot takes a voter from both groups. On a shared disk, their fsyncs delay each other.",
-                f"raft-groups {etcd.name} and {other.name}: voters {names(shared)}"
-                + (f"; one disk each on {names(disks)}" if disks else ""),
+                f"raft-groups {etcd.name} and {vault.name}: voters {names(shared)}"
+                + (f"; one disk each on {names(single_disk)}" if single_disk else ""),
                 "Reboot one node at a time and wait until both Raft groups are healthy. Give "
-                f"{other.name} its own disk or three "
+                f"{vault.name} its own disk or three "
                 "dedicated nodes, or spread the groups differently over five control-plane nodes.",
             )
 
 
 @review_rule("single-voter", sources=["https://etcd.io/docs/v3.6/faq/#what-is-failure-tolerance"])
 def check_single_voter(topology: Topology) -> Iterator[Finding]:
-    """One voter is no high availability: its machine's reboot is an outage, its disk's loss a data loss."""
+    """Flag Raft groups with one voter, for which a reboot is an outage and a disk failure loses data."""
     for group in topology.raft_groups:
         if len(group.voters) == 1:
             machine = next((m for m in topology.machines if m.name == group.voters[0]), None)
@@ -286,7 +290,7 @@ def check_single_voter(topology: Topology) -> Iterator[Finding]:
 
 @review_rule("too-many-voters", sources=["https://etcd.io/docs/v3.6/faq/#what-is-maximum-cluster-size"])
 def check_too_many_voters(topology: Topology) -> Iterator[Finding]:
-    """More voters than seven make writes slower, and nothing safer that a site can lose."""
+    """Flag more than seven voters, which slow writes for no practical gain in fault tolerance."""
     for group in topology.raft_groups:
         if len(group.voters) <= MOST_VOTERS:
             continue
@@ -304,7 +308,7 @@ def check_too_many_voters(topology: Topology) -> Iterator[Finding]:
 
 @review_rule("quorum-on-one-host", sources=["https://etcd.io/docs/v3.6/faq/#what-is-failure-tolerance"])
 def check_quorum_on_one_host(topology: Topology) -> Iterator[Finding]:
-    """Voters that share a node or a hypervisor fail together."""
+    """Flag Raft groups that lose quorum because several voters share a node or hypervisor."""
     for group in topology.raft_groups:
         voters = [topology.machine(name) for name in group.voters if name in topology]
         for host, count in sorted(Counter(machine.host or machine.name for machine in voters).items()):

@@ -117,5 +117,5 @@ def review(topology: Topology) -> tuple[Finding, ...]:
     >>> review(reference())[0].rule
     'asg-around-etcd'
     """
-    found = [finding for rule in RULES for finding in rule.look(topology)]
-    return tuple(sorted(found, key=lambda f: (ORDER.index(f.severity), f.rule, f.components)))
+    findings = [finding for rule in RULES for finding in rule.look(topology)]
+    return tuple(sorted(findings, key=lambda f: (ORDER.index(f.severity), f.rule, f.components)))

@@ -18,20 +18,20 @@ from meshlab.review.interface import Finding, names, review_rule, stated
     ],
 )
 def check_autopilot_removes_too_soon(topology: Topology) -> Iterator[Finding]:
-    """An autopilot that removes a voter which only reboots makes the next loss the last."""
+    """Flag dead-server cleanup that removes a voter before it can reboot or be repaired."""
     for group in topology.raft_groups:
         voters = [topology.machine(name) for name in group.voters if name in topology]
         if not group.dead_server_after or not voters or not stated(group, "dead-server-after"):
             continue
-        away, slowest = max((_away(machine), machine.name) for machine in voters)
-        if group.dead_server_after >= away:
+        downtime_s, slowest = max((_away(machine), machine.name) for machine in voters)
+        if group.dead_server_after >= downtime_s:
             continue
         yield Finding(
             "autopilot-removes-too-soon",
             "warning",
             (group.name, slowest),
             f"{group.name} removes voters unreachable for {duration(group.dead_server_after)}, but {slowest} can take "
-            f"{duration(away)} to recover",
+            f"{duration(downtime_s)} to recover",
             "After autopilot's dead-server cleanup, a returning pod must be wiped before it can rejoin. Until then, "
             "the group tolerates fewer failures.",
             f"raft-groups {group.name}: dead-server-after; machines {slowest}: boot, repair",
@@ -40,7 +40,7 @@ def check_autopilot_removes_too_soon(topology: Topology) -> Iterator[Finding]:
 
 
 def _away(machine: Machine) -> float:
-    """Seconds that a machine is away for a reboot, or for an ordinary repair."""
+    """Return the longer of a machine's p99 boot time and its median repair time."""
     repair = machine.reliability.repair.quantile(0.5) if machine.reliability else 0.0
     return max(machine.boot.quantile(0.99), repair)
 
@@ -53,9 +53,9 @@ def _away(machine: Machine) -> float:
     ],
 )
 def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
-    """With Shamir shares, Vault stays sealed after every restart until enough people come."""
+    """Flag a Shamir seal, which needs key holders to unseal Vault after every restart."""
     for workload in (w for w in topology.workloads if w.role == "vault"):
-        why = (
+        reason = (
             "A restarted Vault pod stays sealed until enough key holders enter their shares. After a rolling reboot "
             "or a zone power failure, Vault can be down until they respond, and automatic upgrades cannot finish."
         )
@@ -63,24 +63,24 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
             "Use auto-unseal (seal: awskms) with a deletion-protected KMS key in the control plane's region, and "
             "distribute recovery keys. Otherwise document who is paged and how long unsealing takes."
         )
-        known = stated(workload, "seal") and workload.seal != ""
-        if known and workload.seal == "shamir":
+        seal_specified = stated(workload, "seal") and workload.seal != ""
+        if seal_specified and workload.seal == "shamir":
             yield Finding(
                 "shamir-seal-needs-people",
                 "warning",
                 (workload.name, *workload.machines),
                 f"Vault must be unsealed manually after every reboot of {names(workload.machines)}",
-                why,
+                reason,
                 f"workloads {workload.name}: seal shamir",
                 fix,
             )
-        elif not known:
+        elif not seal_specified:
             yield Finding(
                 "shamir-seal-needs-people",
                 "warning",
                 (workload.name,),
                 f"the seal type of {workload.name} is not specified; Vault defaults to manual Shamir unsealing",
-                why,
+                reason,
                 f"workloads {workload.name}: seal " + ("is assumed" if workload.seal else "is not set"),
                 fix,
             )
@@ -94,7 +94,7 @@ def check_manual_unseal(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_single_audit_device(topology: Topology) -> Iterator[Finding]:
-    """Vault answers nobody whose request it cannot write down."""
+    """Flag a single audit device. Vault rejects every request that it cannot audit."""
     for workload in (w for w in topology.workloads if w.role == "vault" and len(w.audit_devices) == 1):
         if not stated(workload, "audit-devices"):
             continue
@@ -112,7 +112,7 @@ def check_single_audit_device(topology: Topology) -> Iterator[Finding]:
 
 @review_rule("vault-pods-unprotected", sources=["https://github.com/hashicorp/vault-helm/issues/430"])
 def check_vault_pods_unprotected(topology: Topology) -> Iterator[Finding]:
-    """What the spec cannot say of Vault's pods, and the common defaults get wrong."""
+    """List the Vault pod settings that the spec cannot express and that common defaults get wrong."""
     for workload in (w for w in topology.workloads if w.role == "vault" and w.replicas > 1):
         yield Finding(
             "vault-pods-unprotected",
@@ -135,7 +135,7 @@ def check_vault_pods_unprotected(topology: Topology) -> Iterator[Finding]:
     sources=["https://developer.hashicorp.com/vault/docs/concepts/integrated-storage"],
 )
 def check_vault_voter_placement(topology: Topology) -> Iterator[Finding]:
-    """Vault votes where its pods run: a list that names other machines describes another cluster."""
+    """Flag a Vault Raft group whose voters differ from the machines that run its pods."""
     for group in (g for g in topology.raft_groups if g.engine == "hashicorp"):
         pods = [w for w in topology.workloads if w.role == "vault" and w.group == group.name]
         machines = sorted({name for workload in pods for name in workload.machines})

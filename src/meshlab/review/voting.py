@@ -1,4 +1,4 @@
-"""Which raft groups are etcd's: several rules ask."""
+"""Raft group lookup shared by several review rules."""
 
 from __future__ import annotations
 
@@ -7,5 +7,4 @@ from meshlab.model.topology import Topology
 
 
 def etcd_groups(topology: Topology) -> tuple[RaftGroup, ...]:
-    """Gives the raft groups that are an etcd."""
     return tuple(group for group in topology.raft_groups if group.engine == "etcd")

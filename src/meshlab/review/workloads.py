@@ -13,7 +13,7 @@ from meshlab.review.interface import Finding, names, review_rule
     "budget-allows-outage", sources=["https://kubernetes.io/docs/tasks/run-application/configure-pdb/"]
 )
 def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
-    """A disruption budget should keep as many pods as the workload needs to serve."""
+    """Flag disruption budgets that keep fewer pods than the workload needs to serve."""
     for workload in topology.all_workloads:
         budget = workload.disruption_budget
         replicas = len(workload.bound)
@@ -35,7 +35,7 @@ def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
     "budget-blocks-drain", sources=["https://kubernetes.io/docs/tasks/run-application/configure-pdb/"]
 )
 def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
-    """A disruption budget that allows no eviction blocks the drain of every node that runs one of its pods."""
+    """Flag disruption budgets that allow no eviction and therefore block node drains."""
     from meshlab.model.scheduling import place
 
     for workload in topology.all_workloads:
@@ -61,7 +61,7 @@ def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
     sources=["https://kubernetes.io/docs/concepts/scheduling-eviction/assign-pod-node/"],
 )
 def check_placement_violates_constraints(topology: Topology) -> Iterator[Finding]:
-    """A pod that runs where its constraints do not allow cannot be scheduled there again."""
+    """Flag pods that run on a node where their constraints would not let them be scheduled again."""
     from meshlab.model.scheduling import place
     from meshlab.model.scheduling.placement import CAUSES
 
@@ -81,7 +81,7 @@ def check_placement_violates_constraints(topology: Topology) -> Iterator[Finding
     "pods-pending-after-loss", sources=["https://kubernetes.io/docs/setup/best-practices/multiple-zones/"]
 )
 def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
-    """The remaining nodes should accept the pods of any one lost node, host or zone (N+1)."""
+    """Check that the remaining nodes can run the pods of any one lost node, host or zone (N+1)."""
     from meshlab.model.scheduling import Loss, Pending, losses
     from meshlab.model.scheduling.placement import place_on_ready_nodes
     from meshlab.model.scheduling.redundancy import first_few
@@ -89,17 +89,17 @@ def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
     if all(workload.mobility == "none" for workload in topology.all_workloads):
         return
     # Other rules report pods that are already Pending and losses of quorum.
-    earlier = set(place_on_ready_nodes(topology, reschedule=True).pending)
+    already_pending = set(place_on_ready_nodes(topology, reschedule=True).pending)
     failed: dict[tuple[str, bool], list[tuple[Loss, list[Pending]]]] = {}
     for loss in losses(topology):
-        pending = [one for one in loss.pending if one not in earlier]
+        pending = [entry for entry in loss.pending if entry not in already_pending]
         if pending and loss.quorum:
-            short = any(one.insufficient for one in pending)
-            failed.setdefault((loss.domain, short), []).append((loss, pending))
-    for (domain, short), rows in failed.items():
-        worst, pending = max(rows, key=lambda row: sum(one.pods for one in row[1]))
+            lacks_capacity = any(entry.insufficient for entry in pending)
+            failed.setdefault((loss.domain, lacks_capacity), []).append((loss, pending))
+    for (domain, lacks_capacity), rows in failed.items():
+        worst, pending = max(rows, key=lambda row: sum(entry.pods for entry in row[1]))
         lost = [loss.name for loss, _ in rows]
-        workloads = sorted({one.workload for _, pods in rows for one in pods})
+        workloads = sorted({entry.workload for _, pods in rows for entry in pods})
         others = [name for name in lost if name != worst.name]
         yield Finding(
             "pods-pending-after-loss",
@@ -110,17 +110,17 @@ def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
             f"These workloads run with fewer replicas until the {domain} is back.",
             f"the N+1 table of `meshlab capacity`: {first_few(lost)}",
             f"Add capacity outside that {domain}, or lower the requests."
-            if short
+            if lacks_capacity
             else "Add a suitable node or relax the constraint. Topology spread counts a lost node's domain "
             "unless nodeTaintsPolicy is Honor.",
-        ).on(*((topology[one.workload], resource) for one in pending for resource in one.insufficient))
+        ).on(*((topology[entry.workload], resource) for entry in pending for resource in entry.insufficient))
 
 
 @review_rule(
     "pods-unschedulable", sources=["https://kubernetes.io/docs/concepts/scheduling-eviction/kube-scheduler/"]
 )
 def check_pods_unschedulable(topology: Topology) -> Iterator[Finding]:
-    """Every pod needs a node that meets its requests and constraints."""
+    """Flag pods whose requests and constraints no node satisfies."""
     from meshlab.model.scheduling import place
 
     for pending in place(topology).pending:
@@ -143,7 +143,7 @@ def check_pods_unschedulable(topology: Topology) -> Iterator[Finding]:
     sources=["https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/"],
 )
 def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]:
-    """Replicas give no redundancy against the loss of a node, host or zone that they share."""
+    """Flag workloads with too many replicas on one node, host or zone to survive its loss."""
     zones = {machine.place for machine in topology.workers or topology.machines}
     domains = {"node": "name", "host": "host"} | ({"zone": "zone"} if len(zones) > 1 else {})
     for workload in topology.all_workloads:
@@ -171,7 +171,7 @@ def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]
     sources=["https://kubernetes.io/docs/concepts/scheduling-eviction/taint-and-toleration/"],
 )
 def check_tolerates_lost_node(topology: Topology) -> Iterator[Finding]:
-    """A blanket toleration also matches the taints that keep pods off an unreachable node."""
+    """Flag broad tolerations that also match the taints of an unreachable node."""
     for workload in topology.all_workloads:
         if (
             workload.mobility == "none"

@@ -1,5 +1,5 @@
-# Each change: where one goes (`to`), from which versions, a design that it concerns and one that it does not.
-# Both are changes of the careful design in test_upgrades.py; without `sound`: that design as it is.
+# For each change: the target (`to`), the current `versions`, and an affected (`concerned`) and unaffected (`sound`) design.
+# Both patch the upgrade-ready design in test_upgrades.py. Without `sound`, that design is used unpatched.
 talos-ends-pods-when-memory-is-short:
   to: talos=1.12
   versions: {talos: v1.11.6, kubernetes: v1.34.2}

@@ -1,1 +1,1 @@
-"""Rules about the way in to the Kubernetes API: the endpoint and what is before the masters."""
+"""Review of the Kubernetes API endpoint. Start with `rules`."""

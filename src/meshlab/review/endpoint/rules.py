@@ -20,15 +20,15 @@ from meshlab.review.interface import Finding, Severity, names, review_rule, stat
     ],
 )
 def check_single_machine_endpoint(topology: Topology) -> Iterator[Finding]:
-    """An endpoint that is one master's own goes with that master, however many there are."""
-    masters = topology.control_plane
-    at = host(topology)
-    balancer = balancer_at(topology, at)
-    machine = machine_at(topology, at)
+    """Flag an API endpoint that depends on one machine although there are several control-plane nodes."""
+    control_plane = topology.control_plane
+    hostname = host(topology)
+    balancer = balancer_at(topology, hostname)
+    machine = machine_at(topology, hostname)
     if balancer is not None:
-        behind = [m for m in masters if m.name in balancer.targets]
-        machine = behind[0] if len(behind) == 1 and len(balancer.targets) == 1 else None
-    if machine is None or len(masters) < 2:
+        targets = [m for m in control_plane if m.name in balancer.targets]
+        machine = targets[0] if len(targets) == 1 and len(balancer.targets) == 1 else None
+    if machine is None or len(control_plane) < 2:
         return
     yield Finding(
         "endpoint-is-one-machine",
@@ -48,26 +48,26 @@ def check_single_machine_endpoint(topology: Topology) -> Iterator[Finding]:
     "endpoint-of-nobody", sources=["https://docs.siderolabs.com/talos/v1.13/getting-started/prodnotes"]
 )
 def check_endpoint_owner(topology: Topology) -> Iterator[Finding]:
-    """An endpoint at which no API server can answer leaves every machine and person outside."""
+    """Flag an API endpoint that does not lead to any API server."""
     endpoint = topology.networks.endpoint
-    at = host(topology)
-    if not endpoint or machine_at(topology, at) or balancer_at(topology, at):
-        wrong = None
-    elif at == "localhost":
-        wrong = _at(topology, ipaddress.ip_address("127.0.0.1"))
+    hostname = host(topology)
+    if not endpoint or machine_at(topology, hostname) or balancer_at(topology, hostname):
+        problem = None
+    elif hostname == "localhost":
+        problem = _at(topology, ipaddress.ip_address("127.0.0.1"))
     else:
-        found = address(at)
-        wrong = _at(topology, found) if found else None
+        host_address = address(hostname)
+        problem = _at(topology, host_address) if host_address else None
     if endpoint and urlsplit(endpoint).scheme != "https":
-        wrong = ("error", "is not an https URL, which the API server requires")
-    if wrong is None:
+        problem = ("error", "is not an https URL, which the API server requires")
+    if problem is None:
         return
-    severity, what = wrong
+    severity, description = problem
     yield Finding(
         "endpoint-of-nobody",
         severity,
         tuple(machine.name for machine in topology.control_plane),
-        f"the endpoint {endpoint} {what}",
+        f"the endpoint {endpoint} {description}",
         "Talos writes the endpoint into every kubeconfig and machine configuration. If the endpoint "
         "is unreachable, workers "
         "cannot join and kubectl fails.",
@@ -77,17 +77,17 @@ def check_endpoint_owner(topology: Topology) -> Iterator[Finding]:
 
 
 def _at(topology: Topology, found: Address) -> tuple[Severity, str] | None:
-    """What is wrong with an address that no part of the design has."""
+    """Return the severity and description of the problem with an address that belongs to no component."""
     networks = topology.networks
     if found.is_loopback or found.is_link_local or found.is_multicast or found.is_unspecified:
         return "error", "is not a routable host address"
-    for what, text in (("pods", networks.pods), ("services", networks.services)):
-        if found in ipaddress.ip_network(text):
-            return "error", f"is in the {what} network, which is unreachable from outside the cluster"
-    sites = [site.network if stated(site, "network") else "" for site in topology.sites]
-    if found.is_global or any(found in ipaddress.ip_network(text) for text in sites if text):
+    for purpose, cidr in (("pods", networks.pods), ("services", networks.services)):
+        if found in ipaddress.ip_network(cidr):
+            return "error", f"is in the {purpose} network, which is unreachable from outside the cluster"
+    site_networks = [site.network if stated(site, "network") else "" for site in topology.sites]
+    if found.is_global or any(found in ipaddress.ip_network(cidr) for cidr in site_networks if cidr):
         return "info", "matches no component; is a load balancer missing from the spec?"
-    if all(sites):
+    if all(site_networks):
         return "warning", "is a private address that matches no site or component"
     return None
 
@@ -101,24 +101,24 @@ def _at(topology: Topology, found: Address) -> tuple[Severity, str] | None:
     ],
 )
 def check_load_balancer_hairpin(topology: Topology) -> Iterator[Finding]:
-    """A machine that reaches itself through a load balancer that keeps its address gets no answer."""
+    """Flag client IP preservation, which breaks a node's requests to itself through the load balancer."""
     for balancer in topology.of(LoadBalancer):
-        # An NLB keeps the address unless it is told not to, or has its targets by address.
-        unsaid = balancer.keeps_client_address is None and balancer.technology == "aws-nlb"
-        keeps = balancer.keeps_client_address or unsaid
-        if not keeps or not balancer.targets or balancer.technology in ("vip", "dns"):
+        # An NLB preserves client IPs unless that is disabled or its targets are registered by IP.
+        by_default = balancer.keeps_client_address is None and balancer.technology == "aws-nlb"
+        preserves_ip = balancer.keeps_client_address or by_default
+        if not preserves_ip or not balancer.targets or balancer.technology in ("vip", "dns"):
             continue
-        said = "is not set (AWS enables it for instance targets)" if unsaid else "true"
+        setting = "is not set (AWS enables it for instance targets)" if by_default else "true"
         yield Finding(
             "load-balancer-hairpin",
             "warning",
             (balancer.name, *balancer.targets),
-            f"{names(balancer.targets)} {'may get' if unsaid else 'get'} no response when {balancer.name} routes "
+            f"{names(balancer.targets)} {'may get' if by_default else 'get'} no response when {balancer.name} routes "
             "their requests back to themselves (hairpinning)",
             "With client IP preservation, a node drops the packet because it comes from its own address. With three "
             "control-plane nodes, about one request in three fails, affecting joins, first boots and webhooks. "
             "KubeSpan workers also fail to join, because replies take a different route.",
-            f"load-balancers {balancer.name}: keeps-client-address {said}, targets {names(balancer.targets)}",
+            f"load-balancers {balancer.name}: keeps-client-address {setting}, targets {names(balancer.targets)}",
             "Disable client IP preservation (AWS: preserve_client_ip.enabled=false on an IP target group) and set "
             "`keeps-client-address: false`. Use KubePrism on nodes to bypass the load balancer.",
         )
@@ -128,33 +128,42 @@ def check_load_balancer_hairpin(topology: Topology) -> Iterator[Finding]:
     "vip-across-networks", sources=["https://docs.siderolabs.com/talos/v1.13/networking/advanced/vip"]
 )
 def check_vip_across_networks(topology: Topology) -> Iterator[Finding]:
-    """A virtual address moves by ARP, which ends at the first router."""
+    """Flag a virtual IP that spans layer-2 networks. Failover relies on ARP, which does not cross routers."""
     subnets = {site.name: site.network for site in topology.sites if stated(site, "network")}
     subnets |= {zone.name: zone.subnet for zone in topology.zones if stated(zone, "subnet")}
     for balancer in topology.of(LoadBalancer):
         targets = [topology.machine(name) for name in balancer.targets if name in topology]
         if balancer.technology != "vip":
             continue
-        known = all(stated(*ground) for machine in targets for ground in whereabouts(topology, machine))
-        places = sorted({machine.place for machine in targets}) if known else []
+        locations_known = all(
+            stated(*field) for machine in targets for field in whereabouts(topology, machine)
+        )
+        places = sorted({machine.place for machine in targets}) if locations_known else []
         subnet = subnets.get(places[0], "") if len(places) == 1 else ""
         outside = bool(
             subnet
             and balancer.address
             and ipaddress.ip_address(balancer.address) not in ipaddress.ip_network(subnet)
         )
-        far = [] if subnet else [m.name for m in targets if _is_far(balancer.address, m)]
-        if len(places) < 2 and not outside and not far:
+        off_subnet = [] if subnet else [m.name for m in targets if _is_far(balancer.address, m)]
+        if len(places) < 2 and not outside and not off_subnet:
             continue
+        if len(places) > 1:
+            message = (
+                f"virtual IP {balancer.address or balancer.name} spans {names(places)}, "
+                "which share no layer-2 network"
+            )
+        elif off_subnet:
+            message = (
+                f"virtual IP {balancer.address} cannot fail over to {names(off_subnet)}: different subnet"
+            )
+        else:
+            message = f"virtual IP {balancer.address} is outside {subnet}, the network of {names(places)}"
         yield Finding(
             "vip-across-networks",
             "error",
             (balancer.name, *balancer.targets),
-            f"virtual IP {balancer.address or balancer.name} spans {names(places)}, which share no layer-2 network"
-            if len(places) > 1
-            else f"virtual IP {balancer.address} cannot fail over to {names(far)}: different subnet"
-            if far
-            else f"virtual IP {balancer.address} is outside {subnet}, the network of {names(places)}",
+            message,
             "A virtual IP is announced by ARP, which does not cross zones, subnets or sites. The IP works in at most "
             "one of them and is lost on failover.",
             f"load-balancers {balancer.name}: technology vip, address {balancer.address or 'not given'}, targets "
@@ -165,12 +174,12 @@ def check_vip_across_networks(topology: Topology) -> Iterator[Finding]:
 
 
 def _is_far(address: str, machine: Machine) -> bool:
-    """Whether a machine cannot be on the wire of an address: nobody has one of more than 65,536 addresses."""
+    """Return whether a machine is outside an IPv4 address's /16, the largest plausible layer-2 network."""
     if not address or not machine.address or not stated(machine, "address"):
         return False
-    one = ipaddress.ip_address(address)
-    other = ipaddress.ip_address(machine.address)
-    return one.version == other.version == 4 and int(one) >> 16 != int(other) >> 16
+    virtual_ip = ipaddress.ip_address(address)
+    machine_ip = ipaddress.ip_address(machine.address)
+    return virtual_ip.version == machine_ip.version == 4 and int(virtual_ip) >> 16 != int(machine_ip) >> 16
 
 
 @review_rule(
@@ -181,7 +190,7 @@ def _is_far(address: str, machine: Machine) -> bool:
     ],
 )
 def check_vip_conflict(topology: Topology) -> Iterator[Finding]:
-    """A virtual address that a machine has for its own is answered for by two, and moves to nobody."""
+    """Flag a virtual IP that is also a machine's address."""
     owners = {
         address: machine
         for machine in topology.machines

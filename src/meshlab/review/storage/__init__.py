@@ -1,1 +1,1 @@
-"""Rules about disks: what is on them, how quick they are, how long they last."""
+"""Review of disk capacity, performance and endurance. Start with `rules`."""

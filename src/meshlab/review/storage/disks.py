@@ -1,4 +1,4 @@
-"""Which disks hold a machine's data."""
+"""Select the disks that store a machine's workload data."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ from meshlab.model.components import Disk, Machine
 
 
 def data_disks(machine: Machine) -> list[Disk]:
-    """Gives the disks beside the system's, or the system's own where there is no other."""
+    """Return the non-system disks, or the system disk if there are no others."""
     return [disk for disk in machine.disks if not disk.system] or list(machine.disks)

@@ -8,38 +8,38 @@ from meshlab.model.profiles import PROFILES
 from meshlab.model.sanitize import listed
 from meshlab.model.topology import Topology
 from meshlab.model.units import duration, size
-from meshlab.review.interface import Finding, names, review_rule, stated
+from meshlab.review.interface import Finding, Severity, names, review_rule, stated
 from meshlab.review.storage.disks import data_disks
 from meshlab.review.voting import etcd_groups
 
 ETCD = 500
-"""Sequential writes a second that etcd's documentation asks for where it is loaded."""
+"""Sequential IOPS that the etcd documentation recommends for a heavily loaded cluster."""
 VAULT = 3000
-"""What HashiCorp's validated design gives a small Vault with integrated storage."""
+"""IOPS for a small Vault with integrated storage, from HashiCorp's validated design."""
 GIB = 2.0**30
 MOST = 8 * GIB
-"""The largest that etcd's documentation suggests; it warns of more when it starts."""
+"""The maximum that the etcd documentation suggests. etcd warns at startup about a larger quota."""
 STANDS_S = 3.5
-"""Seconds that a member stands for each GiB while it is defragmented: reports have 0.95 GB in 2 s, 8 GB in 30 to 40."""
+"""How long defragmentation blocks a member. Users report 2 s for 0.95 GB, and 30 to 40 s for 8 GB."""
 
 
 @review_rule("disk-endurance-unknown", sources=["https://docs.anza.xyz/operations/requirements"])
 def check_disk_endurance_unknown(topology: Topology) -> Iterator[Finding]:
-    """Chain nodes write without pause; whether a disk outlives its machine depends on its endurance."""
+    """Flag disks of unspecified write endurance under blockchain nodes, which write continuously."""
     for workload in topology.workloads:
         if not workload.is_blockchain or workload.volume != "local":
             continue
         for name in (m for m in workload.machines if m in topology):
             machine = topology.machine(name)
-            worn = [d.name for d in data_disks(machine) if d.medium != "gp3" and not d.endurance]
-            if worn or not stated(machine, "disks"):
+            unrated = [d.name for d in data_disks(machine) if d.medium != "gp3" and not d.endurance]
+            if unrated or not stated(machine, "disks"):
                 yield Finding(
                     "disk-endurance-unknown",
                     "warning",
                     (workload.name, name),
                     f"disk write endurance is not specified for {name}, where {workload.name} writes continuously",
                     "A busy blockchain node writes terabytes per day, wearing out a read-optimised SSD in 1-2 years.",
-                    f"machines {name}: disks {names(worn) or 'are assumed'}: endurance",
+                    f"machines {name}: disks {names(unrated) or 'are assumed'}: endurance",
                     "Set the disk's `endurance` to the terabytes written (TBW) in its data sheet, "
                     "and monitor the NVMe wear level.",
                 )
@@ -49,26 +49,27 @@ def check_disk_endurance_unknown(topology: Topology) -> Iterator[Finding]:
     "disk-too-small", sources=["https://geth.ethereum.org/docs/getting-started/hardware-requirements"]
 )
 def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
-    """The data must fit the disks beside the system's, with room to grow."""
+    """Flag local volumes that fill more than 85 % of a machine's data disks."""
     from meshlab.model.scheduling import place
 
     for machine in topology.machines:
         pods = place(topology).pods_on(machine.name)
-        here = [w for w in map(topology.workload, pods) if w.local_storage()]
+        workloads = [w for w in map(topology.workload, pods) if w.local_storage()]
         disks = data_disks(machine)
-        need = sum(w.local_storage(pods[w.name]) for w in here)
-        have = sum(disk.size for disk in disks)
-        if have and need > 0.85 * have:
+        required_bytes = sum(w.local_storage(pods[w.name]) for w in workloads)
+        capacity_bytes = sum(disk.size for disk in disks)
+        if capacity_bytes and required_bytes > 0.85 * capacity_bytes:
             yield Finding(
                 "disk-too-small",
-                "error" if need > have else "warning",
-                (machine.name, *(w.name for w in here)),
-                f"the volumes of {names([w.name for w in here])} need {size(need)} on {machine.name}, which has only "
-                f"{size(have)} for data",
+                "error" if required_bytes > capacity_bytes else "warning",
+                (machine.name, *(w.name for w in workloads)),
+                f"the volumes of {names([w.name for w in workloads])} need {size(required_bytes)} "
+                f"on {machine.name}, which has only "
+                f"{size(capacity_bytes)} for data",
                 "A full disk stops the pods that write to it, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",
                 "Use a larger disk, or prune the data.",
-            ).on((machine, "disks"), *((workload, "storage") for workload in here))
+            ).on((machine, "disks"), *((workload, "storage") for workload in workloads))
 
 
 @review_rule(
@@ -76,7 +77,10 @@ def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
     sources=["https://kubernetes.io/docs/concepts/storage/persistent-volumes/#capacity"],
 )
 def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
-    """A volume cannot be shrunk, and a StatefulSet's claim template cannot be changed, so its size must be a decision."""
+    """Flag volumes without an explicit size.
+
+    A volume cannot be shrunk, and a StatefulSet's claim template cannot be changed.
+    """
     for workload in topology.workloads:
         if workload.storage and stated(workload, "storage"):
             continue
@@ -92,7 +96,9 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
         )
     regions = {site.name for site in topology.sites if site.place == "aws-region"}
     instances = (machine for machine in topology.machines if machine.site in regions)
-    if unsized := tuple(one.name for one in instances if not any(disk.system for disk in one.disks)):
+    if unsized := tuple(
+        instance.name for instance in instances if not any(disk.system for disk in instance.disks)
+    ):
         yield Finding(
             "volume-size-unstated",
             "info",
@@ -112,15 +118,17 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_etcd_disk_iops(topology: Topology) -> Iterator[Finding]:
-    """A volume that is provisioned with few writes a second holds up etcd, and Vault beside it."""
-    vaults = {name for group in topology.raft_groups if group.engine == "hashicorp" for name in group.voters}
+    """Flag volumes with too few provisioned IOPS for etcd, plus Vault if it shares the disk."""
+    vault_voters = {
+        name for group in topology.raft_groups if group.engine == "hashicorp" for name in group.voters
+    }
     for group in etcd_groups(topology):
         for voter in (name for name in group.voters if name in topology):
             machine = topology.machine(voter)
             disk = next((disk for disk in machine.disks if disk.system or len(machine.disks) == 1), None)
-            both = voter in vaults and len(machine.disks) == 1
-            needed = VAULT + ETCD if both else ETCD
-            if disk is None or not disk.iops or disk.iops >= needed or not stated(machine, "disks"):
+            shared_with_vault = voter in vault_voters and len(machine.disks) == 1
+            required_iops = VAULT + ETCD if shared_with_vault else ETCD
+            if disk is None or not disk.iops or disk.iops >= required_iops or not stated(machine, "disks"):
                 continue
             yield Finding(
                 "etcd-disk-too-few-iops",
@@ -128,15 +136,15 @@ def check_etcd_disk_iops(topology: Topology) -> Iterator[Finding]:
                 (group.name, voter),
                 f"{disk.name} on {voter} is limited to {disk.iops:,} IOPS; "
                 + (
-                    f"etcd and Vault together need {needed:,}"
-                    if both
-                    else f"etcd under load needs {needed:,}"
+                    f"etcd and Vault together need {required_iops:,}"
+                    if shared_with_vault
+                    else f"etcd under load needs {required_iops:,}"
                 ),
                 "Cloud volumes throttle excess I/O, which delays Raft heartbeats and triggers leader "
                 "elections under load.",
                 f"machines {voter}: disks {disk.name}: iops {disk.iops}",
-                f"Provision {max(needed, 3000):,} IOPS (gp3 includes 3,000)"
-                + (", or give Vault its own disk." if both else "."),
+                f"Provision {max(required_iops, 3000):,} IOPS (gp3 includes 3,000)"
+                + (", or give Vault its own disk." if shared_with_vault else "."),
             )
 
 
@@ -147,17 +155,17 @@ def check_etcd_disk_iops(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_etcd_disk_too_slow(topology: Topology) -> Iterator[Finding]:
-    """etcd asks for a 99th percentile of fsync under 10 ms."""
+    """Flag etcd disks whose p99 fsync latency exceeds the recommended 10 ms."""
     for group in etcd_groups(topology):
         for voter in (v for v in group.voters if v in topology):
             machine = topology.machine(voter)
-            worst = machine.fsync.quantile(0.99)
-            if worst > 0.010:
+            p99_s = machine.fsync.quantile(0.99)
+            if p99_s > 0.010:
                 yield Finding(
                     "etcd-disk-too-slow",
                     "warning",
                     (group.name, voter),
-                    f"fsync on {voter} takes {worst * 1000:.3g} ms (p99); etcd needs under 10 ms",
+                    f"fsync on {voter} takes {p99_s * 1000:.3g} ms (p99); etcd needs under 10 ms",
                     "Every etcd write waits for fsync on a majority of members; slow disks delay "
                     "heartbeats and cause elections.",
                     f"machines {voter}: system disk fsync",
@@ -174,25 +182,32 @@ def check_etcd_disk_too_slow(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
-    """etcd stops writing at its quota, and a large database stands still while it is defragmented."""
+    """Compare the etcd quota with the disk size and the recommended maximum."""
     for group in etcd_groups(topology):
         if not group.quota:
             continue
         machines = [topology.machine(name) for name in group.voters if name in topology]
-        small = [m.name for m in machines if m.disks and group.quota > max(disk.size for disk in m.disks)]
-        stands = f"{group.quota / GIB * STANDS_S:.0f} s"
-        over = group.quota > MOST
+        undersized = [
+            m.name for m in machines if m.disks and group.quota > max(disk.size for disk in m.disks)
+        ]
+        defrag_time = f"{group.quota / GIB * STANDS_S:.0f} s"
+        severity: Severity
+        if undersized:
+            severity = "error"
+            message = f"the {group.name} quota of {size(group.quota)} exceeds the disk size"
+        elif group.quota > MOST:
+            severity = "warning"
+            message = f"the {group.name} quota of {size(group.quota)} exceeds the recommended {size(MOST)}"
+        else:
+            severity = "info"
+            message = f"checked: the {group.name} quota of {size(group.quota)} is within etcd's limits"
         yield Finding(
             "etcd-quota",
-            "error" if small else "warning" if over else "info",
-            (group.name, *small),
-            f"the {group.name} quota of {size(group.quota)} exceeds the disk size"
-            if small
-            else f"the {group.name} quota of {size(group.quota)} exceeds the recommended {size(MOST)}"
-            if over
-            else f"checked: the {group.name} quota of {size(group.quota)} is within etcd's limits",
+            severity,
+            (group.name, *undersized),
+            message,
             "At the quota, etcd rejects writes until you compact, defragment and disarm the alarm. Only "
-            f"defragmentation frees space, and it blocks the member for about {stands} with a full database.",
+            f"defragmentation frees space, and it blocks the member for about {defrag_time} with a full database.",
             f"raft-groups {group.name}: quota {size(group.quota)}",
             "Keep the quota at 8 GiB or less and alert at 80 %. Defragment one member at a time, leader last "
             "(talosctl etcd defrag). Move events to a separate etcd before the database grows too large.",
@@ -207,20 +222,20 @@ def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_etcd_shared_disk(topology: Topology) -> Iterator[Finding]:
-    """A chain node that writes without pause lets etcd wait for the same disk."""
+    """Flag workloads that write to etcd's disk and so delay its fsync calls."""
     writers = [(w.name, w.machines) for w in topology.workloads if w.is_blockchain and w.volume == "local"]
     writers += [(a.name, a.machines) for a in topology.applications if a.local_storage()]
     for group in etcd_groups(topology):
         for voter in (name for name in group.voters if name in topology):
             machine = topology.machine(voter)
-            here = [name for name, machines in writers if voter in machines]
-            if not here or len(machine.disks) != 1 or not stated(machine, "disks"):
+            colocated = [name for name, machines in writers if voter in machines]
+            if not colocated or len(machine.disks) != 1 or not stated(machine, "disks"):
                 continue
             yield Finding(
                 "etcd-shares-its-disk",
                 "warning",
-                (group.name, voter, *here),
-                f"etcd shares disk {machine.disks[0].name} on {voter} with {names(here)}",
+                (group.name, voter, *colocated),
+                f"etcd shares disk {machine.disks[0].name} on {voter} with {names(colocated)}",
                 "Other writes delay etcd's fsync, causing late heartbeats and elections. A full disk stops etcd.",
                 f"machines {voter}: one disk, {machine.disks[0].name}; raft-groups {group.name}: voter {voter}",
                 "Move these workloads to a separate disk or a worker, so that no pod writes to etcd's disk.",
@@ -236,12 +251,12 @@ def check_etcd_shared_disk(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_grace_period(topology: Topology) -> Iterator[Finding]:
-    """A node that is killed while it writes its database out has to mend it, or to sync anew."""
+    """Flag termination grace periods that are too short for a workload to flush its database."""
     for workload in topology.workloads:
-        needs = PROFILES[workload.role].shutdown
+        shutdown_s = PROFILES[workload.role].shutdown
         if (
             not workload.grace_period
-            or workload.grace_period >= needs
+            or workload.grace_period >= shutdown_s
             or not stated(workload, "grace-period")
         ):
             continue
@@ -250,11 +265,11 @@ def check_grace_period(topology: Topology) -> Iterator[Finding]:
             "warning",
             (workload.name,),
             f"{workload.name} has a termination grace period of {duration(workload.grace_period)}, but may need "
-            f"{duration(needs)} to stop",
+            f"{duration(shutdown_s)} to stop",
             "Blockchain clients flush gigabytes of state on SIGTERM. If killed first, they restart with a corrupt "
             "database that takes hours to repair.",
             f"workloads {workload.name}: grace-period {duration(workload.grace_period)}",
-            f"Set terminationGracePeriodSeconds and the drain timeout to at least {needs:.0f} s.",
+            f"Set terminationGracePeriodSeconds and the drain timeout to at least {shutdown_s:.0f} s.",
         )
 
 
@@ -262,7 +277,7 @@ def check_grace_period(topology: Topology) -> Iterator[Finding]:
     "single-replica-local-disk", sources=["https://kubernetes.io/docs/concepts/storage/volumes/#local"]
 )
 def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
-    """One replica on a local disk: the pod stays where its data is, down for as long as the machine is."""
+    """Flag single replicas on local volumes, which cannot be rescheduled while their node is down."""
     for workload in topology.all_workloads:
         local = any(claim.type == "local" for claim in workload.claims)
         if (

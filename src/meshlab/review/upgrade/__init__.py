@@ -1,4 +1,7 @@
-"""An upgrade rehearsed on paper: the way to other versions, and which published changes concern a design on it."""
+"""Upgrade review: plan the steps to target versions and report the vendor changes that affect a design.
+
+Start with `rehearsal.rehearse`. `upgrade_order` orders the steps, and `table` lists the known changes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which etcd comes with a Talos, as `data/versions.csv` has it."""
+"""The etcd version bundled with each Talos release, from `data/versions.csv`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from meshlab.review.versions.compatibility import Version, numbers, spans
 
 
 def _rows(minor: Version) -> list[tuple[Version, Version]]:
-    """The patches of a minor of Talos from which on it has another etcd, and that etcd."""
+    """Return (Talos version, etcd version) for each patch of a Talos minor release that changes etcd."""
     return sorted(
         (row.version, row.lowest)
         for row in spans()
@@ -16,16 +16,16 @@ def _rows(minor: Version) -> list[tuple[Version, Version]]:
 
 
 def own_etcd(talos: Version) -> Version:
-    """Gives the etcd that comes with a Talos; () where that is not known."""
-    fitting = [etcd for since, etcd in _rows(talos[:2]) if since[: len(talos)] <= talos]
-    return fitting[-1] if fitting else ()
+    """Return the etcd version bundled with a Talos version, or () if it is unknown."""
+    candidates = [etcd for since, etcd in _rows(talos[:2]) if since[: len(talos)] <= talos]
+    return candidates[-1] if candidates else ()
 
 
 def etcd_of(topology: Topology) -> Version:
-    """Gives the etcd that a design runs: one of its own choice, or Talos'."""
+    """Return the design's pinned etcd version, or else the one bundled with Talos."""
     return numbers(topology.versions.etcd) or own_etcd(numbers(topology.versions.talos))
 
 
 def patch_with(talos: Version, etcd: Version) -> Version:
-    """Gives the first patch of the same minor of Talos that has at least this etcd; () where none has."""
-    return next((since for since, has in _rows(talos[:2]) if has >= etcd and since > talos), ())
+    """Return the first later patch of this Talos minor release that bundles at least `etcd`, or ()."""
+    return next((since for since, bundled in _rows(talos[:2]) if bundled >= etcd and since > talos), ())

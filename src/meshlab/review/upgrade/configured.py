@@ -1,4 +1,4 @@
-"""What machines are configured with beside the model, as far as an import kept it in `left-out`."""
+"""Look up machine configuration settings that are not modelled but that an import recorded in `left-out`."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ from meshlab.review.interface import names
 from meshlab.review.upgrade.interface import Concern
 
 _KEPT = re.compile(r"(?P<place>\S.*?:\d+): (?P<path>[\w.-]+)")
-"""``controlplane.yaml:12: cluster.etcd.extraArgs.quota-backend-bytes``, as `exchange.files.document` writes it."""
+"""Matches importer entries such as ``controlplane.yaml:12: cluster.etcd.extraArgs.quota-backend-bytes``."""
 
 
 def configured(topology: Topology, *paths: str) -> Concern | None:
-    """Gives the machines that one of these settings is for, and where it stands; a path may end in ``*``.
+    """Return the machines that use any of these settings, with file and line as evidence.
 
-    What is below `machine` may be every machine's, what is below `cluster` is the control plane's.
+    A path may end in ``*``. Settings under `machine` may affect every machine; the rest affect the control plane.
     """
-    known = re.compile("|".join(re.escape(path).replace(r"\*", r"[\w-]+") for path in paths))
-    found = {
-        f"{kept['path']} at {kept['place']}": kept["path"]
-        for kept in map(_KEPT.match, topology.left_out)
-        if kept and known.fullmatch(kept["path"])
+    path_pattern = re.compile("|".join(re.escape(path).replace(r"\*", r"[\w-]+") for path in paths))
+    settings = {
+        f"{match['path']} at {match['place']}": match["path"]
+        for match in map(_KEPT.match, topology.left_out)
+        if match and path_pattern.fullmatch(match["path"])
     }
-    if not found:
+    if not settings:
         return None
-    everywhere = any(path.startswith("machine.") for path in found.values())
-    machines = topology.machines if everywhere else topology.control_plane
-    return Concern(tuple(machine.name for machine in machines), names(list(found)))
+    affects_all = any(path.startswith("machine.") for path in settings.values())
+    machines = topology.machines if affects_all else topology.control_plane
+    return Concern(tuple(machine.name for machine in machines), names(list(settings)))

@@ -1,4 +1,4 @@
-"""Published changes of etcd, of one's own choice or brought by Talos, that a design can be concerned by."""
+"""Breaking changes in etcd releases, whether etcd is pinned or bundled with Talos."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ _NOT_AT_ONCE = (
     " If you just upgraded from 3.5, wait until each member has saved a Raft snapshot (10,000 entries): 3.7.1 panics "
     "on log entries written by 3.5."
 )
-"""Seen with 3.5.36, 3.6.16 and 3.7.1: docs/operations.md."""
+"""Observed with 3.5.36, 3.6.16 and 3.7.1; see docs/operations.md."""
 
 
 def _before(least: Version) -> Callable[[Topology], Concern | None]:
-    """Gives what finds an etcd that must have another patch before it can go to the next minor."""
+    """Return a check for an etcd that needs a patch upgrade before it can move to the next minor release."""
 
-    def look(topology: Topology) -> Concern | None:
-        now = etcd_of(topology)
+    def check(topology: Topology) -> Concern | None:
+        current = etcd_of(topology)
         talos = numbers(topology.versions.talos)
-        if not now or now >= least[: len(now)]:
+        if not current or current >= least[: len(current)]:
             return None
-        own = bool(topology.versions.etcd)
-        evidence = f"etcd {written(now)}" + ("" if own else f", bundled with Talos {written(talos)}")
+        pinned = bool(topology.versions.etcd)
+        evidence = f"etcd {written(current)}" + ("" if pinned else f", bundled with Talos {written(talos)}")
         members = tuple(voter for group in etcd_groups(topology) for voter in group.voters)
-        return Concern(members, f"versions: {evidence}", first=least if own else patch_with(talos, least))
+        return Concern(members, f"versions: {evidence}", first=least if pinned else patch_with(talos, least))
 
-    return look
+    return check
 
 
 def _with_etcd(topology: Topology) -> Concern | None:

@@ -1,4 +1,4 @@
-"""What a published change is, whom it concerns, and what is foreseen of a step."""
+"""The types of an upgrade review: vendor changes, their impact, upgrade steps and findings."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from meshlab.review.versions.compatibility import Version, written
 
 @dataclass(frozen=True)
 class Concern:
-    """What of a design a change is about: these components, by this evidence.
+    """The components of a design that a vendor change affects, with evidence.
 
-    `first` is the version of the same software that one must have been on before; () where any will do.
+    `prerequisite` is a version of the same software that must be installed first, or () if there is none.
     """
 
     components: tuple[str, ...]
@@ -25,10 +25,11 @@ class Concern:
 
 @dataclass(frozen=True)
 class Change:
-    """A change that its vendor has published, in force from the version `since` on.
+    """A published change that takes effect in version `since`.
 
-    `message` may name the components that are concerned as ``{parts}``. `concerns` gives None where a design is none
-    of those that it is about. A change without `concerns` is about what no spec says: it is said as not judged.
+    `message` may refer to the affected components as ``{parts}``. `concerns` returns the impact on a design, or
+    None if it is unaffected. A change without `concerns` cannot be checked from a spec and is listed under
+    ``not-judged``.
     """
 
     id: str
@@ -44,9 +45,9 @@ class Change:
 
 @dataclass(frozen=True)
 class Step:
-    """One software from one version to the next; a version of two numbers is its newest patch.
+    """An upgrade of one product. A two-part version stands for its latest patch.
 
-    `brings` are the steps of what comes with it: Talos has an etcd of its own.
+    `brings` holds the upgrades of bundled software, such as the etcd in Talos.
     """
 
     software: str
@@ -55,18 +56,18 @@ class Step:
     brings: tuple[Step, ...] = ()
 
     def passes(self, version: Version) -> bool:
-        """Whether what is in force from a version on comes into force with this step."""
+        """Return whether this step starts below `version` and reaches it."""
         return version[: len(self.before)] > self.before and version[: len(self.after)] <= self.after
 
     def __str__(self) -> str:
-        """Gives the step as people write it: ``talos 1.13.9 to 1.14, with etcd 3.7.1``."""
-        brought = "".join(f", with {one.software} {written(one.after)}" for one in self.brings)
-        return f"{self.software} {written(self.before)} to {written(self.after)}{brought}"
+        """Format the step as ``talos 1.13.9 to 1.14, with etcd 3.7.1``."""
+        bundled = "".join(f", with {step.software} {written(step.after)}" for step in self.brings)
+        return f"{self.software} {written(self.before)} to {written(self.after)}{bundled}"
 
 
 @dataclass(frozen=True)
 class Foreseen(Finding):
-    """A finding about a step of an upgrade, the first of which is 1; `source` is what the vendor says."""
+    """A finding about an upgrade step. `step` counts from 1, and `source` links to the vendor's documentation."""
 
     source: str = ""
     step: int = 0

@@ -1,4 +1,4 @@
-"""Published changes of Kubernetes that a design can be concerned by."""
+"""Breaking changes in Kubernetes releases."""
 
 from __future__ import annotations
 
@@ -8,36 +8,40 @@ from meshlab.review.upgrade.interface import Change, Concern
 
 _CHANGELOG = "https://github.com/kubernetes/kubernetes/blob/master/CHANGELOG/CHANGELOG-{}.md"
 _PUBLIC = (
-    *("docker.io", "gcr.io", "ghcr.io", "mcr.microsoft.com", "public.ecr.aws", "quay.io", "registry.k8s.io"),
+    "docker.io",
+    "gcr.io",
+    "ghcr.io",
+    "mcr.microsoft.com",
+    "public.ecr.aws",
+    "quay.io",
+    "registry.k8s.io",
     "registry.gitlab.com",
 )
 _OF_CADVISOR = (
-    *(
-        "application-metrics-count-limit",
-        "boot-id-file",
-        "container-hints",
-        "containerd",
-        "containerd-namespace",
-    ),
-    *(
-        "enable-load-reader",
-        "event-storage-age-limit",
-        "event-storage-event-limit",
-        "global-housekeeping-interval",
-    ),
-    *("log-cadvisor-usage", "machine-id-file", "storage-driver-*"),
+    "application-metrics-count-limit",
+    "boot-id-file",
+    "container-hints",
+    "containerd",
+    "containerd-namespace",
+    "enable-load-reader",
+    "event-storage-age-limit",
+    "event-storage-event-limit",
+    "global-housekeeping-interval",
+    "log-cadvisor-usage",
+    "machine-id-file",
+    "storage-driver-*",
 )
 _ENDS_IT = "The kubelet exits on unknown flags, so the node cannot run pods."
 
 
 def _from_own_registry(topology: Topology) -> Concern | None:
-    """Pods whose image comes from a registry with a name of its own."""
-    found = {}
-    for part in topology.all_workloads:
-        registry, slash, _ = part.image.partition("/")
+    """Find workloads whose image is not from a well-known public registry."""
+    evidence = {}
+    for workload in topology.all_workloads:
+        registry, slash, _ = workload.image.partition("/")
         if slash and ("." in registry or ":" in registry) and registry not in _PUBLIC:
-            found[part.name] = f"{part.name}: image {part.image}"
-    return Concern(tuple(found), "; ".join(found.values())) if found else None
+            evidence[workload.name] = f"{workload.name}: image {workload.image}"
+    return Concern(tuple(evidence), "; ".join(evidence.values())) if evidence else None
 
 
 CHANGES = (

@@ -1,4 +1,4 @@
-"""Published changes of Omni that a design with one of its own can be concerned by."""
+"""Breaking changes in Omni releases, which affect self-hosted installations."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ def _own(topology: Topology) -> Concern | None:
 
 
 def _with_talos_before(least: Version) -> Callable[[Topology], Concern | None]:
-    """Gives what finds machines that a new Omni does not want to see."""
+    """Return a check for machines whose Talos version a newer Omni rejects."""
 
-    def look(topology: Topology) -> Concern | None:
+    def check(topology: Topology) -> Concern | None:
         talos = numbers(topology.versions.talos)
         if talos >= least:
             return None
@@ -31,7 +31,7 @@ def _with_talos_before(least: Version) -> Callable[[Topology], Concern | None]:
             tuple(machine.name for machine in topology.machines), f"versions: talos {written(talos)}"
         )
 
-    return look
+    return check
 
 
 CHANGES = (

@@ -1,4 +1,4 @@
-"""An upgrade on paper: its steps in their order, and what each of them would break in a design."""
+"""Dry run of an upgrade: its ordered steps, and what each would break in a design."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ CLASH = "kubernetes-talos-mismatch"
 
 @dataclass(frozen=True)
 class Rehearsal:
-    """The steps of an upgrade, and what is foreseen, in the order in which one meets it."""
+    """The steps of an upgrade and their findings, in execution order."""
 
     steps: tuple[Step, ...]
     findings: tuple[Foreseen, ...]
 
     def as_json(self) -> dict[str, Any]:
-        """Gives it as ``meshlab review --to … --json`` prints it."""
+        """Return the result as ``meshlab review --to … --json`` prints it."""
         return {
             "steps": [
                 {
                     "software": step.software,
                     "from": written(step.before),
                     "to": written(step.after),
-                    "brings": {one.software: written(one.after) for one in step.brings},
+                    "brings": {upgrade.software: written(upgrade.after) for upgrade in step.brings},
                 }
                 for step in self.steps
             ],
@@ -42,12 +42,12 @@ class Rehearsal:
 
 
 def rehearse(topology: Topology, to: str) -> Rehearsal:
-    """Gives the way of a design to other versions and what is to be done, or breaks, on it.
+    """Plan the upgrade to the versions in `to`, and report what each step requires or breaks.
 
     Raises
     ------
     InputError
-        `to` asks for what cannot be: an older version, one that is not known, a software that the design has not.
+        `to` requests a downgrade, an unknown version, or software that the design does not use.
 
     Examples
     --------
@@ -55,33 +55,37 @@ def rehearse(topology: Topology, to: str) -> Rehearsal:
     >>> [(step.software, step.after) for step in rehearse(reference(), "kubernetes=1.37,talos=1.14").steps]
     [('talos', (1, 14)), ('kubernetes', (1, 37))]
     """
-    wanted = asked(topology, to)
+    targets = asked(topology, to)
     steps: list[Step] = []
-    found: list[Foreseen] = []
-    passed: list[Change] = []
-    for step, design in way(topology, wanted):
-        met = [change for change in CHANGES if any(one.passes(change.since) for one in _moves(step, change))]
-        passed += [change for change in met if change.concerns is None]
-        concerned = [(change, change.concerns(design)) for change in met if change.concerns]
-        firsts = [concern.first for _, concern in concerned if concern and concern.first]
+    findings: list[Foreseen] = []
+    unchecked: list[Change] = []
+    for step, design in way(topology, targets):
+        changes = [
+            change
+            for change in CHANGES
+            if any(upgrade.passes(change.since) for upgrade in _moves(step, change))
+        ]
+        unchecked += [change for change in changes if change.concerns is None]
+        impacts = [(change, change.concerns(design)) for change in changes if change.concerns]
+        prerequisites = [impact.first for _, impact in impacts if impact and impact.first]
         number = len(steps) + 1
-        if firsts:
-            steps.append(replace(step, after=max(firsts), brings=()))
-            step = replace(step, before=max(firsts))
+        if prerequisites:
+            steps.append(replace(step, after=max(prerequisites), brings=()))
+            step = replace(step, before=max(prerequisites))
         steps.append(step)
-        for change, concern in concerned:
-            if concern:
-                found.append(_finding(change, concern, number if concern.first else len(steps)))
-        if not any(finding.rule == CLASH for finding in found):
-            found += _clashes(moved(design, step), len(steps))
-        found += _beyond_meshlab(design, step, len(steps))
-    found.sort(key=lambda finding: (finding.step, ORDER.index(finding.severity), finding.rule))
-    return Rehearsal(tuple(steps), (*found, *_not_judged(topology, steps, passed)))
+        for change, impact in impacts:
+            if impact:
+                findings.append(_finding(change, impact, number if impact.first else len(steps)))
+        if not any(finding.rule == CLASH for finding in findings):
+            findings += _clashes(moved(design, step), len(steps))
+        findings += _beyond_meshlab(design, step, len(steps))
+    findings.sort(key=lambda finding: (finding.step, ORDER.index(finding.severity), finding.rule))
+    return Rehearsal(tuple(steps), (*findings, *_not_judged(topology, steps, unchecked)))
 
 
 def _moves(step: Step, change: Change) -> Iterator[Step]:
-    """What a step moves of the software that a change is of."""
-    return (one for one in (step, *step.brings) if one.software == change.software)
+    """Yield the step or its bundled upgrades, whichever upgrade the product that `change` belongs to."""
+    return (upgrade for upgrade in (step, *step.brings) if upgrade.software == change.software)
 
 
 def _finding(change: Change, concern: Concern, step: int) -> Foreseen:
@@ -99,13 +103,13 @@ def _finding(change: Change, concern: Concern, step: int) -> Foreseen:
 
 
 def _clashes(design: Topology, step: int) -> Iterator[Foreseen]:
-    """What does not go together after a step, by the review's own rule."""
+    """Check that Talos and Kubernetes are compatible after a step."""
     for finding in check_kubernetes_talos_mismatch(design):
         yield Foreseen(**asdict(finding), source=check_kubernetes_talos_mismatch.sources[0], step=step)
 
 
 def _beyond_meshlab(design: Topology, step: Step, number: int) -> Iterator[Foreseen]:
-    """Where meshlab itself does not follow: it can review the cluster then, and no longer change it."""
+    """Report a step to a Talos version that meshlab can review but cannot configure."""
     row = span("meshlab", "talos")
     if step.software != "talos" or row is None or not row.has(step.before) or row.has(step.after):
         return
@@ -123,30 +127,30 @@ def _beyond_meshlab(design: Topology, step: Step, number: int) -> Iterator[Fores
 
 
 def _not_judged(topology: Topology, steps: list[Step], passed: list[Change]) -> Iterator[Foreseen]:
-    """What the rehearsal could not tell, said once at its end."""
-    unread = [
-        f"{SOFTWARE[one.software].title} {one.after[0]}.{minor}"
+    """Summarize everything that could not be checked in one final finding."""
+    uncovered = [
+        f"{SOFTWARE[upgrade.software].title} {upgrade.after[0]}.{minor}"
         for step in steps
-        for one in (step, *step.brings)
-        for minor in range(one.before[1] + 1, one.after[1] + 1)
-        if (one.after[0], minor) not in SOFTWARE[one.software].read
+        for upgrade in (step, *step.brings)
+        for minor in range(upgrade.before[1] + 1, upgrade.after[1] + 1)
+        if (upgrade.after[0], minor) not in SOFTWARE[upgrade.software].read
     ]
     assumed = [
         SOFTWARE[name].title
         for name in dict.fromkeys(step.software for step in steps)
-        if any(not stated(part, key) for part in topology for key in (name, "versions"))
+        if any(not stated(component, key) for component in topology for key in (name, "versions"))
     ]
-    said = [
-        f"meshlab has no release notes for {names(unread)}" if unread else "",
+    notes = [
+        f"meshlab has no release notes for {names(uncovered)}" if uncovered else "",
         f"the current version of {names(assumed)} is assumed" if assumed else "",
         *(change.message for change in passed),
     ]
-    if any(said):
+    if any(notes):
         yield Foreseen(
             "not-judged",
             "info",
             tuple(site.name for site in topology.sites),
-            f"not checked: {'; '.join(filter(None, said))}",
+            f"not checked: {'; '.join(filter(None, notes))}",
             "The spec does not show whether these changes affect you. Extra flags for etcd, the kubelet and the API "
             "server are known only if the machine configuration was imported.",
             "; ".join(dict.fromkeys(change.source for change in passed)) or "versions",

@@ -1,4 +1,4 @@
-"""What can be upgraded, which of its versions are known here, and how its vendor lets one go from one to another."""
+"""The upgradable products, with their known releases and their vendors' upgrade policies."""
 
 from __future__ import annotations
 
@@ -10,28 +10,28 @@ from meshlab.review.versions.compatibility import Version, image, numbers
 
 
 def _minors(first: Version, last: Version) -> frozenset[Version]:
-    """Gives the minor releases from one to another."""
+    """Return the minor releases from `first` to `last`, inclusive."""
     return frozenset((first[0], minor) for minor in range(first[1], last[1] + 1))
 
 
 @dataclass(frozen=True)
 class Software:
-    """One software.
+    """The known releases and upgrade constraints of one product.
 
     Attributes
     ----------
     newest
-        The last minor release that is known here.
-    read
-        The minor releases whose notes were read for the table of changes.
-    one_by_one
-        No minor release may be jumped over; `source` says so.
-    no_way_back
-        Why one does not go back to an older version.
-    now
-        Gives the version that a design runs; () where it does not say.
-    unsaid
-        Why `now` gives none, and what to do.
+        The latest minor release that meshlab knows.
+    covered_minors
+        The minor releases whose release notes `CHANGES` covers.
+    sequential_minors
+        Whether the vendor forbids skipping a minor release, according to `source`.
+    no_downgrade_reason
+        Why a downgrade is rejected.
+    get_version
+        Returns the version that a design runs, or () if it is unspecified.
+    missing_version_hint
+        The advice to show when the version is unspecified.
     """
 
     title: str
@@ -45,19 +45,19 @@ class Software:
 
 
 def _omni(topology: Topology) -> Version:
-    """Sidero Labs upgrades its own service; nobody else chooses its version."""
+    """Return the version of a self-hosted Omni. Sidero Labs controls the version of the SaaS."""
     omni = topology.orchestrator
     return numbers(topology.versions.omni) if omni and omni.hosted == "self" else ()
 
 
 def _in_pods(name: str) -> Callable[[Topology], Version]:
-    """Gives what reads the version of Vault's images; of several the oldest."""
+    """Return a function that finds the oldest version of the image `name` among the Vault workloads."""
 
-    def now(topology: Topology) -> Version:
+    def get_version(topology: Topology) -> Version:
         images = [image(workload.image) for workload in topology.workloads if workload.role == "vault"]
-        return min((version for what, version in images if what == name and version), default=())
+        return min((version for image_name, version in images if image_name == name and version), default=())
 
-    return now
+    return get_version
 
 
 SOFTWARE: Mapping[str, Software] = {
@@ -123,4 +123,4 @@ SOFTWARE: Mapping[str, Software] = {
         "give the `vault` workload a versioned Vault image, such as hashicorp/vault:1.19.5",
     ),
 }
-"""By the name that `--to` has for it; who manages others goes first."""
+"""Keyed by the names that `--to` accepts. A product comes before those that it manages."""

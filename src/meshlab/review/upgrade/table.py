@@ -1,4 +1,4 @@
-"""All published changes that are known, by the software that they are of."""
+"""The registry of known vendor changes, grouped by product."""
 
 from __future__ import annotations
 

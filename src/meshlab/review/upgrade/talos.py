@@ -1,4 +1,4 @@
-"""Published changes of Talos that a design can be concerned by."""
+"""Breaking changes in Talos releases."""
 
 from __future__ import annotations
 
@@ -17,60 +17,69 @@ _NOTES = f"{_DOCS}getting-started/what's-new-in-talos"
 _UPGRADING = f"{_DOCS}configure-your-talos-cluster/lifecycle-management/upgrading-talos"
 _SOURCE = "https://github.com/siderolabs/talos/blob/v1.14.0-rc.1/internal/"
 _NVIDIA = re.compile(r"(p\d|gr?\d)(?!ad)[\w-]*\.")
-"""EC2's families with graphics cards of NVIDIA; g4ad has others."""
+"""EC2 instance families with NVIDIA GPUs, which excludes g4ad."""
 
 
 def _first_to_be_killed(topology: Topology) -> Concern | None:
-    """Chain nodes that take more than half of a machine's memory: no pod beside them has as much."""
-    found = [
+    """Find workloads that request over half of a machine's memory, and so are its largest pod."""
+    candidates = [
         (machine, workload)
         for workload in topology.workloads
         for machine in topology.machines
         if machine.name in workload.machines and workload.memory > machine.memory / 2 > 0
     ]
-    if not found:
+    if not candidates:
         return None
     return Concern(
-        tuple(dict.fromkeys(workload.name for _, workload in found)),
-        "; ".join(f"{w.name} requests {size(w.memory)} of {m.name}'s {size(m.memory)}" for m, w in found),
-        tuple((part, "memory") for pair in found for part in pair),
+        tuple(dict.fromkeys(workload.name for _, workload in candidates)),
+        "; ".join(
+            f"{w.name} requests {size(w.memory)} of {m.name}'s {size(m.memory)}" for m, w in candidates
+        ),
+        tuple((component, "memory") for pair in candidates for component in pair),
     )
 
 
 def _with_nvidia(topology: Topology) -> Concern | None:
-    found = [machine for machine in topology.machines if _NVIDIA.match(machine.instance_type)]
+    machines = [machine for machine in topology.machines if _NVIDIA.match(machine.instance_type)]
     evidence = "; ".join(
-        f"machines {machine.name}: instance-type {machine.instance_type}" for machine in found
+        f"machines {machine.name}: instance-type {machine.instance_type}" for machine in machines
     )
-    return Concern(tuple(machine.name for machine in found), evidence) if found else None
+    return Concern(tuple(machine.name for machine in machines), evidence) if machines else None
 
 
 def _etcd_too_old(topology: Topology) -> Concern | None:
-    own = numbers(topology.versions.etcd)
-    if not own or own >= (3, 6):
+    pinned = numbers(topology.versions.etcd)
+    if not pinned or pinned >= (3, 6):
         return None
     return Concern(tuple(m.name for m in topology.control_plane), f"versions: etcd {topology.versions.etcd}")
 
 
 def _metrics_from_outside(topology: Topology) -> Concern | None:
-    """Others than the masters themselves are let in on etcd's port for clients, and not on its new one for metrics."""
+    """Find firewalls that allow outside sources on etcd's client port but not on its new metrics port."""
     if configured(topology, "cluster.etcd.extraArgs.listen-metrics-urls"):
         return None
-    walls = dict.fromkeys(
-        wall for machine in topology.control_plane for wall in walls_around(topology, machine)
+    firewalls = dict.fromkeys(
+        firewall for machine in topology.control_plane for firewall in walls_around(topology, machine)
     )
-    found = []
-    for wall in walls:
-        moved = {source for rule in wall.rules if opens(rule, "tcp", 2383) for source in rule.sources}
-        for rule in wall.rules:
-            others = sorted({*rule.sources} - {wall.name} - moved)
-            if opens(rule, "tcp", 2379) and others:
-                found.append(
-                    (wall.name, f"firewalls {wall.name}: tcp {port_range(rule)} from {names(others)}")
+    blocking = []
+    for firewall in firewalls:
+        metrics_sources = {
+            source for rule in firewall.rules if opens(rule, "tcp", 2383) for source in rule.sources
+        }
+        for rule in firewall.rules:
+            blocked_sources = sorted({*rule.sources} - {firewall.name} - metrics_sources)
+            if opens(rule, "tcp", 2379) and blocked_sources:
+                blocking.append(
+                    (
+                        firewall.name,
+                        f"firewalls {firewall.name}: tcp {port_range(rule)} from {names(blocked_sources)}",
+                    )
                 )
-    if not found:
+    if not blocking:
         return None
-    return Concern(tuple(dict.fromkeys(name for name, _ in found)), "; ".join(text for _, text in found))
+    return Concern(
+        tuple(dict.fromkeys(name for name, _ in blocking)), "; ".join(text for _, text in blocking)
+    )
 
 
 def _without_omni(topology: Topology) -> Concern | None:
@@ -80,12 +89,12 @@ def _without_omni(topology: Topology) -> Concern | None:
 
 
 def _time_from_the_default(topology: Topology) -> Concern | None:
-    """Racked machines without a time server of their own; EC2 brings one."""
-    own = topology.networks.time_servers or configured(topology, "machine.time", "TimeSyncConfig")
+    """Find on-premises machines that use the default time server. EC2 provides its own."""
+    custom_servers = topology.networks.time_servers or configured(topology, "machine.time", "TimeSyncConfig")
     sites = [
         site for site in topology.sites if site.place == "datacentre" and topology.machines_in(site.name)
     ]
-    if own or not sites:
+    if custom_servers or not sites:
         return None
     machines = tuple(machine.name for site in sites for machine in topology.machines_in(site.name))
     return Concern(machines, "networks: no time-servers", tuple((site, "place") for site in sites))

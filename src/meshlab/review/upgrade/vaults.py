@@ -1,4 +1,4 @@
-"""Published changes of OpenBao and Vault that a design can be concerned by."""
+"""Breaking changes in OpenBao and Vault releases."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ _OPENBAO = "https://openbao.org/community/release-notes/2-{}-0/"
 
 
 def _pods(said: Callable[[Workload], str]) -> Callable[[Topology], Concern | None]:
-    """Gives what finds Vault's workloads of which there is something to say."""
+    """Return a check for the Vault workloads for which `get_evidence` returns a non-empty string."""
 
-    def look(topology: Topology) -> Concern | None:
-        pods = [workload for workload in topology.workloads if workload.role == "vault" and said(workload)]
-        evidence = "; ".join(f"workloads {workload.name}: {said(workload)}" for workload in pods)
-        return Concern(tuple(workload.name for workload in pods), evidence) if pods else None
+    def check(topology: Topology) -> Concern | None:
+        affected = [
+            workload for workload in topology.workloads if workload.role == "vault" and said(workload)
+        ]
+        evidence = "; ".join(f"workloads {workload.name}: {said(workload)}" for workload in affected)
+        return Concern(tuple(workload.name for workload in affected), evidence) if affected else None
 
-    return look
+    return check
 
 
 CHANGES = (

@@ -1,4 +1,4 @@
-"""The way from the versions of a design to others: which steps, and in which order."""
+"""Parse the target versions of an upgrade and order the steps that reach them."""
 
 from __future__ import annotations
 
@@ -20,39 +20,42 @@ FORM = "talos=1.14,kubernetes=1.37"
 
 
 def asked(topology: Topology, text: str) -> Mapping[str, Version]:
-    """Reads what somebody wants to go to: ``talos=1.14,kubernetes=1.37.2``; two numbers are the newest patch.
+    """Parse target versions such as ``talos=1.14,kubernetes=1.37.2``. A two-part version means its latest patch.
 
     Raises
     ------
     InputError
-        A software or version that is not known, an older one than runs, or one that the design does not state. All
-        that is wrong is in the error.
+        A product or version is unknown, a target is a downgrade, or the current version is unspecified.
+        The error lists all problems.
     """
-    wanted: dict[str, Version] = {}
+    targets: dict[str, Version] = {}
     problems = []
     for part in text.split(","):
         match = _ASKED.fullmatch(part)
         name, version = (match[1].lower(), numbers(match[2])) if match else ("", ())
         if not match:
-            said = f"expected SOFTWARE=VERSION, got {part.strip()[:80]!r}", f"for example {FORM}"
+            error = f"expected SOFTWARE=VERSION, got {part.strip()[:80]!r}", f"for example {FORM}"
         elif name not in SOFTWARE:
-            near = near_names(name, SOFTWARE)
+            suggestions = near_names(name, SOFTWARE)
             known = f"known: {', '.join(sorted(SOFTWARE))}"
-            said = f"unknown software {name!r}", f"did you mean {near[0]!r}?" if near else known
-        elif name in wanted:
-            said = f"{name} is listed twice", ""
+            error = (
+                f"unknown software {name!r}",
+                f"did you mean {suggestions[0]!r}?" if suggestions else known,
+            )
+        elif name in targets:
+            error = f"{name} is listed twice", ""
         else:
-            said = _refused(SOFTWARE[name], SOFTWARE[name].now(topology), version)
-            wanted[name] = version
-        if said[0]:
-            problems.append(Problem("--to", 0, 0, *said))
+            error = _refused(SOFTWARE[name], SOFTWARE[name].now(topology), version)
+            targets[name] = version
+        if error[0]:
+            problems.append(Problem("--to", 0, 0, *error))
     if problems:
         raise InputError(problems)
-    return wanted
+    return targets
 
 
 def _refused(software: Software, now: Version, version: Version) -> tuple[str, str]:
-    """Why one cannot go to a version, and what to do; nothing where one can."""
+    """Return an error message and a hint, or two empty strings if the target is valid."""
     title = software.title
     if not now:
         return f"the spec does not specify the current {title} version", software.unsaid
@@ -70,43 +73,43 @@ def _refused(software: Software, now: Version, version: Version) -> tuple[str, s
 
 
 def way(topology: Topology, wanted: Mapping[str, Version]) -> Iterator[tuple[Step, Topology]]:
-    """Gives the steps in their order, each with the design as it is before it.
+    """Yield the steps in order, each with the design as it is before that step.
 
-    One goes minor by minor where the vendor wants that. Of the steps that are next, the first is taken after which
-    all versions go together, as `data/versions.csv` has it: Omni before the Talos that it must know, Talos before the
-    Kubernetes that it must run, and the other way round where the old Kubernetes would be too old.
+    No minor release is skipped if the vendor forbids it. The next step is the first candidate that keeps all
+    versions compatible according to `data/versions.csv`. So Omni usually precedes Talos, and Talos precedes
+    Kubernetes, unless the running Kubernetes is too old for the new Talos.
     """
-    standing = {name: SOFTWARE[name].now(topology) for name in SOFTWARE}
+    versions = {name: SOFTWARE[name].now(topology) for name in SOFTWARE}
     while True:
-        ahead = [
-            Step(name, standing[name], _next(SOFTWARE[name], standing[name], wanted[name]))
+        candidates = [
+            Step(name, versions[name], _next(SOFTWARE[name], versions[name], wanted[name]))
             for name in SOFTWARE
-            if name in wanted and standing[name] != wanted[name] and _beyond(wanted[name], standing[name])
+            if name in wanted and versions[name] != wanted[name] and _beyond(wanted[name], versions[name])
         ]
-        if not ahead:
+        if not candidates:
             return
-        fitting = [step for step in ahead if _together(standing | {step.software: step.after})]
-        step = (fitting or ahead)[0]
+        compatible = [step for step in candidates if _together(versions | {step.software: step.after})]
+        step = (compatible or candidates)[0]
         if step.software == "talos" and not topology.versions.etcd:
             before = own_etcd(step.before)
             after = own_etcd(step.after)
             if before and after and before != after:
                 step = replace(step, brings=(Step("etcd", before, after),))
         yield step, topology
-        standing[step.software] = step.after
+        versions[step.software] = step.after
         topology = moved(topology, step)
 
 
 def moved(topology: Topology, step: Step) -> Topology:
-    """Gives the design after a step."""
+    """Return the design after a step."""
     if step.software not in ("talos", "kubernetes", "etcd", "omni"):
         return topology
-    other: dict[str, Any] = {step.software: f"v{written(step.after)}"}
-    return replace(topology, versions=replace(topology.versions, **other))
+    changes: dict[str, Any] = {step.software: f"v{written(step.after)}"}
+    return replace(topology, versions=replace(topology.versions, **changes))
 
 
 def _beyond(wanted: Version, now: Version) -> bool:
-    """Whether there is a way to go; a version of two numbers is reached with any of its patches."""
+    """Return whether the target is newer. Any patch satisfies a two-part target."""
     return wanted > now[: len(wanted)]
 
 
@@ -117,11 +120,25 @@ def _next(software: Software, now: Version, wanted: Version) -> Version:
 
 
 def _together(standing: Mapping[str, Version]) -> bool:
-    """Whether the versions of all go together, as far as the table knows."""
-    for what, needs in (("talos", "kubernetes"), ("talos", "omni"), ("omni", "talos"), ("talos", "etcd")):
-        has = standing[what]
-        needed = standing[needs]
-        rows = [row for row in spans() if (row.what, row.needs) == (what, needs) and row.version <= has[:2]]
-        if has and needed and rows and not max(rows, key=lambda row: row.version).has(needed):
+    """Return whether the versions violate no known compatibility range."""
+    for product, dependency in (
+        ("talos", "kubernetes"),
+        ("talos", "omni"),
+        ("omni", "talos"),
+        ("talos", "etcd"),
+    ):
+        version = standing[product]
+        dependency_version = standing[dependency]
+        rows = [
+            row
+            for row in spans()
+            if (row.what, row.needs) == (product, dependency) and row.version <= version[:2]
+        ]
+        if (
+            version
+            and dependency_version
+            and rows
+            and not max(rows, key=lambda row: row.version).has(dependency_version)
+        ):
             return False
     return True

@@ -1,1 +1,1 @@
-"""Rules about versions that do not go together; which ones do is in `data/versions.csv`."""
+"""Review of software versions against `data/versions.csv`. Start with `rules`."""

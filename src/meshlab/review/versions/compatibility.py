@@ -1,4 +1,4 @@
-"""Which versions go together, as far as `data/versions.csv` knows."""
+"""Version parsing and the compatibility ranges in `data/versions.csv`."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ Version = tuple[int, ...]
 
 @dataclass(frozen=True)
 class Span:
-    """The versions of one software (`needs`) that go with another (`what`, at `version` where that matters).
+    """The versions of `dependency` that work with `subject` (at `version`, if given).
 
-    `lowest` and `highest` are both included, a version of two numbers with all its patches; () is no bound. `since`
-    is the day from which that holds.
+    `lowest` and `highest` are inclusive. A two-part bound includes all its patches, and () means unbounded.
+    `since` is the date from which the range applies.
     """
 
     what: str
@@ -29,7 +29,7 @@ class Span:
     source: str
 
     def has(self, version: Version) -> bool:
-        """Whether a version is within; one that is given by its first numbers alone is taken for its newest patch."""
+        """Return whether a version is in the range. A partial version stands for its latest patch."""
         return self.lowest[: len(version)] <= version and (
             not self.highest or version[: len(self.highest)] <= self.highest
         )
@@ -37,7 +37,6 @@ class Span:
 
 @cache
 def spans() -> tuple[Span, ...]:
-    """Gives the rows of the table."""
     return tuple(
         Span(
             row["what"],
@@ -53,22 +52,21 @@ def spans() -> tuple[Span, ...]:
 
 
 def span(what: str, needs: str) -> Span | None:
-    """Gives what goes with `what` whatever its version."""
+    """Return the first range for a subject and dependency, regardless of the subject's version."""
     return next((row for row in spans() if (row.what, row.needs) == (what, needs)), None)
 
 
 def numbers(text: str) -> Version:
-    """Gives the numbers of a version: ``(4, 8, 1)`` of ``GreatVoyage-v4.8.1``; () where there is none."""
-    found = re.search(r"\d+(?:\.\d+)+|(?<=v)\d+$", text)
-    return tuple(int(part) for part in found[0].split(".")) if found else ()
+    """Extract a version, such as ``(4, 8, 1)`` from ``GreatVoyage-v4.8.1``. Return () if there is none."""
+    match = re.search(r"\d+(?:\.\d+)+|(?<=v)\d+$", text)
+    return tuple(int(part) for part in match[0].split(".")) if match else ()
 
 
 def written(version: Version) -> str:
-    """Gives a version as people write it: ``4.8.1``."""
     return ".".join(map(str, version))
 
 
 def image(text: str) -> tuple[str, Version]:
-    """Gives a container image's own name and its version: ``("agave", (3, 0, 0))`` of ``anzaxyz/agave:v3.0.0``."""
+    """Return an image's base name and version: ``("agave", (3, 0, 0))`` for ``anzaxyz/agave:v3.0.0``."""
     name, _, tag = text.partition("@")[0].rpartition("/")[2].partition(":")
     return name, numbers(tag)

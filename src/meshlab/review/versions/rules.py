@@ -22,7 +22,7 @@ ITSELF = (1, 7)
     ],
 )
 def check_chain_client_too_old(topology: Topology) -> Iterator[Finding]:
-    """A chain's client that is older than the last fork stops at it."""
+    """Flag blockchain clients that predate the latest hard fork and so stop syncing at it."""
     for workload in topology.workloads:
         name, version = image(workload.image)
         row = span(workload.role, name)
@@ -43,7 +43,7 @@ def check_chain_client_too_old(topology: Topology) -> Iterator[Finding]:
 
 @review_rule("image-not-published", sources=["https://github.com/anza-xyz/agave/pull/10479"])
 def check_image_not_published(topology: Topology) -> Iterator[Finding]:
-    """An image that its vendor does not publish cannot be pulled: the pod waits for ever."""
+    """Flag image versions that the vendor does not publish."""
     for workload in topology.workloads:
         repository = workload.image.partition("@")[0].rpartition(":")[0].removeprefix("docker.io/")
         version = image(workload.image)[1]
@@ -70,20 +70,20 @@ def check_image_not_published(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_etcd_too_old(topology: Topology) -> Iterator[Finding]:
-    """An etcd of one's own choice must be one that Kubernetes and Talos still take."""
-    given = numbers(topology.versions.etcd)
+    """Flag a pinned etcd version that Kubernetes or Talos no longer supports."""
+    pinned = numbers(topology.versions.etcd)
     talos = numbers(topology.versions.talos)
-    rows = [row for row in spans() if row.needs == "etcd" and row.version <= talos and not row.has(given)]
-    if not given or not rows:
+    rows = [row for row in spans() if row.needs == "etcd" and row.version <= talos and not row.has(pinned)]
+    if not pinned or not rows:
         return
     row = max(rows, key=lambda row: row.lowest)
-    who = f"Talos {written(row.version)}" if row.what == "talos" else "Kubernetes"
+    required_by = f"Talos {written(row.version)}" if row.what == "talos" else "Kubernetes"
     for group in etcd_groups(topology):
         yield Finding(
             "etcd-too-old",
             "warning",
             (group.name,),
-            f"etcd {topology.versions.etcd} is older than {written(row.lowest)}, the minimum for {who}",
+            f"etcd {topology.versions.etcd} is older than {written(row.lowest)}, the minimum for {required_by}",
             "Older etcd releases lack features that Talos and the API server need; some lose or corrupt data.",
             f"versions: etcd {topology.versions.etcd}; source: {row.source}",
             "Remove `versions.etcd` to use the version bundled with Talos.",
@@ -99,41 +99,43 @@ def check_etcd_too_old(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
-    """Each Talos runs six Kubernetes releases, and refuses the others."""
-    given = topology.versions
-    talos = numbers(given.talos)[:2]
-    kubernetes = numbers(given.kubernetes)[:2]
+    """Flag a Kubernetes version outside the six minor releases that the Talos version supports."""
+    versions = topology.versions
+    talos = numbers(versions.talos)[:2]
+    kubernetes = numbers(versions.kubernetes)[:2]
     rows = {row.version: row for row in spans() if (row.what, row.needs) == ("talos", "kubernetes")}
     machines = tuple(machine.name for machine in topology.machines)
-    why = "Talos checks the Kubernetes version before starting or upgrading it, and supports only tested releases."
-    evidence = f"versions: talos {given.talos}, kubernetes {given.kubernetes}; "
+    reason = "Talos checks the Kubernetes version before starting or upgrading it, and supports only tested releases."
+    evidence = f"versions: talos {versions.talos}, kubernetes {versions.kubernetes}; "
     row = rows.get(talos)
     if row is None:
         yield Finding(
             "kubernetes-talos-mismatch",
             "info",
             machines,
-            f"meshlab has no Kubernetes compatibility data for Talos {given.talos}",
-            why,
+            f"meshlab has no Kubernetes compatibility data for Talos {versions.talos}",
+            reason,
             evidence + f"meshlab has data for Talos {written(min(rows))} to {written(max(rows))}",
             "Check the support matrix in the documentation of that Talos release.",
         )
     elif not row.has(kubernetes):
-        # An import writes what it had to assume of a version into the gaps of some component.
+        # An importer records an assumed version in the `gaps` of an arbitrary component.
         assumed = any(
-            not stated(part, key) for part in topology for key in ("talos", "kubernetes", "versions")
+            not stated(component, key)
+            for component in topology
+            for key in ("talos", "kubernetes", "versions")
         )
-        fitting = [written(version) for version, other in sorted(rows.items()) if other.has(kubernetes)]
+        compatible = [written(version) for version, other in sorted(rows.items()) if other.has(kubernetes)]
         yield Finding(
             "kubernetes-talos-mismatch",
             "info" if assumed else "error",
             machines,
-            f"Talos {given.talos} does not support Kubernetes {given.kubernetes}, only {written(row.lowest)} to "
+            f"Talos {versions.talos} does not support Kubernetes {versions.kubernetes}, only {written(row.lowest)} to "
             f"{written(row.highest)}" + ("; one of the two versions is assumed" if assumed else ""),
-            why,
+            reason,
             evidence + f"data/versions.csv: {row.source}",
             f"Use Kubernetes {written(row.highest)}"
-            + (f", or Talos {fitting[0]} to {fitting[-1]}." if fitting else "."),
+            + (f", or Talos {compatible[0]} to {compatible[-1]}." if compatible else "."),
         )
 
 
@@ -145,11 +147,11 @@ def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_omni_worker_access(topology: Topology) -> Iterator[Finding]:
-    """An Omni of one's own must be one that asks each machine itself."""
+    """Flag Omni versions that reach machines through control-plane nodes instead of directly."""
     omni = topology.orchestrator
     version = topology.versions.omni
-    given = numbers(version)
-    if omni is None or not given or given >= ITSELF:
+    parsed_version = numbers(version)
+    if omni is None or not parsed_version or parsed_version >= ITSELF:
         return
     yield Finding(
         "omni-asks-through-masters",
@@ -171,7 +173,7 @@ def check_omni_worker_access(topology: Topology) -> Iterator[Finding]:
     ],
 )
 def check_raft_without_pre_vote(topology: Topology) -> Iterator[Finding]:
-    """Without pre-vote, a member that comes back from a lost link deposes a leader that is well."""
+    """Flag Raft groups without pre-vote, in which a reconnecting member forces a healthy leader to step down."""
     for group in topology.raft_groups:
         reason = "" if group.prevote else "prevote false"
         reason = reason or _old_vault(topology, group)
@@ -191,7 +193,7 @@ def check_raft_without_pre_vote(topology: Topology) -> Iterator[Finding]:
 
 
 def _old_vault(topology: Topology, group: RaftGroup) -> str:
-    """The image of a Vault that is older than pre-vote, and since when there is one."""
+    """Describe a Vault image in the group that predates pre-vote, or return "" if there is none."""
     for workload in topology.workloads:
         name, version = image(workload.image)
         row = span("pre-vote", name)
