@@ -1,4 +1,4 @@
-"""What is predicted of the embedded cluster's mesh uses the very timers that its emulated machines run."""
+"""The simulator's mesh parameters for the emulated cluster must match the emulator's timers."""
 
 from __future__ import annotations
 
@@ -18,21 +18,20 @@ ROWS = {
     "rekey_s": "wireguard.rekey-after",
     "handshake_retry_s": "wireguard.retry",
 }
-"""The row of each timer of the emulated machines."""
 DERIVED = {"wireguard.reject-after"}
-"""No timer of the emulated machines; follows from another row."""
+"""Parameters that are derived from another parameter and have no emulator timer."""
 
 
 def test_every_timer_has_its_row_and_every_row_its_timer() -> None:
     assert set(ROWS) == {part.name for part in fields(KubeSpanTimings)}
     text = data_file("parameters-embedded.csv").read_text(encoding="utf-8")
-    written = {name for name in read_csv(text, "") if name.split(".")[0] in ("kubespan", "wireguard")}
-    assert written == set(ROWS.values()) | DERIVED
+    names = {name for name in read_csv(text, "") if name.split(".")[0] in ("kubespan", "wireguard")}
+    assert names == set(ROWS.values()) | DERIVED
 
 
 @pytest.mark.parametrize("timer", ROWS)
 def test_a_row_starts_at_its_timer(timer: str) -> None:
-    """The first instant of a row is the timer; only the handshake's retry has a spread (the next look, below)."""
+    """Only the handshake retry has a spread, which the next test covers."""
     row = Parameters.embedded()[ROWS[timer]]
     assert row.value.quantile(0.0) == pytest.approx(asdict(Timings().kubespan)[timer])
     assert "emulate/timings.py" in row.source

@@ -1,4 +1,4 @@
-"""Parameters: what ships, where it comes from, and how it is replaced."""
+"""Tests of the parameter table: defaults, sources and overrides."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ def test_every_default_has_a_unit_a_tagged_source_and_bounds_around_its_value(ta
 
 
 PUBLISHED = {
-    "kubespan.peer-down-interval": 275.0,  # T.kubespan: 180 + 5 + 90 s
+    "kubespan.peer-down-interval": 275.0,  # Talos: 180 + 5 + 90 s
     "kubespan.reconcile-tick": 30.0,
     "kubespan.endpoint-timeout": 15.0,
-    "wireguard.rekey-after": 120.0,  # E.wireguard, spec
+    "wireguard.rekey-after": 120.0,  # WireGuard protocol specification
     "wireguard.reject-after": 180.0,
     "discovery.ttl": 1800.0,
     "vault.stabilization": 10.0,
@@ -58,10 +58,10 @@ def test_the_embedded_cluster_boots_in_seconds_whatever_the_topology_says() -> N
 
 def test_a_calibrated_row_of_one_machine_wins_over_its_class_and_the_topology() -> None:
     table = Parameters.embedded().with_value("machine.master-1.boot", 7.0, "[M] run 12")
-    joined = table.joined(reference())
-    assert joined.value("machine.master-1.boot") == 7.0
-    assert joined["machine.master-1.boot"].source == "[M] run 12"
-    assert joined.value("machine.master-2.boot") < 5
+    combined = table.joined(reference())
+    assert combined.value("machine.master-1.boot") == 7.0
+    assert combined["machine.master-1.boot"].source == "[M] run 12"
+    assert combined.value("machine.master-2.boot") < 5
 
 
 def test_replacing_a_value_leaves_the_old_table_and_keeps_the_unit() -> None:
@@ -108,8 +108,8 @@ def test_a_gamma_distribution_has_its_mean_shape_and_quantiles_and_comes_back_fr
     gamma = Distribution.gamma(4.0, 2.0)
     assert gamma.mean == 4.0
     assert gamma.quantile(0.5) == pytest.approx(3.3567, rel=1e-4)  # chi-square of 4 degrees of freedom
-    drawn = np.asarray(gamma.sample(np.random.default_rng(0), 20_000))
-    assert drawn.mean() == pytest.approx(4.0, rel=0.03) and drawn.var() == pytest.approx(8.0, rel=0.1)
+    samples = np.asarray(gamma.sample(np.random.default_rng(0), 20_000))
+    assert samples.mean() == pytest.approx(4.0, rel=0.03) and samples.var() == pytest.approx(8.0, rel=0.1)
     assert gamma.scaled(0.5) == Distribution.gamma(2.0, 2.0)
     assert parse_distribution(write_distribution(gamma)) == gamma
     assert distribution({"mean": "4s", "shape": 2.0}) == gamma

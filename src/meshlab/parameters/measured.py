@@ -1,4 +1,4 @@
-"""A table of parameters with what was measured on top, read from a file."""
+"""Override model parameters with measured values from a file."""
 
 from __future__ import annotations
 

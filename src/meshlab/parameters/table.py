@@ -102,14 +102,14 @@ class Parameters:
         """Return a copy with one value and its source replaced. Pass `unit` to add a new parameter."""
         old = self.rows.get(name)
         if old is None and unit is None and not self._concerns_a_part(name):
-            self[name]  # raises UnknownParameter, with the name that is near
-        spread = value if isinstance(value, Distribution) else Distribution.constant(float(value))
+            self[name]  # Raises UnknownParameter with a suggestion.
+        distribution = value if isinstance(value, Distribution) else Distribution.constant(float(value))
         row = Parameter(
             name,
-            replace(spread, source=source),
+            replace(distribution, source=source),
             unit or (old.unit if old else "s"),
-            spread.quantile(0.05),
-            spread.quantile(0.95),
+            distribution.quantile(0.05),
+            distribution.quantile(0.95),
             source,
             old.meaning if old else "",
         )
@@ -172,23 +172,25 @@ class Parameters:
 
 
 class UnknownParameter(MeshlabError):
-    """A parameter name that is not in the table; the message says which name is near."""
+    """A parameter name is not in the table. The message suggests the closest match."""
 
     def __init__(self, name: str, known: Mapping[str, Parameter]) -> None:
-        near = get_close_matches(name, list(known), n=1)
-        super().__init__(f"unknown parameter {name!r}" + (f"; did you mean {near[0]!r}?" if near else ""))
+        suggestions = get_close_matches(name, list(known), n=1)
+        super().__init__(
+            f"unknown parameter {name!r}" + (f"; did you mean {suggestions[0]!r}?" if suggestions else "")
+        )
 
 
 _FORMS = {"constant": 1, "uniform": 2, "lognormal": 2, "exponential": 1, "triangular": 3, "gamma": 2}
 
 
 def parse_distribution(text: str, source: str = "") -> Distribution:
-    """Gives the distribution written as its kind and numbers: ``lognormal 90 0.35``.
+    """Parse a distribution's kind and arguments, such as ``lognormal 90 0.35``.
 
     Raises
     ------
     ValueError
-        The kind is unknown, the numbers are not as many as it needs, or they make no distribution.
+        The kind is unknown, or the number or values of the arguments are invalid.
     """
     kind, *numbers = text.split()
     if _FORMS.get(kind) != len(numbers):
@@ -199,7 +201,7 @@ def parse_distribution(text: str, source: str = "") -> Distribution:
 
 
 def write_distribution(value: Distribution) -> str:
-    """Gives the text that `parse_distribution` reads back to the same bits."""
+    """Format a distribution so that `parse_distribution` restores it exactly."""
     numbers = (value.a, value.b, value.c)[: _FORMS[value.kind]]
     return " ".join([value.kind, *(repr(float(number)) for number in numbers)])
 
@@ -226,9 +228,9 @@ def read_csv(text: str, file: str, known: Mapping[str, Parameter] | None = None)
                 if known is None:
                     raise ValueError("missing source tag: start `source` with [S], [D], [R], [M], [E] or [T]")
                 source = f"[T] {source or f'{file}:{row.line}'}"
-            found = _parameter(row, source, table.decimal, table.units.get("value", ""), known)
-            if rows.setdefault(found.name, found) is not found:
-                raise ValueError(f"{found.name!r} appears twice")
+            parameter = _parameter(row, source, table.decimal, table.units.get("value", ""), known)
+            if rows.setdefault(parameter.name, parameter) is not parameter:
+                raise ValueError(f"{parameter.name!r} appears twice")
         except (ValueError, UnknownParameter) as error:
             problems.append(table.problem(row, f"invalid parameter row: {error}"))
     raise_problems(problems)
@@ -244,14 +246,14 @@ def _parameter(
         kind, *words = row["value"].lower().split()
         numbers = [cells.number(word, decimal) for word in words]
     else:
-        number, own = cells.amount(row["value"], decimal)
+        number, inline_unit = cells.amount(row["value"], decimal)
         kind = "constant"
         numbers = [number]
-        unit = own or unit
+        unit = inline_unit or unit
     value = parse_distribution(" ".join([kind, *map(repr, numbers)]), source)
     low, high = (
-        cells.number(row[column], decimal) if row[column] else value.quantile(share)
-        for column, share in (("low", 0.05), ("high", 0.95))
+        cells.number(row[column], decimal) if row[column] else value.quantile(probability)
+        for column, probability in (("low", 0.05), ("high", 0.95))
     )
     if known is None:
         return Parameter(name, value, unit, low, high, source, row["meaning"])
@@ -280,8 +282,8 @@ def _expected_unit(name: str, known: Mapping[str, Parameter]) -> str:
         "link": ("latency",),
         "raft": ("heartbeat", "election", "lease"),
     }
-    joined = any(other.startswith("machine.") and other.count(".") > 1 for other in known)
-    if quantity in quantities.get(kind, ()) and (name.count(".") == 1 or not joined):
+    has_component_rows = any(other.startswith("machine.") and other.count(".") > 1 for other in known)
+    if quantity in quantities.get(kind, ()) and (name.count(".") == 1 or not has_component_rows):
         return "s"
     raise UnknownParameter(name, known)
 

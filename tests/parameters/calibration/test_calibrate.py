@@ -1,4 +1,4 @@
-"""calibrate as a whole, and its command: files in, a calibrated spec out that says where each number came from."""
+"""End-to-end tests of calibration and the ``meshlab calibrate`` command."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ def fsync_scrape(machine_median: float = 0.002) -> str:
     rng = np.random.default_rng(4)
     values = np.asarray(Distribution.lognormal(machine_median, 0.5).sample(rng, 3000))
     histogram = Histogram.of(values, tuple(0.001 * 2**k for k in range(14)))
-    rows, below = [f"# scraped at: {EPOCH}"], 0
+    rows, cumulative = [f"# scraped at: {EPOCH}"], 0
     for upper, count in zip((*histogram.edges[1:-1], "+Inf"), histogram.counts, strict=True):
-        below += count
-        rows.append(f'etcd_disk_wal_fsync_duration_seconds_bucket{{le="{upper}"}} {below}')
+        cumulative += count
+        rows.append(f'etcd_disk_wal_fsync_duration_seconds_bucket{{le="{upper}"}} {cumulative}')
     return "\n".join([*rows, f"etcd_disk_wal_fsync_duration_seconds_sum {histogram.total}"]) + "\n"
 
 
@@ -62,18 +62,18 @@ def evidence(folder: Path) -> Path:
 def test_the_command_writes_a_spec_and_parameters_that_say_where_each_number_came_from(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    given = evidence(tmp_path / "measured")
+    evidence_dir = evidence(tmp_path / "measured")
     out = tmp_path / "out.yaml"
-    run("calibrate", SPEC, "--from", str(given), "-o", str(out), "--json")
+    run("calibrate", SPEC, "--from", str(evidence_dir), "-o", str(out), "--json")
     document = json.loads(capsys.readouterr().out)
-    assert document["read"] == [str(given)]
+    assert document["read"] == [str(evidence_dir)]
     fits = {fit["name"]: fit for fit in document["fits"]}
     assert {"machine.master-1.boot", "machine.master-2.fsync", "raft.vault.leaderless"} <= fits.keys()
     fsync = fits["machine.master-2.fsync"]
     assert fsync["replaced"]["value"] == "lognormal 0.00066 0.33"
     assert fsync["evidence"] == [
         {
-            "file": str(given / "master-2.prom"),
+            "file": str(evidence_dir / "master-2.prom"),
             "line": 2,
             "what": "etcd_disk_wal_fsync_duration_seconds",
             "count": 3000,
@@ -93,26 +93,26 @@ def test_the_command_writes_a_spec_and_parameters_that_say_where_each_number_cam
 
 
 def test_a_calibrated_spec_gives_the_same_results_when_loaded_again(tmp_path: Path) -> None:
-    found = calibrate(reference(), histories=[History(watched(), "run.json")])
-    once = parse(dump(calibrated(reference(), found)))
-    again = parse(dump(once))
-    assert dump(once) == dump(again) and once == again
+    calibration = calibrate(reference(), histories=[History(watched(), "run.json")])
+    spec = parse(dump(calibrated(reference(), calibration)))
+    reloaded = parse(dump(spec))
+    assert dump(spec) == dump(reloaded) and spec == reloaded
     path = tmp_path / "c.json"
-    path.write_text(found.to_json(), encoding="utf-8")
-    one = Parameters.for_topology(once).with_rows(found.rows())
-    two = with_file(Parameters.for_topology(again), path)
-    assert one == two
-    night = Scenario("reboot", 900.0, (Fault.restart("master-1", at=60.0),))
-    first = simulate(once, night, replicates=4, parameters=one)
-    assert first.timelines == simulate(again, night, replicates=4, parameters=two).timelines
-    before = simulate(reference(), night, replicates=4)
+    path.write_text(calibration.to_json(), encoding="utf-8")
+    in_memory = Parameters.for_topology(spec).with_rows(calibration.rows())
+    from_file = with_file(Parameters.for_topology(reloaded), path)
+    assert in_memory == from_file
+    scenario = Scenario("reboot", 900.0, (Fault.restart("master-1", at=60.0),))
+    first = simulate(spec, scenario, replicates=4, parameters=in_memory)
+    assert first.timelines == simulate(reloaded, scenario, replicates=4, parameters=from_file).timelines
+    before = simulate(reference(), scenario, replicates=4)
     assert first.timelines != before.timelines
 
 
 def test_a_calibration_survives_its_file_bit_for_bit() -> None:
-    found = calibrate(reference(), histories=[History(watched(), "run.json")])
-    again = Calibration.parse(found.to_json())
-    assert again.to_json() == found.to_json() and again.rows() == found.rows()
+    calibration = calibrate(reference(), histories=[History(watched(), "run.json")])
+    reloaded = Calibration.parse(calibration.to_json())
+    assert reloaded.to_json() == calibration.to_json() and reloaded.rows() == calibration.rows()
 
 
 def test_the_spec_carries_failure_rates_and_repairs_with_their_source() -> None:
@@ -122,12 +122,12 @@ def test_the_spec_carries_failure_rates_and_repairs_with_their_source() -> None:
         Interval("us-east-1--dc-1", State.DOWN, 1e6, 1e6 + 600.0, "nothing gets through"),
         Interval("us-east-1--dc-1", State.UP, 1e6 + 600.0, year, "healed"),
     )
-    told = Timeline("observed", year, intervals, epoch=EPOCH)
-    found = calibrate(reference(), histories=[History(told, "year.json")])
-    link = parse(dump(calibrated(reference(), found)))["us-east-1--dc-1"]
-    was = reference()["us-east-1--dc-1"]
-    assert link.reliability is not None and was.reliability is not None
-    assert link.reliability.rate != was.reliability.rate
+    timeline = Timeline("observed", year, intervals, epoch=EPOCH)
+    calibration = calibrate(reference(), histories=[History(timeline, "year.json")])
+    link = parse(dump(calibrated(reference(), calibration)))["us-east-1--dc-1"]
+    original = reference()["us-east-1--dc-1"]
+    assert link.reliability is not None and original.reliability is not None
+    assert link.reliability.rate != original.reliability.rate
     assert link.reliability.low < link.reliability.rate < link.reliability.high
     assert "year.json" in link.source and "year.json" in link.reliability.repair.source
 
@@ -186,9 +186,9 @@ def test_a_runs_journal_gives_its_steps_durations_and_leaves_out_what_was_tried_
         ):
             now[0] = EPOCH + time
             journal.add(plan.run, name, kind)
-    found = gather([str(folder.path)], reference())
-    assert [(s.kind, s.end - s.start, s.line) for s in found.steps] == [("talos.reboot", 62.0, 2)]
-    fitted = calibrate(reference(), histories=found.histories, steps=found.steps)
+    inputs = gather([str(folder.path)], reference())
+    assert [(s.kind, s.end - s.start, s.line) for s in inputs.steps] == [("talos.reboot", 62.0, 2)]
+    fitted = calibrate(reference(), histories=inputs.histories, steps=inputs.steps)
     assert fitted["step.talos.reboot"].replaced is not None
     assert 60.0 < fitted["step.talos.reboot"].value.a < 90.0
     boot = fitted["machine.master-1.boot"]
@@ -197,12 +197,12 @@ def test_a_runs_journal_gives_its_steps_durations_and_leaves_out_what_was_tried_
 
 def test_a_file_that_is_no_calibration_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "x.json"
-    for text, said in (("{", "x.json:1: not JSON"), ("{}", "`format` must be 'meshlab-calibration-1'")):
+    for text, message in (("{", "x.json:1: not JSON"), ("{}", "`format` must be 'meshlab-calibration-1'")):
         path.write_text(text, encoding="utf-8")
-        with pytest.raises(InputError, match=said):
+        with pytest.raises(InputError, match=message):
             with_file(Parameters.defaults(), path)
-    found = calibrate(reference(), histories=[History(watched(), "run.json")]).to_dict()
-    path.write_text(json.dumps(found | {"fits": [{}]}), encoding="utf-8")
+    calibration = calibrate(reference(), histories=[History(watched(), "run.json")]).to_dict()
+    path.write_text(json.dumps(calibration | {"fits": [{}]}), encoding="utf-8")
     with pytest.raises(InputError, match="is damaged"):
         with_file(Parameters.defaults(), path)
     csv = tmp_path / "own.csv"
@@ -227,14 +227,15 @@ def test_importing_the_command_loads_no_heavy_package() -> None:
 
 
 def test_what_the_simulator_was_given_comes_back_from_its_own_histories() -> None:
-    """The loop closes: boots of 40 s (the spec says 90), drawn by the simulator, learnt from what it told."""
+    """Simulate 40 s boots where the spec has 90 s, then fit the resulting timelines."""
     table = Parameters.defaults().with_value(
         "machine.master-1.boot", Distribution.lognormal(40.0, 0.2), "[E] test"
     )
-    night = Scenario("reboot", 900.0, (Fault.restart("master-1", at=60.0),))
-    told = simulate(reference(), night, replicates=25, parameters=table, seed=5).timelines
+    scenario = Scenario("reboot", 900.0, (Fault.restart("master-1", at=60.0),))
+    timelines = simulate(reference(), scenario, replicates=25, parameters=table, seed=5).timelines
     histories = [
-        History(replace(t, origin="executed", epoch=EPOCH + 1e4 * i), f"{i}.json") for i, t in enumerate(told)
+        History(replace(t, origin="executed", epoch=EPOCH + 1e4 * i), f"{i}.json")
+        for i, t in enumerate(timelines)
     ]
     boot = calibrate(reference(), histories=histories)["machine.master-1.boot"]
     assert boot.count == 25
@@ -250,10 +251,10 @@ def test_an_incidents_folder_is_evidence(tmp_path: Path) -> None:
     about = {"about": {"target": "embedded", "profile": "embedded"}}
     (folder / "incident.json").write_text(json.dumps(about), encoding="utf-8")
     (folder / "timeline.json").write_text(replace(watched(), origin="observed").to_json(), encoding="utf-8")
-    (folder / "rows.json").write_text("[]", encoding="utf-8")  # an incident's other files are not looked at
-    found = gather([str(folder)], reference())
-    assert found.embedded == [str(folder)] and not found.live
-    (history,) = found.histories
+    (folder / "rows.json").write_text("[]", encoding="utf-8")  # Other incident files are ignored.
+    inputs = gather([str(folder)], reference())
+    assert inputs.embedded == [str(folder)] and not inputs.live
+    (history,) = inputs.histories
     assert history.file == str(folder / "timeline.json") and history.date == "2025-10-09"
 
 
@@ -264,8 +265,12 @@ def test_two_scrapes_of_one_machine_are_taken_for_before_and_after(tmp_path: Pat
     late = tmp_path / "master-1-later.prom"
     early.write_text("# scraped at: 1000\nprocess_start_time_seconds 500\nx_total 5\n", encoding="utf-8")
     late.write_text("# scraped at: 1060\nprocess_start_time_seconds 500\nx_total 9\n", encoding="utf-8")
-    (both,) = gather([str(early), str(late)], reference()).scrapes
-    assert both.machine == "master-1" and both.exposure == 60.0 and both.value("x_total") == 4.0
+    (difference,) = gather([str(early), str(late)], reference()).scrapes
+    assert (
+        difference.machine == "master-1"
+        and difference.exposure == 60.0
+        and difference.value("x_total") == 4.0
+    )
     with pytest.raises(InputError, match=r"master-1.prom: .*taken 60 s before .*master-1-later.prom"):
         gather([str(late), str(early)], reference())
 
@@ -278,14 +283,14 @@ def test_evidence_of_an_embedded_cluster_has_its_own_prior_and_does_not_mix_with
         folder = tmp_path / name
         folder.mkdir()
         (folder / "incident.json").write_text(json.dumps({"about": {"profile": name}}), encoding="utf-8")
-        told = replace(watched(took=1.0), origin="executed", epoch=epoch)
-        (folder / "timeline.json").write_text(told.to_json(), encoding="utf-8")
+        timeline = replace(watched(took=1.0), origin="executed", epoch=epoch)
+        (folder / "timeline.json").write_text(timeline.to_json(), encoding="utf-8")
         folders.append(str(folder))
     run("calibrate", SPEC, "--from", folders[0], "--json")
-    told = capsys.readouterr()
-    document = json.loads(told.out)
+    output = capsys.readouterr()
+    document = json.loads(output.out)
     boot = next(fit for fit in document["fits"] if fit["name"] == "machine.master-1.boot")
     assert boot["replaced"]["value"] == "triangular 0.5 1.5 4.0" and document["measured_on"] == "embedded"
-    assert "emulated cluster" in told.err
+    assert "emulated cluster" in output.err
     with pytest.raises(InputError, match=r"embedded: .*emulated cluster .*live .*real"):
         run("calibrate", SPEC, "--from", folders[0], "--from", folders[1])

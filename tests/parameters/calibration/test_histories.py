@@ -1,4 +1,4 @@
-"""What synthetic Timelines of known truth give back; and what is refused, with file and line."""
+"""Tests of calibration from synthetic timelines with known values, and of invalid timelines."""
 
 from __future__ import annotations
 
@@ -28,35 +28,35 @@ def learnt(*timelines: Timeline) -> dict[str, Fit | NotLearnt]:
 
 
 def fit(found: dict[str, Fit | NotLearnt], name: str) -> Fit:
-    got = found[name]
-    assert isinstance(got, Fit), got
-    return got
+    result = found[name]
+    assert isinstance(result, Fit), result
+    return result
 
 
 def reboots(durations: list[float], origin: Origin = "executed") -> Timeline:
     lane = Lane("master-1")
     now = 0.0
-    for took in durations:
+    for duration_s in durations:
         now += 1000.0
         lane.at(now, State.BOOTING, "reboot")
-        now += took
+        now += duration_s
         lane.at(now, State.UP, "back")
     return Timeline(origin, now + 1000.0, tuple(lane.until(now + 1000.0)), epoch=EPOCH)
 
 
 def test_boots_of_a_run_give_the_machines_boot_back() -> None:
     rng = np.random.default_rng(1)
-    found = fit(learnt(reboots(list(40.0 * np.exp(0.2 * rng.standard_normal(30))))), "machine.master-1.boot")
-    assert found.value.a == pytest.approx(40.0, rel=0.15)  # 4 standard errors of 30 boots
-    assert found.interval.low < 40.0 * 1.15 and found.count == 30
-    assert found.replaced is not None and found.replaced.value.a == 90.0
-    assert found.source.startswith("[M] median") and "0.json" in found.source
+    result = fit(learnt(reboots(list(40.0 * np.exp(0.2 * rng.standard_normal(30))))), "machine.master-1.boot")
+    assert result.value.a == pytest.approx(40.0, rel=0.15)  # 4 standard errors of 30 boots
+    assert result.interval.low < 40.0 * 1.15 and result.count == 30
+    assert result.replaced is not None and result.replaced.value.a == 90.0
+    assert result.source.startswith("[M] median") and "0.json" in result.source
 
 
 def test_one_boot_moves_the_median_but_keeps_the_doubt() -> None:
-    found = fit(learnt(reboots([45.0])), "machine.master-1.boot")
-    assert 45.0 < found.value.a < 90.0
-    assert found.interval.high / found.interval.low > 1.5
+    result = fit(learnt(reboots([45.0])), "machine.master-1.boot")
+    assert 45.0 < result.value.a < 90.0
+    assert result.interval.high / result.interval.low > 1.5
 
 
 def test_a_boot_that_was_watched_lies_between_what_was_seen_booting_and_the_whole_absence() -> None:
@@ -66,39 +66,39 @@ def test_a_boot_that_was_watched_lies_between_what_was_seen_booting_and_the_whol
         Interval("master-1", State.BOOTING, 150.0, 180.0, "Talos stage booting", uncertainty=0.5),
         Interval("master-1", State.UP, 180.0, 300.0, "running and ready", uncertainty=0.5),
     )
-    watched = Timeline("observed", 300.0, intervals, epoch=EPOCH)
-    narrow = fit(learnt(watched), "machine.master-1.boot")
+    observed = Timeline("observed", 300.0, intervals, epoch=EPOCH)
+    censored = fit(learnt(observed), "machine.master-1.boot")
     exact = fit(learnt(reboots([30.0])), "machine.master-1.boot")
-    assert exact.value.a < narrow.value.a < 90.0
+    assert exact.value.a < censored.value.a < 90.0
 
 
 @pytest.mark.parametrize("half", [0.0, 0.25])
 def test_gaps_without_a_leader_give_the_election_time(half: float) -> None:
-    """Etcd's gap, 1.2 s with a spread of 0.2, seen by an observer that looks every 2 x half seconds."""
+    """Elections have a median of 1.2 s and a sigma of 0.2. `half` is half the polling interval."""
     rng = np.random.default_rng(7)
     intervals = []
     now = 0.0
-    for took in 1.2 * np.exp(0.2 * rng.standard_normal(60)):
+    for duration_s in 1.2 * np.exp(0.2 * rng.standard_normal(60)):
         intervals.append(Interval("etcd", State.UP, now, now + 50.0, "", (), half))
-        intervals.append(Interval("etcd", State.NO_LEADER, now + 50.0, now + 50.0 + took, "", (), half))
-        now += 50.0 + took
+        intervals.append(Interval("etcd", State.NO_LEADER, now + 50.0, now + 50.0 + duration_s, "", (), half))
+        now += 50.0 + duration_s
     intervals.append(Interval("etcd", State.UP, now, now + 50.0, "", (), half))
-    found = fit(
+    result = fit(
         learnt(Timeline("observed", now + 50.0, tuple(intervals), epoch=EPOCH)), "raft.etcd.leaderless"
     )
-    assert found.value.a == pytest.approx(1.2, rel=0.12 if half == 0 else 0.2)
-    assert found.interval.low < 1.2 * 1.05 and found.interval.high > 1.2 * 0.95
-    assert found.replaced is None and "vague" in found.method
+    assert result.value.a == pytest.approx(1.2, rel=0.12 if half == 0 else 0.2)
+    assert result.interval.low < 1.2 * 1.05 and result.interval.high > 1.2 * 0.95
+    assert result.replaced is None and "vague" in result.method
 
 
 def test_a_gap_that_the_end_of_the_watch_cuts_off_is_said_to_be_none() -> None:
     intervals = (Interval("etcd", State.UP, 0, 50), Interval("etcd", State.NO_LEADER, 50, 60))
-    found = learnt(Timeline("observed", 60.0, intervals, epoch=EPOCH))["raft.etcd.leaderless"]
-    assert isinstance(found, NotLearnt) and "no leaderless periods finished" in found.reason
+    result = learnt(Timeline("observed", 60.0, intervals, epoch=EPOCH))["raft.etcd.leaderless"]
+    assert isinstance(result, NotLearnt) and "no leaderless periods finished" in result.reason
 
 
 def test_the_fall_of_a_chains_lag_gives_its_catch_up_rate() -> None:
-    """H: the lag falls by rate - 1/12 blocks per second; 25 blocks/s true, the table says 20 (5 to 50)."""
+    """The lag falls by rate - 1/12 blocks/s. The true rate is 25, and the prior is 20 (5 to 50)."""
     rate = 25.0
     rng = np.random.default_rng(0)
     times = np.arange(100.0, 140.0, 0.5)
@@ -110,44 +110,44 @@ def test_the_fall_of_a_chains_lag_gives_its_catch_up_rate() -> None:
         Interval("ethereum", State.UP, 140, 200),
     )
     series = (Series("ethereum", "lag", "blocks", tuple(times), tuple(float(x) for x in lags)),)
-    found = fit(learnt(Timeline("observed", 200.0, intervals, (), series, EPOCH)), "ethereum.catch-up")
-    assert found.unit == "blocks/s"
-    assert found.interval.low < 25.0 < found.interval.high
-    blind = learnt(Timeline("observed", 200.0, intervals, epoch=EPOCH))["ethereum.catch-up"]
-    assert isinstance(blind, NotLearnt) and "block lag" in blind.reason
+    result = fit(learnt(Timeline("observed", 200.0, intervals, (), series, EPOCH)), "ethereum.catch-up")
+    assert result.unit == "blocks/s"
+    assert result.interval.low < 25.0 < result.interval.high
+    without_lag = learnt(Timeline("observed", 200.0, intervals, epoch=EPOCH))["ethereum.catch-up"]
+    assert isinstance(without_lag, NotLearnt) and "block lag" in without_lag.reason
 
 
 def watched_year(failures: list[tuple[float, float]], boots: bool = True) -> Timeline:
     lane = Lane("master-1")
     events = []
-    for at, lasts in failures:
-        lane.at(at, State.UNREACHABLE, "its Talos API is silent")
+    for start_s, duration_s in failures:
+        lane.at(start_s, State.UNREACHABLE, "its Talos API is silent")
         if boots:
-            events.append(Event(at + lasts, "master-1", "master-1 has booted anew", "restart"))
-        lane.at(at + lasts, State.UP, "running and ready")
+            events.append(Event(start_s + duration_s, "master-1", "master-1 has booted anew", "restart"))
+        lane.at(start_s + duration_s, State.UP, "running and ready")
     return Timeline("observed", YEAR, tuple(lane.until(YEAR)), tuple(events), epoch=EPOCH)
 
 
 def test_a_year_of_watching_gives_failure_rate_and_repair_time() -> None:
-    found = learnt(watched_year([(1e6, 700.0), (9e6, 900.0), (2e7, 500.0)]))
-    rate = fit(found, "machine.master-1.fails")
+    result = learnt(watched_year([(1e6, 700.0), (9e6, 900.0), (2e7, 500.0)]))
+    rate = fit(result, "machine.master-1.fails")
     assert rate.replaced is not None and rate.replaced.value.a * YEAR == pytest.approx(0.5)
     assert 0.5 < rate.value.a * YEAR < 3.0 and rate.count == 3
-    repair = fit(found, "machine.master-1.repair")
+    repair = fit(result, "machine.master-1.repair")
     assert 500.0 < repair.value.a < 900.0 and repair.count == 3
 
 
 def test_a_machine_that_was_only_unreachable_did_not_fail() -> None:
-    found = learnt(watched_year([(1e6, 700.0)], boots=False))
-    assert fit(found, "machine.master-1.fails").count == 0
-    assert fit(found, "machine.master-1.fails").value.a * YEAR < 0.5
-    assert "machine.master-1.repair" not in found
+    result = learnt(watched_year([(1e6, 700.0)], boots=False))
+    assert fit(result, "machine.master-1.fails").count == 0
+    assert fit(result, "machine.master-1.fails").value.a * YEAR < 0.5
+    assert "machine.master-1.repair" not in result
 
 
 def test_a_record_of_one_failure_does_not_say_how_often_things_fail() -> None:
     short = watched_year([(100.0, 50.0)]).clipped(600.0)
-    found = learnt(short)["machine.master-1.fails"]
-    assert isinstance(found, NotLearnt) and "too short" in found.reason
+    result = learnt(short)["machine.master-1.fails"]
+    assert isinstance(result, NotLearnt) and "too short" in result.reason
 
 
 def test_predicted_histories_measure_nothing_and_the_same_time_counts_once() -> None:
@@ -176,7 +176,7 @@ def row(start: float, end: float, state: str = "up") -> dict[str, object]:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         (
             document(intervals=[row(0, 5), row(9, 7)]),
@@ -199,8 +199,8 @@ def row(start: float, end: float, state: str = "up") -> dict[str, object]:
         ("[]", r"t.json:1: not a timeline"),
     ],
 )
-def test_impossible_evidence_is_named_with_file_and_line(text: str, said: str) -> None:
-    with pytest.raises(InputError, match=said):
+def test_invalid_timeline_reports_file_and_line(text: str, message: str) -> None:
+    with pytest.raises(InputError, match=message):
         parse_history(text, "t.json")
 
 
@@ -211,12 +211,14 @@ def test_a_timeline_that_the_project_wrote_is_read_back() -> None:
 
 def test_executed_steps_give_the_duration_of_their_kind() -> None:
     rng = np.random.default_rng(2)
-    took = 5.0 * np.exp(0.3 * rng.standard_normal(40))
-    runs = [StepRun("talos.reboot", EPOCH, EPOCH + t, "journal.sqlite", i + 1) for i, t in enumerate(took)]
-    (found,) = learn_steps(runs, Parameters.defaults())
-    assert found.name == "step.talos.reboot" and found.count == 40
-    assert found.value.a == pytest.approx(5.0, rel=0.2)  # 4 standard errors
-    assert found.evidence[0].date == "2025-10-09" and not math.isnan(found.value.b)
+    durations_s = 5.0 * np.exp(0.3 * rng.standard_normal(40))
+    runs = [
+        StepRun("talos.reboot", EPOCH, EPOCH + t, "journal.sqlite", i + 1) for i, t in enumerate(durations_s)
+    ]
+    (result,) = learn_steps(runs, Parameters.defaults())
+    assert result.name == "step.talos.reboot" and result.count == 40
+    assert result.value.a == pytest.approx(5.0, rel=0.2)  # 4 standard errors
+    assert result.evidence[0].date == "2025-10-09" and not math.isnan(result.value.b)
 
 
 def test_a_step_that_ended_before_it_began_is_named_with_its_row() -> None:

@@ -1,4 +1,4 @@
-"""One real etcd: what its histograms tell, beside its own counts and beside what a client measures."""
+"""Compare a fit to a real etcd's fsync histogram with its raw counts and with client latency."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ ADDRESS = "127.155.0.1"
 
 
 def ask(url: str, body: bytes | None = None) -> str:
-    with urllib.request.urlopen(urllib.request.Request(url, body), timeout=PATIENCE_S) as answer:
-        return str(answer.read().decode())
+    with urllib.request.urlopen(urllib.request.Request(url, body), timeout=PATIENCE_S) as response:
+        return str(response.read().decode())
 
 
 @pytest.fixture(scope="module")
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """A group of one member; its client URL."""
+    """The client URL of a single-member etcd."""
     folder = tmp_path_factory.mktemp("etcd")
     client, peer = (f"http://{ADDRESS}:{free_port(ADDRESS)}" for _ in range(2))
     command = [
@@ -64,7 +64,7 @@ def scrape(url: str, name: str) -> Scrape:
 
 
 def put(url: str, number: int) -> float:
-    """Writes one key and gives the seconds that it took."""
+    """Write one key and return the latency in seconds."""
     key, value = (base64.b64encode(text).decode() for text in (b"k%d" % number, b"v" * 200))
     start = time.perf_counter()
     ask(f"{url}/v3/kv/put", json.dumps({"key": key, "value": value}).encode())
@@ -72,30 +72,30 @@ def put(url: str, number: int) -> float:
 
 
 def test_a_real_etcds_fsync_fits_its_counts_its_sum_and_what_a_client_waits(etcd: str) -> None:
-    """One client, one write at a time: each write waits for one fsync, so the fsync cannot take longer."""
+    """Each sequential write waits for one fsync, so client latency bounds fsync latency."""
     before = scrape(etcd, "master-1.prom")
-    waits = [put(etcd, number) for number in range(400)]
-    counted = scrape(etcd, "master-1-later.prom").minus(before)
-    (histogram,) = counted.histograms(WAL_FSYNC).values()
-    assert histogram.count >= 300  # one for each write, save where etcd took two together
+    latencies = [put(etcd, number) for number in range(400)]
+    difference = scrape(etcd, "master-1-later.prom").minus(before)
+    (histogram,) = difference.histograms(WAL_FSYNC).values()
+    assert histogram.count >= 300  # One per write, unless etcd batched them.
     if sum(1 for count in histogram.counts if count) < 2:
         needs.skip("a disk that takes time", "every fsync falls into etcd's first bucket")
     cluster = reference()
-    found = {f.name: f for f in learn_etcd([counted], cluster, Parameters.for_topology(cluster))}
-    fit = found["machine.master-1.fsync"]
+    fits = {f.name: f for f in learn_etcd([difference], cluster, Parameters.for_topology(cluster))}
+    fit = fits["machine.master-1.fsync"]
     assert isinstance(fit, Fit) and fit.goodness is not None
     assert fit.count == histogram.count and fit.evidence[0].line > 0
     assert fit.interval.low < fit.value.quantile(0.5) < fit.interval.high
-    slack = max(0.15, fit.goodness.distance + 0.01)  # a busy disk's times are not of one distribution
-    below = histogram.edges
-    cumulated = [0]
+    tolerance = max(0.15, fit.goodness.distance + 0.01)  # A busy disk mixes several distributions.
+    edges = histogram.edges
+    cumulative = [0]
     for count in histogram.counts:
-        cumulated.append(cumulated[-1] + count)
-    for p in (0.5, 0.9):  # the fitted quantile lies in the bucket that holds that share, or beside its edge
-        wanted = fit.value.quantile(p)
-        share = [c / histogram.count for c in cumulated]
-        at = next(i for i, edge in enumerate(below[1:], 1) if wanted <= edge)
-        assert share[at - 1] - slack <= p <= share[at] + slack
-    direct = median(waits)
-    assert fit.value.quantile(0.5) < direct * 1.25
+        cumulative.append(cumulative[-1] + count)
+    for p in (0.5, 0.9):  # The fitted quantile must be in or near the bucket of the empirical one.
+        quantile = fit.value.quantile(p)
+        cdf = [c / histogram.count for c in cumulative]
+        bucket = next(i for i, edge in enumerate(edges[1:], 1) if quantile <= edge)
+        assert cdf[bucket - 1] - tolerance <= p <= cdf[bucket] + tolerance
+    client_median = median(latencies)
+    assert fit.value.quantile(0.5) < client_median * 1.25
     assert math.isclose(histogram.total / histogram.count, fit.value.mean, rel_tol=1.0)

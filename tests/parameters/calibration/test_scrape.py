@@ -1,4 +1,4 @@
-"""Scrapes: read, subtracted, and refused with file and line where they cannot be."""
+"""Tests of parsing, subtracting and fitting Prometheus scrapes."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ IDS = {"master-1": "a1", "master-2": "b2", "master-3": "c3"}
 
 
 def lines(metric: str, histogram: Histogram, label: str = "") -> list[str]:
-    """A histogram in the text format, as a server writes it."""
-    found, below = [f"# TYPE {metric} histogram"], 0
+    """Return a histogram's lines in the Prometheus text format."""
+    rows, cumulative = [f"# TYPE {metric} histogram"], 0
     for upper, count in zip(histogram.edges[1:], histogram.counts, strict=True):
-        below += count
+        cumulative += count
         bound = "+Inf" if upper == math.inf else f"{upper:g}"
-        found.append(f'{metric}_bucket{{{label}le="{bound}"}} {below}')
-    inside = f"{{{label.rstrip(',')}}}" if label else ""
-    return [*found, f"{metric}_sum{inside} {histogram.total!r}", f"{metric}_count{inside} {below}"]
+        rows.append(f'{metric}_bucket{{{label}le="{bound}"}} {cumulative}')
+    labels = f"{{{label.rstrip(',')}}}" if label else ""
+    return [*rows, f"{metric}_sum{labels} {histogram.total!r}", f"{metric}_count{labels} {cumulative}"]
 
 
 def text(
@@ -47,7 +47,7 @@ def text(
 
 
 def member(machine: str, truth: Distribution, latency: Distribution, seed: int = 0) -> Scrape:
-    """One master's scrape: fsyncs by `truth`, round trips to both others of twice two draws of `latency`."""
+    """Build a scrape with fsync times drawn from `truth`. Each peer round trip sums two draws of `latency`."""
     rng = np.random.default_rng((seed, sorted(IDS).index(machine)))
     parts = [lines(FSYNC, Histogram.of(np.asarray(truth.sample(rng, 5000)), FSYNC_BOUNDS))]
     for other, server in IDS.items():
@@ -59,32 +59,32 @@ def member(machine: str, truth: Distribution, latency: Distribution, seed: int =
 
 def learnt(*scrapes: Scrape) -> dict[str, Fit | NotLearnt]:
     cluster = reference()
-    return {found.name: found for found in learn_etcd(scrapes, cluster, Parameters.for_topology(cluster))}
+    return {result.name: result for result in learn_etcd(scrapes, cluster, Parameters.for_topology(cluster))}
 
 
 def test_fsync_and_latency_of_a_cluster_come_back_from_its_members_scrapes() -> None:
-    """Half a round trip of two equal ways has the mean of one way; the tunnel's 50 us each way are taken off."""
+    """Half a symmetric round trip has the one-way mean, after subtracting 50 us of tunnel overhead."""
     truth = Distribution.lognormal(0.0012, 0.4)
     latency = Distribution.lognormal(0.0006, 0.2)
-    found = learnt(*(member(machine, truth, latency) for machine in IDS))
+    result = learnt(*(member(machine, truth, latency) for machine in IDS))
     for machine in IDS:
-        fit = found[f"machine.{machine}.fsync"]
+        fit = result[f"machine.{machine}.fsync"]
         assert isinstance(fit, Fit)
         assert fit.value.quantile(0.5) == pytest.approx(0.0012, rel=0.05)
         assert fit.replaced is not None and fit.replaced.value.a == 0.00066
         assert fit.evidence[0].file == f"{machine}.prom" and fit.evidence[0].line == 6
         assert fit.count == 5000 and fit.evidence[0].date == "2001-09-09"
-    links = [name for name in found if name.startswith("link.") and isinstance(found[name], Fit)]
+    links = [name for name in result if name.startswith("link.") and isinstance(result[name], Fit)]
     assert len(links) == 3
     for name in links:
-        fit = found[name]
+        fit = result[name]
         assert isinstance(fit, Fit) and fit.count == 6000
         assert fit.value.mean == pytest.approx(latency.mean, rel=0.03)
 
 
 def test_a_peer_that_no_scrape_knows_is_asked_for() -> None:
     scrape = member("master-1", Distribution.lognormal(0.002, 0.5), Distribution.lognormal(0.001, 0.3))
-    missing = [found for found in learnt(scrape).values() if isinstance(found, NotLearnt)]
+    missing = [result for result in learnt(scrape).values() if isinstance(result, NotLearnt)]
     assert any("peer b2" in m.reason and m.place == "master-1.prom:24" for m in missing)
 
 
@@ -93,11 +93,11 @@ def test_two_scrapes_give_what_was_counted_between_them() -> None:
     more = Histogram((0.0, 0.001, math.inf), (105, 31), 0.2)
     a = parse_scrape(text("a1", lines(FSYNC, few)), "a.prom", 0.0, "master-1")
     b = parse_scrape(text("a1", lines(FSYNC, more), at=1e9 + 9000, changes=4), "b.prom", 0.0, "master-1")
-    both = b.minus(a)
-    ((_, histogram),) = both.histograms(FSYNC).items()
+    difference = b.minus(a)
+    ((_, histogram),) = difference.histograms(FSYNC).items()
     assert histogram.counts == (100, 30) and histogram.total == pytest.approx(0.19)
-    assert both.exposure == pytest.approx(1800.0) and a.exposure == pytest.approx(7200.0)
-    assert both.value("etcd_server_leader_changes_seen_total") == 3
+    assert difference.exposure == pytest.approx(1800.0) and a.exposure == pytest.approx(7200.0)
+    assert difference.value("etcd_server_leader_changes_seen_total") == 3
 
 
 def test_a_counter_that_went_backwards_means_a_restart_and_is_named_with_its_line() -> None:
@@ -109,9 +109,9 @@ def test_a_counter_that_went_backwards_means_a_restart_and_is_named_with_its_lin
 
 def test_another_start_time_another_server_or_the_wrong_order_are_refused() -> None:
     a = parse_scrape(text("a1"), "a.prom", 0.0, "master-1")
-    anew = parse_scrape(text("a1", started=1e9 + 7500, at=1e9 + 9000), "b.prom", 0.0, "master-1")
+    restarted = parse_scrape(text("a1", started=1e9 + 7500, at=1e9 + 9000), "b.prom", 0.0, "master-1")
     with pytest.raises(InputError, match=r"b.prom:3: the server was restarted after a.prom"):
-        anew.minus(a)
+        restarted.minus(a)
     other = parse_scrape(text("b2", at=1e9 + 9000), "b.prom", 0.0, "master-1")
     with pytest.raises(InputError, match=r"b.prom:2: server ID b2 .* a1 in a.prom"):
         other.minus(a)
@@ -135,16 +135,16 @@ def test_a_damaged_histogram_is_named_with_its_line() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "said"),
+    ("content", "message"),
     [
         ("hello world this is no metric\n", r"x:1: invalid Prometheus"),
         ("a 1\na 2\n", r"x:2: a .*twice"),
         ("# nothing\n", r"x:1: .*no metrics"),
     ],
 )
-def test_what_is_no_scrape_is_refused_with_its_line(given: str, said: str) -> None:
-    with pytest.raises(InputError, match=said):
-        parse_scrape(given, "x", 0.0)
+def test_invalid_scrape_reports_its_line(content: str, message: str) -> None:
+    with pytest.raises(InputError, match=message):
+        parse_scrape(content, "x", 0.0)
 
 
 def test_a_scrape_without_a_time_was_taken_when_its_file_was_written(tmp_path: Path) -> None:
@@ -159,6 +159,6 @@ def test_leader_changes_are_a_rate_only_over_an_hour_or_more() -> None:
     long = parse_scrape(text("a1", changes=5), "a.prom", 0.0, "master-1")
     fit = learnt(long)["raft.etcd.leader-changes"]
     assert isinstance(fit, Fit)
-    assert fit.interval.mid == pytest.approx(4.5 / 7200)  # 5 seen, the first is no change; half a one before
+    assert fit.interval.mid == pytest.approx(4.5 / 7200)  # 5 - 1 initial leader + 0.5 prior
     short = parse_scrape(text("a1", changes=5, at=1e9 + 60), "a.prom", 0.0, "master-1")
     assert isinstance(learnt(short)["raft.etcd.leader-changes"], NotLearnt)

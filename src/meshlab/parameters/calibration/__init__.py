@@ -1,1 +1,4 @@
-"""Calibration: parameters from what was measured, each with its uncertainty and the evidence kept."""
+"""Fit model parameters to measurements, recording the uncertainty and evidence of each fit.
+
+Start with `calibrate`. It combines `histories` (timelines), `etcd` (metrics) and `steps` (executed plans).
+"""

@@ -1,4 +1,4 @@
-"""calibrate: everything that was measured of a cluster, to one calibration; and its topology with the numbers in it."""
+"""Combine a cluster's measurements into one calibration, and apply it to the topology."""
 
 from __future__ import annotations
 
@@ -27,42 +27,46 @@ def calibrate(
     steps: Sequence[StepRun] = (),
     parameters: Parameters | None = None,
 ) -> Calibration:
-    """Fits what the evidence reaches.
+    """Fit every parameter for which there are measurements.
 
     Parameters
     ----------
     histories
-        Observed and executed Timelines.
+        Observed and executed timelines.
     scrapes
-        Scrapes of etcd members, each with its machine; the differences of two where two were taken.
+        Metrics of etcd members, each with its machine. Pass the difference if a member was scraped twice.
     steps
-        Executed steps.
+        Executed plan steps.
     parameters
-        Today's table, the prior; the topology's own when None.
+        The priors. Defaults to the topology's parameters.
 
     Raises
     ------
     InputError
-        The evidence contradicts itself, or none was given.
+        The measurements are inconsistent, or none were given.
     """
     if not (histories or scrapes or steps):
         raise InputError.single("calibrate", "no measurements given", "pass them with --from")
     table = (parameters or Parameters.defaults()).joined(topology)
-    found: list[Fit | NotLearnt] = [
+    results: list[Fit | NotLearnt] = [
         *learn_histories(histories, topology, table),
         *learn_etcd(scrapes, topology, table),
         *learn_steps(steps, table),
     ]
-    fits = ordered(fit for fit in found if isinstance(fit, Fit))
-    missing = tuple(sorted((n for n in found if isinstance(n, NotLearnt)), key=lambda n: n.name))
-    return Calibration(topology.name, fits, missing)
+    fits = ordered(fit for fit in results if isinstance(fit, Fit))
+    unfitted = tuple(
+        sorted(
+            (result for result in results if isinstance(result, NotLearnt)), key=lambda result: result.name
+        )
+    )
+    return Calibration(topology.name, fits, unfitted)
 
 
 def calibrated(topology: Topology, calibration: Calibration) -> Topology:
-    """Gives the topology with every number of its own parts that was calibrated, its source saying from what.
+    """Return the topology with calibrated component values, each citing its source.
 
-    Boot and fsync of machines, latency of links, failure rates and repair times; what concerns no part of the
-    topology (``vault.mount``, ``ethereum.catch-up``) is in the table of parameters only.
+    This covers boot and fsync times, link latencies, database sizes and quotas, failure rates and repair times.
+    Parameters without a component (``vault.mount``, ``ethereum.catch-up``) appear only in the parameter table.
     """
     for component in topology:
         changed = _calibrated(component, calibration)
@@ -78,8 +82,10 @@ def _calibrated(component: Component, calibration: Calibration) -> Component:
         component = replace(component, boot=fits[f"{name}.boot"].row().value)
     if isinstance(component, Machine) and f"{name}.fsync" in fits and component.disks:
         system = next((d for d in component.disks if d.system), component.disks[0])
-        timed = replace(system, fsync=fits[f"{name}.fsync"].row().value)
-        component = replace(component, disks=tuple(timed if d is system else d for d in component.disks))
+        updated_disk = replace(system, fsync=fits[f"{name}.fsync"].row().value)
+        component = replace(
+            component, disks=tuple(updated_disk if d is system else d for d in component.disks)
+        )
     if isinstance(component, Link) and f"{name}.latency" in fits:
         component = replace(component, latency=fits[f"{name}.latency"].row().value)
     if isinstance(component, RaftGroup):

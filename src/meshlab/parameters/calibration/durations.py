@@ -1,8 +1,8 @@
-"""A duration from a few measurements: the posterior of a lognormal, with today's row of the table as the prior.
+"""Bayesian fit of a lognormal duration, with the current parameter value as the prior.
 
-Measurements may be exact, known to lie between two bounds (what an observer that looks every half second sees),
-or cut off by the end of the watch. The posterior of the log-median and the log of sigma is summed on a grid, so
-that the stated interval is right for one measurement as for a thousand.
+A measurement may be exact, interval-censored (by polling), or right-censored (by the end of the observation).
+The posterior of the log median and log sigma is integrated on a grid, so the credible interval is valid for any
+sample size.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
 
 Z90 = 1.6448536269514722
 SPREAD_DOUBT = 0.5
-"""Standard deviation of the logarithm of sigma in the prior: within a factor of 2.3 with 90 %."""
+"""Puts sigma within a factor of 2.3 of its prior value with 90 % probability."""
 SIGNIFICANT = 6
-"""Significant digits that fitted numbers keep: more says nothing, and fewer would be lost in a spec's units."""
+"""Precision of fitted values. More digits are noise, and fewer would lose accuracy in a spec's units."""
 
 
 @dataclass(frozen=True)
 class Measured:
-    """One measured duration in seconds: between `low` and `high`; equal when exact, `high` infinite when cut off."""
+    """Bounds on a duration, in seconds. They are equal if it is exact; `high` is infinite if it is right-censored."""
 
     low: float
     high: float
@@ -41,10 +41,7 @@ class Measured:
 
 @dataclass(frozen=True)
 class Prior:
-    """What is believed of a lognormal before: its median with a factor of doubt, its sigma with another.
-
-    `doubt` is the standard deviation of the logarithm of the median.
-    """
+    """A prior for the median and sigma of a lognormal duration."""
 
     median: float
     doubt: float
@@ -52,30 +49,35 @@ class Prior:
 
     @classmethod
     def of(cls, row: Parameter) -> Prior:
-        """Gives the prior that a row of the table stands for.
+        """Derive a prior from a parameter's distribution.
 
-        Its median and spread are those of its distribution; the row's bounds hold the median with 90 %. A
-        constant says nothing of the spread: sigma is then about 0.5.
+        The parameter's bounds are taken as a 90 % interval of the median. A constant has no spread, so sigma
+        defaults to 0.5.
         """
         value = row.value
         low = value.quantile(0.05)
         high = value.quantile(0.95)
         median = max(value.quantile(0.5), 1e-9)
-        sigma = 0.5 if low == high else math.log(high / low) / (2 * Z90) if low > 0 else 0.8
+        if low == high:
+            sigma = 0.5
+        elif low > 0:
+            sigma = math.log(high / low) / (2 * Z90)
+        else:
+            sigma = 0.8
         sigma = max(sigma, 0.05)
         bounded = 0 < row.low < row.high < math.inf
-        doubt = math.log(row.high / row.low) / (2 * Z90) if bounded else sigma
-        return cls(median, max(doubt, 0.05), sigma)
+        log_median_std = math.log(row.high / row.low) / (2 * Z90) if bounded else sigma
+        return cls(median, max(log_median_std, 0.05), sigma)
 
     @classmethod
     def vague(cls, median: float) -> Prior:
-        """Gives a prior that says next to nothing: the median within a factor of 27, a sigma about 0.5."""
+        """Return a weakly informative prior: the median within a factor of 27, and sigma near 0.5."""
         return cls(median, 2.0, 0.5)
 
 
 @dataclass(frozen=True)
 class Posterior:
-    """The fitted lognormal and the interval of its median."""
+    """A fitted lognormal with credible intervals for its median and sigma."""
 
     value: Distribution
     median: Estimate
@@ -83,56 +85,59 @@ class Posterior:
 
 
 def fit_durations(measured: Sequence[Measured], prior: Prior, confidence: float = 0.9) -> Posterior:
-    """Gives the posterior of a lognormal duration.
+    """Return the posterior of a lognormal duration.
 
     Notes
     -----
-    log duration ~ Normal(mu, sigma); mu ~ Normal(log prior median, doubt), log sigma ~ Normal(log prior sigma,
-    0.5). The value is the lognormal at the posterior means of mu and log sigma. `confidence` is the posterior
-    probability of the interval; over truths drawn from the prior it is also its coverage.
+    log duration ~ Normal(mu, sigma); mu ~ Normal(log prior median, log_median_std);
+    log sigma ~ Normal(log prior sigma, 0.5). The fitted value is the lognormal at the posterior means of mu and
+    log sigma. `confidence` is the posterior probability of each interval. It is also the interval's coverage when
+    the true values are drawn from the prior.
 
     Raises
     ------
     ValueError
-        A measurement is negative, zero at its upper bound, or upside down.
+        A measurement is negative, has an upper bound of zero, or has reversed bounds.
     """
     import numpy as np
 
     for m in measured:
         if not (0 <= m.low <= m.high and m.high > 0):
             raise ValueError(f"a measurement has invalid duration bounds: {m.low:g} to {m.high:g} s")
-    finite = [math.log(max(x, 1e-9)) for m in measured for x in (m.low, m.high) if 0 < x < math.inf]
+    log_bounds = [math.log(max(x, 1e-9)) for m in measured for x in (m.low, m.high) if 0 < x < math.inf]
     centre = math.log(prior.median)
-    lows = [centre - 5 * prior.doubt, *finite]
-    highs = [centre + 5 * prior.doubt, *finite]
+    lows = [centre - 5 * prior.doubt, *log_bounds]
+    highs = [centre + 5 * prior.doubt, *log_bounds]
     mu = np.linspace(min(lows), max(highs), 101)
-    lam = np.linspace(math.log(prior.sigma) - 4 * SPREAD_DOUBT, math.log(prior.sigma) + 4 * SPREAD_DOUBT, 41)
-    weight = _weights(measured, prior, mu, lam)
-    for _ in range(3):  # where the mass lies is known now: look there again, closer
+    log_sigma = np.linspace(
+        math.log(prior.sigma) - 4 * SPREAD_DOUBT, math.log(prior.sigma) + 4 * SPREAD_DOUBT, 41
+    )
+    weight = _weights(measured, prior, mu, log_sigma)
+    for _ in range(3):  # Zoom in on the region that holds the probability mass.
         mu = _closer(mu, weight.sum(axis=1))
-        lam = _closer(lam, weight.sum(axis=0))
-        weight = _weights(measured, prior, mu, lam)
+        log_sigma = _closer(log_sigma, weight.sum(axis=0))
+        weight = _weights(measured, prior, mu, log_sigma)
     tail = (1 - confidence) / 2
-    by_mu = weight.sum(axis=1)
-    by_lam = weight.sum(axis=0)
+    mu_marginal = weight.sum(axis=1)
+    sigma_marginal = weight.sum(axis=0)
     method = "posterior by grid integration"
-    middle = float(by_mu @ mu)
-    spread = float(by_lam @ lam)
-    median = _rounded(math.exp(middle))
-    bounds = [math.exp(_quantile(mu, by_mu, q)) for q in (tail, 1 - tail)]
-    widths = [math.exp(_quantile(lam, by_lam, q)) for q in (tail, 1 - tail)]
-    sigma = _rounded(math.exp(spread))
+    mean_mu = float(mu_marginal @ mu)
+    mean_log_sigma = float(sigma_marginal @ log_sigma)
+    median = _rounded(math.exp(mean_mu))
+    median_bounds = [math.exp(_quantile(mu, mu_marginal, q)) for q in (tail, 1 - tail)]
+    sigma_bounds = [math.exp(_quantile(log_sigma, sigma_marginal, q)) for q in (tail, 1 - tail)]
+    sigma = _rounded(math.exp(mean_log_sigma))
     return Posterior(
         Distribution.lognormal(median, sigma),
-        Estimate(_rounded(bounds[0]), median, _rounded(bounds[1]), confidence, method),
-        Estimate(_rounded(widths[0]), sigma, _rounded(widths[1]), confidence, method),
+        Estimate(_rounded(median_bounds[0]), median, _rounded(median_bounds[1]), confidence, method),
+        Estimate(_rounded(sigma_bounds[0]), sigma, _rounded(sigma_bounds[1]), confidence, method),
     )
 
 
 def _weights(
     measured: Sequence[Measured], prior: Prior, mu: NDArray[np.float64], lam: NDArray[np.float64]
 ) -> NDArray[np.float64]:
-    """Gives the normalised posterior on the grid; rows are mu, columns log sigma."""
+    """Return the normalised posterior on the grid. Rows are mu, and columns are log sigma."""
     import numpy as np
     from scipy.special import log_ndtr
 
@@ -154,7 +159,7 @@ def _weights(
             beyond = log_ndtr(-((math.log(high) - m) / sigma))
             lower = log_ndtr((math.log(low) - m) / sigma) if low > 0 else np.full(beyond.shape, -np.inf)
             upper = log_ndtr((math.log(high) - m) / sigma)
-            # the difference of two distribution functions, taken in the tail where it does not cancel
+            # Subtract the two CDFs in whichever tail avoids numerical cancellation.
             right = above + np.log(-np.expm1(np.minimum(beyond - above, -1e-300)))
             left = upper + np.log(-np.expm1(np.minimum(lower - upper, -1e-300)))
             above = np.where(above < upper, right, left)
@@ -166,9 +171,9 @@ def _weights(
 def _closer(grid: NDArray[np.float64], weight: NDArray[np.float64]) -> NDArray[np.float64]:
     import numpy as np
 
-    kept = np.flatnonzero(weight > weight.max() * 1e-7)
-    low = max(kept[0] - 1, 0)
-    high = min(kept[-1] + 1, len(grid) - 1)
+    significant = np.flatnonzero(weight > weight.max() * 1e-7)
+    low = max(significant[0] - 1, 0)
+    high = min(significant[-1] + 1, len(grid) - 1)
     return np.linspace(grid[low], grid[high], len(grid))
 
 

@@ -1,8 +1,8 @@
-"""A distribution from a histogram: interval-censored maximum likelihood over its buckets and its sum.
+"""Fit a distribution to a Prometheus histogram by interval-censored maximum likelihood.
 
-Prometheus keeps of each measurement only its bucket, and of all of them the exact sum. Both are used: the
-likelihood of the counts, and that of the sum given the counts (normal, with the moments of the distribution
-within each bucket). The sum is what tells a median that lies within the first bucket.
+A histogram records bucket counts and the exact sum. The fit combines the likelihood of the counts with that of
+the sum given the counts, which is taken as normal with the distribution's moments within each bucket. The sum
+makes it possible to estimate a median inside the first bucket.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 FEWEST = 50
-"""Fewer measurements than this are refused: their interval would be wider than what ships as the default."""
+"""With fewer measurements, the confidence interval would be wider than that of the bundled default."""
 UNDECIDED = 6.0
-"""Forms whose AIC differ by less are both possible (weight of the worse: 5 %); an interval then holds both."""
+"""Within this AIC difference the worse family has a weight of 5 % or more, and intervals cover both."""
 FORMS = ("lognormal", "gamma")
 
 
 class TooLittle(ValueError):
-    """The histogram does not tell the distribution: too few measurements, or all of them in one bucket."""
+    """A histogram has too few measurements or non-empty buckets to fit a distribution."""
 
 
 @dataclass(frozen=True)
 class Histogram:
-    """Counts between edges: ``counts[i]`` in (edges[i], edges[i+1]]; the last edge is infinite. `total` is the sum.
+    """Non-cumulative bucket counts: ``counts[i]`` covers (edges[i], edges[i+1]], and the last edge is infinite.
 
-    ``total`` is nan where it is not known.
+    ``total`` is the sum of all measurements, or NaN if it is unknown.
     """
 
     edges: tuple[float, ...]
@@ -54,18 +54,18 @@ class Histogram:
 
     @classmethod
     def of(cls, values: NDArray[np.float64], upper: tuple[float, ...]) -> Histogram:
-        """Gives the histogram of values with the upper bounds given (the +Inf bucket is added)."""
+        """Count values into buckets with the given upper bounds, plus a +Inf bucket."""
         import numpy as np
 
         edges = (0.0, *upper, math.inf)
-        found = np.searchsorted(np.array(edges[1:-1]), values, side="left")
-        counts = np.bincount(found, minlength=len(edges) - 1)
+        indices = np.searchsorted(np.array(edges[1:-1]), values, side="left")
+        counts = np.bincount(indices, minlength=len(edges) - 1)
         return cls(edges, tuple(int(c) for c in counts), float(values.sum()))
 
 
 @dataclass(frozen=True)
 class Fitted:
-    """The form that fits best, the interval of its median and of its 99th percentile, and how well it fits."""
+    """The best-fitting distribution, with confidence intervals for its median and 99th percentile."""
 
     value: Distribution
     median: Estimate
@@ -74,18 +74,17 @@ class Fitted:
 
 
 def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> Fitted:
-    """Gives the lognormal or gamma distribution with the least AIC.
+    """Return the lognormal or gamma distribution with the lowest AIC.
 
     Notes
     -----
-    Intervals are Wald's on the logarithm, from the curvature of the log-likelihood at its maximum: they suppose
-    independent measurements from the form that was taken. With very many measurements they are narrow even where
-    the form is wrong; `goodness.distance` says how wrong.
+    The intervals are Wald intervals on the log scale. They assume independent measurements from the chosen family,
+    so with a large sample they are narrow even if the family is wrong. `goodness.distance` measures that error.
 
     Raises
     ------
-    TooLittle
-        Fewer than 50 measurements, or all in one bucket (its width tells nothing of theirs).
+    SparseHistogramError
+        There are fewer than 50 measurements, or they fill too few buckets to show their spread.
     """
     filled = sum(1 for count in histogram.counts if count)
     if histogram.count < FEWEST:
@@ -100,29 +99,36 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> Fitted:
             f"all {histogram.count} measurements fall in {filled} bucket{'s' if filled > 1 else ''} (between "
             f"{between}{mean}), too few to fit a distribution; measure the durations directly"
         )
-    tried = {form: _maximise(form, histogram) for form in FORMS}
-    aic = {form: 2 * 2 - 2 * found[1] for form, found in tried.items()}
-    form = min(FORMS, key=lambda name: aic[name])
-    at = tried[form][0]
-    distance, p_value = _goodness(form, at, histogram)
-    able = sorted((name for name in FORMS if aic[name] - aic[form] < UNDECIDED), key=lambda name: aic[name])
+    optima = {family: _maximise(family, histogram) for family in FORMS}
+    aic = {family: 2 * 2 - 2 * log_likelihood for family, (_, log_likelihood, _) in optima.items()}
+    family = min(FORMS, key=lambda name: aic[name])
+    log_params = optima[family][0]
+    distance, p_value = _goodness(family, log_params, histogram)
+    plausible = sorted(
+        (name for name in FORMS if aic[name] - aic[family] < UNDECIDED), key=lambda name: aic[name]
+    )
 
-    def interval(p: float) -> Estimate:
-        found = [_estimate(name, tried[name][0], tried[name][2], p, confidence) for name in able]
+    def estimate_interval(p: float) -> Estimate:
+        estimates = [_estimate(name, optima[name][0], optima[name][2], p, confidence) for name in plausible]
         method = "interval-censored maximum likelihood" + (
-            f"; the interval covers {' and '.join(able)}, which fit about equally well"
-            if len(able) > 1
+            f"; the interval covers {' and '.join(plausible)}, which fit about equally well"
+            if len(plausible) > 1
             else ""
         )
-        least = min(e.low for e in found)
-        most = max(e.high for e in found)
-        return Estimate(least, found[0].mid, most, confidence, method)
+        low = min(e.low for e in estimates)
+        high = max(e.high for e in estimates)
+        return Estimate(low, estimates[0].mid, high, confidence, method)
 
-    return Fitted(_distribution(form, at), interval(0.5), interval(0.99), Goodness(distance, p_value, aic))
+    return Fitted(
+        _distribution(family, log_params),
+        estimate_interval(0.5),
+        estimate_interval(0.99),
+        Goodness(distance, p_value, aic),
+    )
 
 
 Point = tuple[float, float]
-"""Logarithms: of median and sigma of a lognormal, of mean and shape of a gamma."""
+"""The logarithms of a lognormal's median and sigma, or of a gamma's mean and shape."""
 
 
 def _distribution(form: str, at: Point) -> Distribution:
@@ -131,12 +137,12 @@ def _distribution(form: str, at: Point) -> Distribution:
 
 
 def _moments(form: str, at: Point, edges: NDArray[np.float64]) -> tuple[NDArray[np.float64], ...]:
-    """Gives the integrals of 1, x and x^2 times the density over each bucket."""
+    """Integrate 1, x and x^2 times the density over each bucket."""
     import numpy as np
     from scipy.special import gammainc, gammaincc, ndtr
 
     a, b = (math.exp(x) for x in at)
-    found = []
+    moments = []
     if form == "lognormal":
         with np.errstate(divide="ignore"):
             z = (np.log(edges) - math.log(a)) / b
@@ -145,7 +151,7 @@ def _moments(form: str, at: Point, edges: NDArray[np.float64]) -> tuple[NDArray[
             low = shifted[:-1]
             high = shifted[1:]
             mass = np.where(low > 0, ndtr(-low) - ndtr(-high), ndtr(high) - ndtr(low))
-            found.append(mass * math.exp(min(k * math.log(a) + k * k * b * b / 2, 600)))
+            moments.append(mass * math.exp(min(k * math.log(a) + k * k * b * b / 2, 600)))
     else:
         scale = a / b
         for k, factor in ((0, 1.0), (1, a), (2, a * a * (1 + 1 / b))):
@@ -153,8 +159,8 @@ def _moments(form: str, at: Point, edges: NDArray[np.float64]) -> tuple[NDArray[
             cdf = gammainc(b + k, x)
             tail = gammaincc(b + k, x)
             mass = np.where(cdf[:-1] > 0.5, tail[:-1] - tail[1:], cdf[1:] - cdf[:-1])
-            found.append(mass * factor)
-    return tuple(found)
+            moments.append(mass * factor)
+    return tuple(moments)
 
 
 def _log_likelihood(form: str, at: Point, histogram: Histogram, edges: NDArray[np.float64]) -> float:
@@ -165,18 +171,18 @@ def _log_likelihood(form: str, at: Point, histogram: Histogram, edges: NDArray[n
     filled = counts > 0
     if (mass[filled] <= 0).any():
         return -1e300
-    found = float(counts[filled] @ np.log(mass[filled]))
+    log_likelihood = float(counts[filled] @ np.log(mass[filled]))
     if math.isfinite(histogram.total):
         mean = first[filled] / mass[filled]
-        spread = np.maximum(second[filled] / mass[filled] - mean**2, 1e-18 * mean**2)
+        bucket_variance = np.maximum(second[filled] / mass[filled] - mean**2, 1e-18 * mean**2)
         expected = float(counts[filled] @ mean)
-        variance = float(counts[filled] @ spread)
-        found -= 0.5 * math.log(variance) + 0.5 * (histogram.total - expected) ** 2 / variance
-    return found if math.isfinite(found) else -1e300
+        variance = float(counts[filled] @ bucket_variance)
+        log_likelihood -= 0.5 * math.log(variance) + 0.5 * (histogram.total - expected) ** 2 / variance
+    return log_likelihood if math.isfinite(log_likelihood) else -1e300
 
 
 def _maximise(form: str, histogram: Histogram) -> tuple[Point, float, NDArray[np.float64]]:
-    """Gives the maximum, its log-likelihood, and the covariance of the two logarithms."""
+    """Return the best log parameters, their log-likelihood and their covariance."""
     import numpy as np
     from scipy.optimize import minimize
 
@@ -199,25 +205,25 @@ def _maximise(form: str, histogram: Histogram) -> tuple[Point, float, NDArray[np
     start = min(starts, key=lambda point: loss(np.array(point)))
     options = {"xatol": 1e-5, "fatol": 1e-6, "maxiter": 4000}
     best = minimize(loss, start, method="Nelder-Mead", options=options)
-    at = (float(best.x[0]), float(best.x[1]))
-    return at, -float(best.fun), _covariance(loss, best.x)
+    log_params = (float(best.x[0]), float(best.x[1]))
+    return log_params, -float(best.fun), _covariance(loss, best.x)
 
 
 def _covariance(loss: object, at: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Gives the inverse of the curvature by central differences."""
+    """Return the inverse of the Hessian, computed by central differences."""
     import numpy as np
 
     assert callable(loss)
     step = 1e-4
-    curvature = np.zeros((2, 2))
+    hessian = np.zeros((2, 2))
     for i in range(2):
         for j in range(2):
             e = np.eye(2)[i] * step
             f = np.eye(2)[j] * step
             corners = loss(at + e + f) - loss(at + e - f) - loss(at - e + f) + loss(at - e - f)
-            curvature[i, j] = corners / (4 * step * step)
-    found = np.linalg.pinv(curvature)
-    return np.asarray(found, dtype=float)
+            hessian[i, j] = corners / (4 * step * step)
+    covariance = np.linalg.pinv(hessian)
+    return np.asarray(covariance, dtype=float)
 
 
 def _estimate(form: str, at: Point, covariance: NDArray[np.float64], p: float, confidence: float) -> Estimate:
@@ -249,7 +255,7 @@ def _exact(form: str, at: Point) -> Distribution:
 
 
 def _goodness(form: str, at: Point, histogram: Histogram) -> tuple[float, float]:
-    """Gives the greatest distance of the distribution functions at the edges, and chi-square's p-value."""
+    """Return the largest CDF difference at the bucket edges, and the chi-square p-value."""
     import numpy as np
     from scipy.special import gammaincc
 
@@ -257,20 +263,20 @@ def _goodness(form: str, at: Point, histogram: Histogram) -> tuple[float, float]
     counts = np.array(histogram.counts, dtype=float)
     n = counts.sum()
     distance = float(np.abs(np.cumsum(mass) - np.cumsum(counts) / n).max())
-    joined: list[tuple[float, float]] = []
-    seen = 0.0
-    wanted = 0.0
+    pooled: list[tuple[float, float]] = []
+    observed_sum = 0.0
+    expected_sum = 0.0
     for count, expected in zip(counts, mass * n, strict=True):
-        seen = seen + count
-        wanted = wanted + expected
-        if wanted >= 5:
-            joined.append((seen, wanted))
-            seen = 0.0
-            wanted = 0.0
-    if joined:
-        joined[-1] = (joined[-1][0] + seen, joined[-1][1] + wanted)
-    freedom = len(joined) - 1 - 2
-    if freedom < 1:
+        observed_sum = observed_sum + count
+        expected_sum = expected_sum + expected
+        if expected_sum >= 5:
+            pooled.append((observed_sum, expected_sum))
+            observed_sum = 0.0
+            expected_sum = 0.0
+    if pooled:
+        pooled[-1] = (pooled[-1][0] + observed_sum, pooled[-1][1] + expected_sum)
+    degrees_of_freedom = len(pooled) - 1 - 2
+    if degrees_of_freedom < 1:
         return distance, math.nan
-    chi = sum((o - e) ** 2 / e for o, e in joined)
-    return distance, float(gammaincc(freedom / 2, chi / 2))
+    chi_square = sum((o - e) ** 2 / e for o, e in pooled)
+    return distance, float(gammaincc(degrees_of_freedom / 2, chi_square / 2))

@@ -1,4 +1,4 @@
-"""What observed and executed Timelines tell: boots, leaderless gaps, catch-up of chains, failures and repairs."""
+"""Fit boot times, leaderless periods, blockchain sync speed, failures and repairs to recorded timelines."""
 
 from __future__ import annotations
 
@@ -45,13 +45,12 @@ Seen = tuple[History, Measured, Interval]
 
 
 def check_histories(histories: Sequence[History]) -> None:
-    """Refuses histories that cannot be evidence together.
+    """Check that the timelines can be used together as measurements.
 
     Raises
     ------
     InputError
-        One is predicted or planned (nothing was measured), observed without a date, or counts the same time of
-        the same components twice.
+        A timeline is predicted or planned, is observed but undated, or overlaps another for the same components.
     """
     for history in histories:
         timeline = history.timeline
@@ -71,12 +70,12 @@ def check_histories(histories: Sequence[History]) -> None:
             a = first.timeline
             b = second.timeline
             assert a.epoch is not None and b.epoch is not None
-            over = min(a.epoch + a.horizon, b.epoch + b.horizon) - max(a.epoch, b.epoch)
-            both = sorted(set(a.components) & set(b.components))
-            if a.origin == b.origin and over > 1e-3 and both:
+            overlap_s = min(a.epoch + a.horizon, b.epoch + b.horizon) - max(a.epoch, b.epoch)
+            shared = sorted(set(a.components) & set(b.components))
+            if a.origin == b.origin and overlap_s > 1e-3 and shared:
                 raise InputError.single(
                     second.file,
-                    f"overlaps {first.file} by {over:.3g} s for {both[0]}, which would be counted twice",
+                    f"overlaps {first.file} by {overlap_s:.3g} s for {shared[0]}, which would be counted twice",
                     "pass only one of the two files",
                 )
 
@@ -84,25 +83,33 @@ def check_histories(histories: Sequence[History]) -> None:
 def learn_histories(
     histories: Sequence[History], topology: Topology, table: Parameters
 ) -> Iterator[Fit | NotLearnt]:
-    """Gives what the histories tell of every part of the topology."""
+    """Fit the parameters of every component that the timelines cover."""
     check_histories(histories)
     for history in histories:
-        told = history.timeline.components
-        if told and not any(name in topology for name in told):
+        components = history.timeline.components
+        if components and not any(name in topology for name in components):
             raise InputError.single(
                 history.file,
-                f"none of the timeline's components is in {topology.name}: {', '.join(told[:3])}",
+                f"none of the timeline's components is in {topology.name}: {', '.join(components[:3])}",
                 "check that the timeline was recorded on this cluster",
             )
     for machine in topology.machines:
-        seen = [found for history in histories for found in _boots(history, machine.name)]
+        observations = [observation for history in histories for observation in _boots(history, machine.name)]
         yield from _duration(
-            f"machine.{machine.name}.boot", seen, table, "boots", "time from power-on or reboot to running"
+            f"machine.{machine.name}.boot",
+            observations,
+            table,
+            "boots",
+            "time from power-on or reboot to running",
         )
     for group in topology.raft_groups:
-        seen = [found for history in histories for found in _leaderless(history, group.name)]
-        what = "time with quorum but no leader (informational; not used by the simulator)"
-        yield from _duration(f"raft.{group.name}.leaderless", seen, table, "leaderless periods", what)
+        observations = [
+            observation for history in histories for observation in _leaderless(history, group.name)
+        ]
+        meaning = "time with quorum but no leader (informational; not used by the simulator)"
+        yield from _duration(
+            f"raft.{group.name}.leaderless", observations, table, "leaderless periods", meaning
+        )
     for workload in topology.workloads:
         if workload.is_blockchain:
             yield from _catch_up(histories, workload.name, workload.role, table)
@@ -112,47 +119,53 @@ def learn_histories(
 
 
 def _measured(interval: Interval, after: float) -> Measured:
-    """Gives what an interval's length was, within what is known of its two ends."""
-    slack = interval.uncertainty + after
-    if slack <= 0:
+    """Return bounds on an interval's length, given the uncertainty of its start and end."""
+    uncertainty = interval.uncertainty + after
+    if uncertainty <= 0:
         return Measured.exactly(interval.length)
-    return Measured(max(interval.length - slack, 0.0), interval.length + slack)
+    return Measured(max(interval.length - uncertainty, 0.0), interval.length + uncertainty)
 
 
 def _boots(history: History, machine: str) -> Iterator[Seen]:
-    """Gives a machine's boots.
+    """Yield a machine's boot durations.
 
-    Executed: from the call to the machine's return. Observed: Talos' API answers only late in a boot, so the
-    boot took at least as long as it was seen booting, and at most as long as it did not serve.
+    In an executed timeline, a boot lasts from the API call until the machine is back. In an observed one it is
+    only bounded, because the Talos API responds late in a boot: it lies between the time seen booting and the
+    whole downtime.
     """
-    for stretch in _stretches(history.timeline, machine):
-        booting = [i for i in stretch if i.state is State.BOOTING]
+    for outage in _stretches(history.timeline, machine):
+        booting = [i for i in outage if i.state is State.BOOTING]
         executed = history.timeline.origin == "executed"
-        if not booting or (stretch[0].start <= 0 and not (executed and stretch[0] is booting[0])):
+        if not booting or (outage[0].start <= 0 and not (executed and outage[0] is booting[0])):
             continue
-        ended = stretch[-1].end < history.timeline.horizon - 1e-9
-        seen = sum(i.length for i in booting)
+        finished = outage[-1].end < history.timeline.horizon - 1e-9
+        booting_s = sum(i.length for i in booting)
         if executed:
-            yield history, Measured.exactly(seen) if ended else Measured(seen, math.inf), booting[0]
+            yield (
+                history,
+                Measured.exactly(booting_s) if finished else Measured(booting_s, math.inf),
+                booting[0],
+            )
             continue
-        slack = booting[0].uncertainty + _slack_after(history.timeline, stretch[-1])
-        away = stretch[-1].end - stretch[0].start + stretch[0].uncertainty + slack
-        low = max(seen - slack, 0.0)
-        yield history, Measured(low, away if ended else math.inf), booting[0]
+        uncertainty = booting[0].uncertainty + _slack_after(history.timeline, outage[-1])
+        downtime_s = outage[-1].end - outage[0].start + outage[0].uncertainty + uncertainty
+        low = max(booting_s - uncertainty, 0.0)
+        yield history, Measured(low, downtime_s if finished else math.inf), booting[0]
 
 
 def _leaderless(history: History, group: str) -> Iterator[Seen]:
-    """Gives the gaps that began with a loss of the leader within the watch."""
+    """Yield the leaderless periods that began with a leader loss during the recording."""
     intervals = history.timeline.of(group)
     for before, gap in itertools.pairwise(intervals):
         if gap.state is not State.NO_LEADER or not before.state.serving or before.end < gap.start - 1e-6:
             continue
         following = history.timeline.state_at(group, gap.end)
-        slack = _slack_after(history.timeline, gap)
-        found = _measured(gap, slack)
-        if following is None or not following.serving:  # it grew worse, or the watch ended
-            found = Measured(found.low, math.inf)
-        yield history, found, gap
+        uncertainty = _slack_after(history.timeline, gap)
+        measurement = _measured(gap, uncertainty)
+        # Censored by a worse state or the end of the recording.
+        if following is None or not following.serving:
+            measurement = Measured(measurement.low, math.inf)
+        yield history, measurement, gap
 
 
 def _slack_after(timeline: Timeline, interval: Interval) -> float:
@@ -162,7 +175,7 @@ def _slack_after(timeline: Timeline, interval: Interval) -> float:
 
 
 def _stretches(timeline: Timeline, component: str) -> Iterator[list[Interval]]:
-    """Gives the runs of touching intervals in which a component does not serve."""
+    """Yield each run of adjacent intervals in which a component is not serving."""
     run: list[Interval] = []
     for interval in timeline.of(component):
         if run and (interval.state.serving or interval.start > run[-1].end + 1e-6):
@@ -177,60 +190,60 @@ def _stretches(timeline: Timeline, component: str) -> Iterator[list[Interval]]:
 def _duration(
     name: str, seen: Sequence[Seen], table: Parameters, what: str, meaning: str, prior: Prior | None = None
 ) -> Iterator[Fit | NotLearnt]:
-    """Fits a duration to what was seen of it; says nothing where nothing was seen."""
+    """Fit a duration parameter. Yield nothing if no observation is usable."""
     usable = [
         (history, m, i) for history, m, i in seen if m.high > 0 and not (m.low <= 0 and m.high == math.inf)
     ]
     if not usable:
         return
-    old = table.rows.get(name)
-    measured = [m for _, m, _ in usable]
-    if not any(m.high < math.inf for m in measured):
+    previous = table.rows.get(name)
+    measurements = [m for _, m, _ in usable]
+    if not any(m.high < math.inf for m in measurements):
         yield NotLearnt(
             name,
-            f"no {what} finished during the recording ({len(measured)} started)",
+            f"no {what} finished during the recording ({len(measurements)} started)",
             str(_evidence(usable, what)[0]),
         )
         return
     if prior is None:
-        ends = sorted(m.high if m.high < math.inf else m.low for m in measured)
-        prior = Prior.of(old) if old else Prior.vague(max(ends[len(ends) // 2], 1e-3))
+        ends = sorted(m.high if m.high < math.inf else m.low for m in measurements)
+        prior = Prior.of(previous) if previous else Prior.vague(max(ends[len(ends) // 2], 1e-3))
     try:
-        found = fit_durations(measured, prior)
+        posterior = fit_durations(measurements, prior)
     except ValueError as error:
         raise InputError.single(usable[0][0].file, f"{name}: {error}") from None
-    cut = sum(1 for m in measured if m.high == math.inf)
-    method = f"lognormal posterior; prior: {'previous value' if old else 'vague'}" + (
-        f"; {cut} unfinished when the recording ended" if cut else ""
+    censored_count = sum(1 for m in measurements if m.high == math.inf)
+    method = f"lognormal posterior; prior: {'previous value' if previous else 'vague'}" + (
+        f"; {censored_count} unfinished when the recording ended" if censored_count else ""
     )
     yield Fit(
-        name, found.value, "s", "median", found.median, method, _evidence(usable, what), old,
-        meaning=meaning if old is None or not old.meaning else old.meaning,
+        name, posterior.value, "s", "median", posterior.median, method, _evidence(usable, what), previous,
+        meaning=meaning if previous is None or not previous.meaning else previous.meaning,
     )  # fmt: skip
 
 
 def _evidence(seen: Sequence[Seen], what: str) -> tuple[Evidence, ...]:
     by_file: dict[str, list[Seen]] = {}
-    for found in seen:
-        by_file.setdefault(found[0].file, []).append(found)
+    for observation in seen:
+        by_file.setdefault(observation[0].file, []).append(observation)
     return tuple(
-        Evidence(file, _where(found, what), len(found), found[0][0].date) for file, found in by_file.items()
+        Evidence(file, _where(group, what), len(group), group[0][0].date) for file, group in by_file.items()
     )
 
 
 def _where(found: Sequence[Seen], what: str) -> str:
-    at = ", ".join(
+    times = ", ".join(
         f"{i.start:.1f} s" + (f" [{i.evidence[0]}]" if i.evidence else "") for _, _, i in found[:3]
     )
-    return f"{what} (of {found[0][2].component} at {at}{', …' if len(found) > 3 else ''})"
+    return f"{what} (of {found[0][2].component} at {times}{', …' if len(found) > 3 else ''})"
 
 
 def _catch_up(
     histories: Sequence[History], workload: str, role: str, table: Parameters
 ) -> Iterator[Fit | NotLearnt]:
-    """Gives a chain's catch-up rate from its lag while it was syncing: what it gains, and what the chain grows."""
+    """Fit a blockchain node's sync speed: the rate at which its lag falls, plus the chain's growth rate."""
     name = f"{role}.catch-up"
-    grows = 1 / table.value(f"{role}.block-time")
+    growth_rate = 1 / table.value(f"{role}.block-time")
     rates: list[Seen] = []
     syncing = 0
     for history in histories:
@@ -238,16 +251,18 @@ def _catch_up(
             if interval.state is not State.SYNCING:
                 continue
             syncing += 1
-            gained = _slope(history.timeline, workload, interval)
-            if gained is None:
+            regression = _slope(history.timeline, workload, interval)
+            if regression is None:
                 continue
-            slope, error = gained
+            slope, error = regression
             if slope < 0:
-                low = grows - slope - 1.645 * error
-                high = grows - slope + 1.645 * error
+                low = growth_rate - slope - 1.645 * error
+                high = growth_rate - slope + 1.645 * error
                 exact = error <= 1e-6 * abs(slope)
-                found = Measured.exactly(grows - slope) if exact else Measured(max(low, 1e-9), high)
-                rates.append((history, found, interval))
+                measurement = (
+                    Measured.exactly(growth_rate - slope) if exact else Measured(max(low, 1e-9), high)
+                )
+                rates.append((history, measurement, interval))
     if syncing and not rates:
         yield NotLearnt(
             name, f"{workload} was syncing {syncing} times, but no decreasing block lag was recorded"
@@ -257,13 +272,13 @@ def _catch_up(
             old = table.rows.get(name)
             yield Fit(
                 fit.name, fit.value, "blocks/s", fit.bounded, fit.interval,
-                f"{fit.method}; rate of lag decrease plus chain growth of {grows:.4g} blocks/s",
+                f"{fit.method}; rate of lag decrease plus chain growth of {growth_rate:.4g} blocks/s",
                 fit.evidence, old, meaning=old.meaning if old else fit.meaning,
             )  # fmt: skip
 
 
 def _slope(timeline: Timeline, component: str, interval: Interval) -> tuple[float, float] | None:
-    """Gives the least-squares slope of the lag (blocks/s) within an interval, and its standard error."""
+    """Return the least-squares slope of the lag (blocks/s) within an interval, and its standard error."""
     points = [
         (time, value)
         for series in timeline.series
@@ -276,16 +291,16 @@ def _slope(timeline: Timeline, component: str, interval: Interval) -> tuple[floa
     n = len(points)
     mean_t = math.fsum(t for t, _ in points) / n
     mean_v = math.fsum(v for _, v in points) / n
-    around = math.fsum((t - mean_t) ** 2 for t, _ in points)
-    if around <= 0:
+    time_squares = math.fsum((t - mean_t) ** 2 for t, _ in points)
+    if time_squares <= 0:
         return None
-    slope = math.fsum((t - mean_t) * (v - mean_v) for t, v in points) / around
-    rest = math.fsum((v - mean_v - slope * (t - mean_t)) ** 2 for t, v in points)
-    return slope, math.sqrt(rest / (n - 2) / around)
+    slope = math.fsum((t - mean_t) * (v - mean_v) for t, v in points) / time_squares
+    residual_squares = math.fsum((v - mean_v - slope * (t - mean_t)) ** 2 for t, v in points)
+    return slope, math.sqrt(residual_squares / (n - 2) / time_squares)
 
 
 def _failures(histories: Sequence[History], component: Component) -> Iterator[Fit | NotLearnt]:
-    """Gives a component's failure rate and repair time from observed histories that were long enough."""
+    """Fit a component's failure rate and repair time, if it was observed for long enough."""
     reliability = component.reliability
     assert reliability is not None
     name = f"{component.kind}.{component.name}"
@@ -295,9 +310,9 @@ def _failures(histories: Sequence[History], component: Component) -> Iterator[Fi
     if not observed or reliability.rate <= 0:
         return
     exposure = math.fsum(i.length for h in observed for i in h.timeline.of(component.name) if i.state.serving)
-    failures = [(h, run) for h in observed for run in _failed(h.timeline, component)]
+    failures = [(h, outage) for h in observed for outage in _failed(h.timeline, component)]
     prior = RatePrior.of(reliability.rate, reliability.low, reliability.high)
-    counted = _counted(observed, failures, component.name)
+    evidence = _counted(observed, failures, component.name)
     if prior.worth(exposure):
         rate = prior.after(len(failures), exposure)
         old = Parameter(
@@ -308,24 +323,27 @@ def _failures(histories: Sequence[History], component: Component) -> Iterator[Fi
             old.name, Distribution.constant(float(f"{rate.mid:.6g}")), "1/s", "rate", rate,
             f"{len(failures)} failures in {exposure:.6g} s; prior: the spec's rate, "
             f"weighted as {prior.failures:.2g} " f"failures in {prior.exposure:.3g} s",
-            counted, old, meaning="failures per second of operation",
+            evidence, old, meaning="failures per second of operation",
         )  # fmt: skip
     elif failures:
         yield NotLearnt(
             f"{name}.fails",
             f"{exposure:.0f} s of observation is too short to update the spec's failure rate (weighted as "
             f"{prior.exposure:.3g} s); incident recordings overstate how often failures occur",
-            str(counted[0]),
+            str(evidence[0]),
         )
-    seen: list[Seen] = []
-    for history, run in failures:
-        length = run[-1].end - run[0].start
-        slack = run[0].uncertainty + _slack_after(history.timeline, run[-1])
-        ended = run[-1].end < history.timeline.horizon - 1e-9
-        high = length + slack if ended else math.inf
-        seen.append((history, Measured(max(length - slack, 0.0), high) if slack or not ended else
-                     Measured.exactly(length), run[0]))  # fmt: skip
-    if seen and prior.worth(exposure):
+    observations: list[Seen] = []
+    for history, outage in failures:
+        length = outage[-1].end - outage[0].start
+        uncertainty = outage[0].uncertainty + _slack_after(history.timeline, outage[-1])
+        finished = outage[-1].end < history.timeline.horizon - 1e-9
+        high = length + uncertainty if finished else math.inf
+        if uncertainty or not finished:
+            measurement = Measured(max(length - uncertainty, 0.0), high)
+        else:
+            measurement = Measured.exactly(length)
+        observations.append((history, measurement, outage[0]))
+    if observations and prior.worth(exposure):
         value = reliability.repair
         row = Parameter(
             f"{name}.repair", value, "s", value.quantile(0.05), value.quantile(0.95),
@@ -334,30 +352,32 @@ def _failures(histories: Sequence[History], component: Component) -> Iterator[Fi
         from meshlab.parameters.table import Parameters
 
         yield from _duration(
-            row.name, seen, Parameters({row.name: row}), "repairs", "time from failure to recovery"
+            row.name, observations, Parameters({row.name: row}), "repairs", "time from failure to recovery"
         )
 
 
 def _failed(timeline: Timeline, component: Component) -> Iterator[list[Interval]]:
-    """Gives the stretches that were failures of the component itself.
+    """Yield the outages caused by a failure of the component itself.
 
-    A machine that was only unreachable and did not boot afterwards may have been cut off; one that Talos shut
-    down in order did not fail.
+    A machine that was unreachable but did not reboot may only have been partitioned. A graceful shutdown is not
+    a failure either.
     """
-    for run in _stretches(timeline, component.name):
-        before = timeline.state_at(component.name, run[0].start - 1e-6) if run[0].start > 0 else None
+    for outage in _stretches(timeline, component.name):
+        before = timeline.state_at(component.name, outage[0].start - 1e-6) if outage[0].start > 0 else None
         if before is None or not before.serving:
             continue
         if isinstance(component, Machine):
-            start = run[0].start
-            end = run[-1].end
-            anew = any(
+            start = outage[0].start
+            end = outage[-1].end
+            restarted = any(
                 e.component == component.name and e.kind == "restart" and start <= e.time <= end + 5.0
                 for e in timeline.events
             )
-            if "shutting down" in run[0].cause or not (anew or any(i.state is State.BOOTING for i in run)):
+            if "shutting down" in outage[0].cause or not (
+                restarted or any(i.state is State.BOOTING for i in outage)
+            ):
                 continue
-        yield run
+        yield outage
 
 
 def _counted(
@@ -365,10 +385,10 @@ def _counted(
 ) -> tuple[Evidence, ...]:
     return tuple(
         Evidence(
-            h.file,
-            f"failures of {name} in {h.timeline.horizon:.0f} s",
-            sum(1 for g, _ in failures if g is h),
-            h.date,
+            history.file,
+            f"failures of {name} in {history.timeline.horizon:.0f} s",
+            sum(1 for source, _ in failures if source is history),
+            history.date,
         )
-        for h in observed
+        for history in observed
     )

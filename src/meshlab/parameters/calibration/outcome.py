@@ -1,4 +1,4 @@
-"""What a calibration found: for every number its value, interval, method, evidence, and what it replaced."""
+"""Calibration results and their JSON format: fitted values with intervals, methods and evidence."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ FORMAT = "meshlab-calibration-1"
 
 @dataclass(frozen=True)
 class Evidence:
-    """Where a number was read: the file, the line (0: not known) or the metric in it, how many, and when.
+    """The origin of a set of measurements.
 
-    ``count`` is the number of measurements, ``date`` the day (ISO) on which they were taken.
+    ``what`` names the metric or event, ``count`` is the number of measurements, and ``date`` is their ISO date.
+    ``line`` is 0 if unknown.
     """
 
     file: str
@@ -30,17 +31,17 @@ class Evidence:
     line: int = 0
 
     def __str__(self) -> str:
-        place = f"{self.file}:{self.line}" if self.line else self.file
-        return f"{self.count} x {self.what} in {place} ({self.date})"
+        location = f"{self.file}:{self.line}" if self.line else self.file
+        return f"{self.count} x {self.what} in {location} ({self.date})"
 
 
 @dataclass(frozen=True)
 class Goodness:
-    """How well a fitted distribution describes what it was fitted to.
+    """How well a fitted distribution matches its histogram.
 
-    ``distance`` is the greatest difference between the two distribution functions at the edges of the buckets;
-    ``p_value`` that of Pearson's chi-square over the buckets (buckets expecting fewer than 5 are joined; nan
-    where too few are left); ``aic`` the Akaike criterion of each form that was tried, the least is taken.
+    ``distance`` is the largest CDF difference at the bucket edges. ``p_value`` comes from Pearson's chi-square
+    test, with buckets pooled until each expects 5 counts; it is NaN if too few remain. ``aic`` holds the Akaike
+    information criterion of each family tried, of which the lowest wins.
     """
 
     distance: float
@@ -50,10 +51,10 @@ class Goodness:
 
 @dataclass(frozen=True)
 class Fit:
-    """One calibrated number.
+    """One calibrated parameter.
 
-    ``interval`` bounds `bounded` (the median of a duration, a rate) with its confidence: how well it is known,
-    not how much the quantity varies, which ``value`` says. ``replaced`` is the row that it takes the place of.
+    ``value`` describes how the quantity varies. ``interval`` is the uncertainty of the statistic that
+    ``bounded`` names, such as a median or rate. ``replaced`` is the parameter's previous row.
     """
 
     name: str
@@ -69,39 +70,42 @@ class Fit:
 
     @property
     def count(self) -> int:
-        """How many measurements it rests on."""
+        """The number of measurements behind the fit."""
         return sum(part.count for part in self.evidence)
 
     @property
     def source(self) -> str:
-        """The provenance as the table of parameters names it: one line, tagged [M]."""
-        i = self.interval
-        found = f"{self.bounded} {i.mid:.4g} ({i.low:.4g} to {i.high:.4g}, {i.confidence:.0%})"
-        return f"[M] {found}; {'; '.join(str(part) for part in self.evidence[:3])}" + (
+        """The one-line source for the parameter table, tagged [M]."""
+        interval = self.interval
+        summary = (
+            f"{self.bounded} {interval.mid:.4g} "
+            f"({interval.low:.4g} to {interval.high:.4g}, {interval.confidence:.0%})"
+        )
+        return f"[M] {summary}; {'; '.join(str(part) for part in self.evidence[:3])}" + (
             f"; and {len(self.evidence) - 3} more" if len(self.evidence) > 3 else ""
         )
 
     def row(self) -> Parameter:
-        """Gives the row for the table of parameters; its bounds are the 5th and 95th percentile of the value."""
+        """Return a parameter row whose bounds are the 5th and 95th percentiles of the fitted distribution."""
         value = Distribution(self.value.kind, self.value.a, self.value.b, self.value.c, self.source)
         low = value.quantile(0.05)
         high = value.quantile(0.95)
         return Parameter(self.name, value, self.unit, low, high, self.source, self.meaning)
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the fit as plain JSON values; floats keep their bits."""
-        i = self.interval
+        """Return the fit as JSON values, without rounding."""
+        interval = self.interval
         return {
             "name": self.name,
             "value": write_distribution(self.value),
             "unit": self.unit,
             "interval": {
                 "of": self.bounded,
-                "low": i.low,
-                "mid": i.mid,
-                "high": i.high,
-                "confidence": i.confidence,
-                "method": i.method,
+                "low": interval.low,
+                "mid": interval.mid,
+                "high": interval.high,
+                "confidence": interval.confidence,
+                "method": interval.method,
             },
             "method": self.method,
             "evidence": [
@@ -121,15 +125,17 @@ class Fit:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Fit:
-        """Gives the fit that `to_dict` wrote."""
-        i = data["interval"]
-        g = data.get("goodness")
+        """Restore a fit from the output of `to_dict`."""
+        interval = data["interval"]
+        goodness = data.get("goodness")
         return cls(
             str(data["name"]),
             parse_distribution(data["value"]),
             str(data["unit"]),
-            str(i["of"]),
-            Estimate(i["low"], i["mid"], i["high"], i["confidence"], i["method"]),
+            str(interval["of"]),
+            Estimate(
+                interval["low"], interval["mid"], interval["high"], interval["confidence"], interval["method"]
+            ),
             str(data["method"]),
             tuple(
                 Evidence(e["file"], e["what"], int(e["count"]), e["date"], int(e.get("line", 0)))
@@ -137,9 +143,11 @@ class Fit:
             ),
             _row(data["name"], data.get("replaced")),
             None
-            if g is None
+            if goodness is None
             else Goodness(
-                g["distance"], float("nan") if g["p_value"] is None else g["p_value"], g.get("aic", {})
+                goodness["distance"],
+                float("nan") if goodness["p_value"] is None else goodness["p_value"],
+                goodness.get("aic", {}),
             ),
             str(data.get("meaning", "")),
         )
@@ -147,7 +155,7 @@ class Fit:
 
 @dataclass(frozen=True)
 class NotLearnt:
-    """A number that the evidence does not reach, and why; `place` is where the evidence stands."""
+    """A parameter that could not be fitted, with the reason. `place` is the location of the evidence."""
 
     name: str
     reason: str
@@ -156,14 +164,14 @@ class NotLearnt:
 
 @dataclass(frozen=True)
 class Calibration:
-    """All that one calibration found for one cluster, and what it could not learn."""
+    """The fitted and unfitted parameters of one cluster."""
 
     cluster: str
     fits: tuple[Fit, ...]
     not_learnt: tuple[NotLearnt, ...] = ()
 
     def rows(self) -> tuple[Parameter, ...]:
-        """Gives the rows for the table of parameters."""
+        """Return the fits as parameter rows."""
         return tuple(fit.row() for fit in self.fits)
 
     def __getitem__(self, name: str) -> Fit:
@@ -176,7 +184,7 @@ class Calibration:
         return any(fit.name == name for fit in self.fits)
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the document that ``meshlab calibrate`` writes."""
+        """Return the document that ``meshlab calibrate`` writes."""
         return {
             "format": FORMAT,
             "cluster": self.cluster,
@@ -189,12 +197,12 @@ class Calibration:
 
     @classmethod
     def parse(cls, text: str, file: str = "<calibration>") -> Calibration:
-        """Gives the calibration written in a text.
+        """Parse a calibration from JSON text.
 
         Raises
         ------
         InputError
-            It is none; names what is missing.
+            The text is not a valid calibration.
         """
         hint = "regenerate it with `meshlab calibrate SPEC --from … -o FILE`"
         data = parse_json(text, file, hint)
@@ -210,7 +218,7 @@ class Calibration:
 
 
 def ordered(fits: Iterable[Fit]) -> tuple[Fit, ...]:
-    """Gives the fits sorted by name, each name once (the one with the most measurements behind it)."""
+    """Keep the fit with the most measurements for each parameter, sorted by name."""
     best: dict[str, Fit] = {}
     for fit in fits:
         if fit.name not in best or best[fit.name].count < fit.count:

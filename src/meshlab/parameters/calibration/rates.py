@@ -1,4 +1,4 @@
-"""How often something fails: a Gamma posterior from failures counted over an exposure."""
+"""Estimate a failure rate as a Gamma posterior, from a failure count and an exposure time."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from dataclasses import dataclass
 from meshlab.model.distribution import Estimate
 
 WORTH = 0.1
-"""An exposure below this share of what the prior is worth teaches nothing that could be told from it."""
+"""An exposure below this fraction of the prior's barely changes the estimate."""
 
 
 @dataclass(frozen=True)
 class RatePrior:
-    """A Gamma belief of a rate (per second): as if `failures` had been seen in `exposure` seconds."""
+    """A Gamma prior for a rate per second, equivalent to observing `failures` in `exposure` seconds."""
 
     failures: float
     exposure: float
 
     @classmethod
     def of(cls, rate: float, low: float = 0.0, high: float = 0.0) -> RatePrior:
-        """Gives the Gamma distribution of that mean whose 5th and 95th percentile are in the ratio low : high.
+        """Return the Gamma prior with mean `rate` whose 5th and 95th percentiles have the ratio low : high.
 
-        Where no bounds are given: worth half a failure.
+        Without bounds, the prior has the weight of half a failure.
         """
         if rate <= 0:
             raise ValueError(f"the failure rate must be positive, got {rate:g} per second")
@@ -30,28 +30,29 @@ class RatePrior:
         from scipy.optimize import brentq
         from scipy.special import gammaincinv
 
-        wanted = high / low
+        target_ratio = high / low
 
-        def off(shape: float) -> float:
-            return float(gammaincinv(shape, 0.95) / gammaincinv(shape, 0.05)) - wanted
+        def ratio_error(shape: float) -> float:
+            return float(gammaincinv(shape, 0.95) / gammaincinv(shape, 0.05)) - target_ratio
 
-        least = 0.2
-        most = 1e5
-        if off(least) <= 0:
-            shape = least
-        elif off(most) >= 0:
-            shape = most
+        min_shape = 0.2
+        max_shape = 1e5
+        if ratio_error(min_shape) <= 0:
+            shape = min_shape
+        elif ratio_error(max_shape) >= 0:
+            shape = max_shape
         else:
-            shape = float(brentq(off, least, most))
+            shape = float(brentq(ratio_error, min_shape, max_shape))
         return cls(shape, shape / rate)
 
     def after(self, failures: int, exposure: float, confidence: float = 0.9) -> Estimate:
-        """Gives the posterior rate per second, mean and interval, after so many failures in so many seconds.
+        """Return the posterior mean and interval of the rate after `failures` in `exposure` seconds.
 
         Notes
         -----
-        Gamma(a + n, b + T), failures a Poisson process of constant rate. Right only for an exposure that was not
-        chosen because something failed in it.
+        The posterior is Gamma(a + n, b + T), assuming a Poisson process of constant rate. It is biased if the
+        period was
+        selected because it contains a failure.
         """
         if failures < 0 or exposure < 0:
             raise ValueError(
@@ -66,5 +67,5 @@ class RatePrior:
         return Estimate(low, shape * scale, high, confidence, "Gamma posterior")
 
     def worth(self, exposure: float) -> bool:
-        """Whether an exposure is long enough to learn from: at least a tenth of what the prior counts for."""
+        """Return whether an exposure is long enough to update this prior."""
         return exposure >= WORTH * self.exposure

@@ -1,7 +1,7 @@
-"""A scrape: one server's metrics in Prometheus' text format, at one time; and the difference of two.
+"""Parse a server's metrics in the Prometheus text format, and subtract one scrape from another.
 
-Counters and histograms count from the server's start. Two scrapes of one run of the server give what happened
-between them; a counter that went backwards, or another start time, means that it was restarted in between.
+Counters and histograms accumulate from the server's start, so the difference of two scrapes covers the time
+between them. A decreasing counter or a changed start time reveals a restart.
 """
 
 from __future__ import annotations
@@ -24,10 +24,11 @@ _STARTED = "process_start_time_seconds"
 
 @dataclass(frozen=True)
 class Scrape:
-    """The samples of one scrape.
+    """The samples of one scrape of the server on ``machine``.
 
-    ``values`` holds each sample by name and labels, ``lines`` the first line of each metric, ``taken`` the Unix
-    time (a ``# scraped at: 1764000000`` line, else the file's own time), ``machine`` whose server it is.
+    ``values`` and ``lines`` map each sample's name and labels to its value and line number. ``scraped_at`` is a
+    Unix time, from a ``# scraped at: 1764000000`` line or the file's modification time. In a difference of two
+    scrapes, ``since`` is the time of the earlier one.
     """
 
     file: str
@@ -43,44 +44,48 @@ class Scrape:
 
     @property
     def exposure(self) -> float:
-        """Seconds that the counts cover: since the server started, or since the scrape before; nan if not known."""
-        begun = self.since if math.isfinite(self.since) else self.value(_STARTED)
-        return self.taken - begun
+        """The seconds since the server's start or the earlier scrape; NaN if unknown."""
+        start = self.since if math.isfinite(self.since) else self.value(_STARTED)
+        return self.taken - start
 
     @property
     def server(self) -> str:
-        """The etcd member's own id (hex), or an empty text where the scrape does not say."""
+        """The etcd member ID in hex, or "" if the scrape lacks it."""
         for (name, labels), _ in self.values.items():
             if name == "etcd_server_id":
                 return dict(labels).get("server_id", "")
         return ""
 
     def value(self, name: str) -> float:
-        """Gives a sample without labels; nan where there is none."""
+        """Return the value of an unlabelled sample, or NaN if it is missing."""
         return self.values.get((name, frozenset()), math.nan)
 
     def line(self, name: str, labels: Labels = frozenset()) -> int:
-        """Gives the first line that speaks of a metric with these labels; 0 where there is none."""
-        found = [at for (n, held), at in self.lines.items() if n.startswith(name) and labels <= held]
-        return min(found, default=0)
+        """Return the first line number of a metric with these labels, or 0 if it is missing."""
+        matches = [
+            line
+            for (metric, sample_labels), line in self.lines.items()
+            if metric.startswith(name) and labels <= sample_labels
+        ]
+        return min(matches, default=0)
 
     def histograms(self, name: str) -> dict[Labels, Histogram]:
-        """Gives a metric's histograms by their labels (without ``le``).
+        """Return a metric's histograms, keyed by their labels without ``le``.
 
         Raises
         ------
         InputError
-            A histogram is not one: cumulative counts fall from one bucket to the next, or +Inf is missing.
+            Cumulative counts decrease, or the +Inf bucket is missing.
         """
         buckets: dict[Labels, list[tuple[float, float]]] = {}
         for (sample, labels), value in self.values.items():
             if sample == f"{name}_bucket":
                 upper = float(dict(labels)["le"])
-                rest = frozenset(pair for pair in labels if pair[0] != "le")
-                buckets.setdefault(rest, []).append((upper, value))
+                series_labels = frozenset(pair for pair in labels if pair[0] != "le")
+                buckets.setdefault(series_labels, []).append((upper, value))
         return {
-            labels: self._histogram(name, labels, sorted(found))
-            for labels, found in sorted(buckets.items(), key=lambda item: sorted(item[0]))
+            labels: self._histogram(name, labels, sorted(series_buckets))
+            for labels, series_buckets in sorted(buckets.items(), key=lambda item: sorted(item[0]))
         }
 
     def _histogram(self, name: str, labels: Labels, found: list[tuple[float, float]]) -> Histogram:
@@ -89,29 +94,29 @@ class Scrape:
             raise InputError.single(
                 self.file, f"the histogram {name} has no +Inf bucket", "save the full /metrics output", line
             )
-        below = 0.0
+        previous = 0.0
         counts = []
         for upper, value in found:
-            if value < below - 1e-9 or value != round(value):
+            if value < previous - 1e-9 or value != round(value):
                 raise InputError.single(
                     self.file,
                     f"the histogram {name} is damaged: bucket le={upper:g} has a cumulative count of {value:g}, the "
-                    f"previous bucket {below:g}",
+                    f"previous bucket {previous:g}",
                     "scrape /metrics again",
                     line,
                 )
-            counts.append(round(value - below))
-            below = value
+            counts.append(round(value - previous))
+            previous = value
         total = self.values.get((f"{name}_sum", labels), math.nan)
         return Histogram((0.0, *(upper for upper, _ in found)), tuple(counts), total)
 
     def minus(self, earlier: Scrape) -> Scrape:
-        """Gives what was counted between an earlier scrape of the same server and this one.
+        """Return the change since an earlier scrape of the same server.
 
         Raises
         ------
         InputError
-            They are of two servers, in the wrong order, or the server was restarted between them.
+            The scrapes are from different servers, are out of order, or span a restart.
         """
         if self.server != earlier.server:
             raise InputError.single(
@@ -139,44 +144,46 @@ class Scrape:
             name = key[0]
             if not name.endswith(("_total", "_bucket", "_sum", "_count")):
                 continue
-            now = values.get(key)
-            if now is None or now < before - 1e-9:
-                gone = "disappeared" if now is None else f"went backwards, from {before:g} to {now:g}"
+            current = values.get(key)
+            if current is None or current < before - 1e-9:
+                problem = (
+                    "disappeared" if current is None else f"went backwards, from {before:g} to {current:g}"
+                )
                 raise InputError.single(
                     self.file,
-                    f"the counter {name} {gone} since {earlier.file}: the server was restarted in between",
+                    f"the counter {name} {problem} since {earlier.file}: the server was restarted in between",
                     "use each scrape separately, or two with no restart between them",
                     self.lines.get(key, 0),
                 )
-            values[key] = now - before
+            values[key] = current - before
         return Scrape(
             f"{self.file} minus {earlier.file}", self.taken, values, self.lines, self.machine, earlier.taken
         )
 
 
 def read_scrape(path: Path, machine: str = "") -> Scrape:
-    """Reads a scrape from a file; see `parse_scrape`."""
+    """Read a scrape from a file; see `parse_scrape`."""
     text = read_text(path)
-    written = path.stat().st_mtime
-    return parse_scrape(text, str(path), written, machine)
+    modified_at = path.stat().st_mtime
+    return parse_scrape(text, str(path), modified_at, machine)
 
 
 def parse_scrape(text: str, file: str, taken: float, machine: str = "") -> Scrape:
-    """Gives the scrape written in Prometheus' text format.
+    """Parse metrics in the Prometheus text format.
 
     Parameters
     ----------
-    taken
-        Unix time of the scrape, where the text does not say it in a ``# scraped at: <Unix time>`` line.
+    scraped_at
+        The Unix time to use if the text has no ``# scraped at: <Unix time>`` line.
 
     Raises
     ------
     InputError
-        A line is not in the format, or the clocks contradict each other; names the line.
+        A line is malformed, or the server's start time is later than the scrape.
     """
-    said = _TAKEN.search(text)
-    if said:
-        taken = float(said.group(1))
+    match = _TAKEN.search(text)
+    if match:
+        taken = float(match.group(1))
     values, lines = _samples(text, file)
     scrape = Scrape(file, taken, values, lines, machine)
     started = scrape.value(_STARTED)
@@ -199,12 +206,12 @@ def _samples(text: str, file: str) -> tuple[dict[tuple[str, Labels], float], dic
         if not line.strip() or line.startswith("#"):
             continue
         try:
-            found = [s for family in text_string_to_metric_families(line + "\n") for s in family.samples]
+            samples = [s for family in text_string_to_metric_families(line + "\n") for s in family.samples]
         except (ValueError, IndexError, KeyError) as error:
             raise InputError.single(
                 file, f"invalid Prometheus text format: {error}", "scrape /metrics again", number
             ) from None
-        for sample in found:
+        for sample in samples:
             key = (sample.name, frozenset(sample.labels.items()))
             if key in values:
                 raise InputError.single(file, f"{sample.name} appears twice with the same labels", "", number)

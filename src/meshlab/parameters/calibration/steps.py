@@ -1,4 +1,4 @@
-"""How long a kind of step takes, from a run's own executed steps."""
+"""Fit the duration of each kind of plan step to past provisioning runs."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class StepRun:
-    """One step as it was executed: its kind, from when to when (Unix time), and where that is written.
+    """One executed step, with its Unix start and end times and its location in the journal.
 
-    ``planned`` is how long the plan said it takes, the prior where the table has no row for the kind.
+    ``planned`` is the plan's estimate. It is the prior if the parameter table has no row for this kind.
     """
 
     kind: str
@@ -33,14 +33,14 @@ class StepRun:
 
 
 def learn_steps(runs: Sequence[StepRun], table: Parameters) -> Iterator[Fit]:
-    """Gives a distribution for each kind of step: ``step.<kind>``.
+    """Yield a fit named ``step.<kind>`` for each kind of step.
 
     Raises
     ------
     InputError
         A step ended before it began: the clock was set back meanwhile.
     """
-    kinds: dict[str, list[StepRun]] = {}
+    runs_by_kind: dict[str, list[StepRun]] = {}
     for run in runs:
         if run.end < run.start:
             raise InputError.single(
@@ -49,13 +49,13 @@ def learn_steps(runs: Sequence[StepRun], table: Parameters) -> Iterator[Fit]:
                 "omit this provisioning run from the calibration",
                 run.line,
             )
-        kinds.setdefault(run.kind, []).append(run)
-    for kind, found in sorted(kinds.items()):
+        runs_by_kind.setdefault(run.kind, []).append(run)
+    for kind, kind_runs in sorted(runs_by_kind.items()):
         name = f"step.{kind}"
-        old = table.rows.get(name)
-        planned = next((run.planned for run in found if run.planned is not None), None)
-        if old is None and planned is not None:
-            old = Parameter(
+        previous = table.rows.get(name)
+        planned = next((run.planned for run in kind_runs if run.planned is not None), None)
+        if previous is None and planned is not None:
+            previous = Parameter(
                 name,
                 planned,
                 "s",
@@ -63,18 +63,22 @@ def learn_steps(runs: Sequence[StepRun], table: Parameters) -> Iterator[Fit]:
                 planned.quantile(0.95),
                 planned.source or "[E] planned step duration",
             )
-        measured = [Measured.exactly(max(run.end - run.start, 1e-3)) for run in found]
-        prior = Prior.of(old) if old else Prior.vague(sorted(m.low for m in measured)[len(measured) // 2])
-        posterior = fit_durations(measured, Prior(prior.median, max(prior.doubt, 1.0), prior.sigma))
+        measurements = [Measured.exactly(max(run.end - run.start, 1e-3)) for run in kind_runs]
+        prior = (
+            Prior.of(previous)
+            if previous
+            else Prior.vague(sorted(m.low for m in measurements)[len(measurements) // 2])
+        )
+        posterior = fit_durations(measurements, Prior(prior.median, max(prior.doubt, 1.0), prior.sigma))
         yield Fit(
             name,
             posterior.value,
             "s",
             "median",
             posterior.median,
-            f"lognormal posterior; prior: {'previous value, within a factor of 5' if old else 'vague'}",
-            _evidence(kind, found),
-            old,
+            f"lognormal posterior; prior: {'previous value, within a factor of 5' if previous else 'vague'}",
+            _evidence(kind, kind_runs),
+            previous,
             meaning=f"duration of one {kind} step",
         )
 
@@ -87,9 +91,9 @@ def _evidence(kind: str, runs: Sequence[StepRun]) -> tuple[Evidence, ...]:
         Evidence(
             file,
             f"{kind} steps",
-            len(found),
-            datetime.datetime.fromtimestamp(found[0].start, datetime.UTC).date().isoformat(),
-            found[0].line,
+            len(file_runs),
+            datetime.datetime.fromtimestamp(file_runs[0].start, datetime.UTC).date().isoformat(),
+            file_runs[0].line,
         )
-        for file, found in sorted(by_file.items())
+        for file, file_runs in sorted(by_file.items())
     )

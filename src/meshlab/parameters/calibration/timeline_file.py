@@ -1,4 +1,4 @@
-"""Reading a Timeline's JSON file as evidence: what cannot be is named with its line before anything is fitted."""
+"""Read and validate a timeline's JSON file for calibration, reporting each problem with its line."""
 
 from __future__ import annotations
 
@@ -17,19 +17,18 @@ Where = tuple[str | int, ...]
 
 
 def read_history(path: Path, name: str = "") -> History:
-    """Reads a Timeline as the project writes it (``timeline.json`` of an incident, ``observe --json``).
+    """Read an incident's ``timeline.json`` or the output of ``observe --json``.
 
     Raises
     ------
     InputError
-        It is none, or tells of something impossible: a negative duration, overlapping states, a clock that went
-        back; every such place with its line.
+        The file is not a timeline, or has negative durations, overlapping states or decreasing timestamps.
     """
     return parse_history(read_text(path, JSON), name or str(path))
 
 
 def parse_history(text: str, file: str) -> History:
-    """Gives the history written in a text; see `read_history`."""
+    """Parse a timeline from JSON text; see `read_history`."""
     data = parse_json(text, file)
     if not isinstance(data, dict) or not {"origin", "horizon_s", "intervals"} <= data.keys():
         raise InputError.single(file, "not a timeline: origin, horizon_s and intervals are required", "", 1)
@@ -39,8 +38,8 @@ def parse_history(text: str, file: str) -> History:
 
         places = Places(file, parse_yaml(text, file))
         raise InputError(
-            Problem(file, *places.of(where), message, "correct the timeline or omit this file")
-            for where, message in problems
+            Problem(file, *places.of(json_path), message, "correct the timeline or omit this file")
+            for json_path, message in problems
         )
     try:
         return History(Timeline.from_dict(data).shifted(0.0), file)
@@ -62,43 +61,45 @@ def _problems(data: dict[str, Any]) -> Iterator[tuple[Where, str]]:
         return
     rows = [(i, row) for i, row in enumerate(data["intervals"]) if isinstance(row, dict)]
     for index, row in sorted(rows, key=lambda r: (str(r[1].get("component")), _start(r[1]))):
-        where: Where = ("intervals", index)
+        json_path: Where = ("intervals", index)
         start = row.get("start_s")
         end = row.get("end_s")
         name = str(row.get("component"))
         if not (_number(start) and _number(end)):
-            yield where, f"an interval of {name} needs numeric start_s and end_s"
+            yield json_path, f"an interval of {name} needs numeric start_s and end_s"
             continue
         if row.get("state") not in {str(state) for state in State}:
-            yield (*where, "state"), f"unknown state {row.get('state')!r}"
+            yield (*json_path, "state"), f"unknown state {row.get('state')!r}"
         if end < start:
             yield (
-                (*where, "end_s"),
+                (*json_path, "end_s"),
                 f"{name} has an interval ({row.get('state')}) of negative length ({end - start:.6g} s)",
             )
-        elif (
-            start < -1e-9 and end > 0
-        ) or end > horizon + 1e-6:  # what lines tell of the time before is left out
-            yield where, f"{name}: the interval {start:g} to {end:g} s is outside the {horizon:g} s recording"
-        before = last.get(name)
-        if before is not None and start < before[0] - 1e-9 and end >= start:
+        # Logs may describe intervals that end before time 0. These are dropped later, not rejected.
+        elif (start < -1e-9 and end > 0) or end > horizon + 1e-6:
             yield (
-                where,
-                f"intervals overlap: {name} is {row.get('state')} from {start:g} s, but {before[1]} until "
-                f"{before[0]:g} s",
+                json_path,
+                f"{name}: the interval {start:g} to {end:g} s is outside the {horizon:g} s recording",
             )
-        last[name] = (max(end, before[0] if before else end), str(row.get("state")))
-    listed = data.get("series", ())
-    for index, series in enumerate(listed if isinstance(listed, list) else ()):
+        previous = last.get(name)
+        if previous is not None and start < previous[0] - 1e-9 and end >= start:
+            yield (
+                json_path,
+                f"intervals overlap: {name} is {row.get('state')} from {start:g} s, but {previous[1]} until "
+                f"{previous[0]:g} s",
+            )
+        last[name] = (max(end, previous[0] if previous else end), str(row.get("state")))
+    all_series = data.get("series", ())
+    for index, series in enumerate(all_series if isinstance(all_series, list) else ()):
         times = series.get("times_s", ()) if isinstance(series, dict) else ()
         if not (isinstance(times, list) and all(_number(time) for time in times)):
-            continue  # said when the timeline is made
-        back = next((i for i in range(1, len(times)) if times[i] < times[i - 1]), None)
-        if back is not None:
+            continue  # Reported when the Timeline is built.
+        reversal = next((i for i in range(1, len(times)) if times[i] < times[i - 1]), None)
+        if reversal is not None:
             yield (
-                ("series", index, "times_s", back),
+                ("series", index, "times_s", reversal),
                 f"{series.get('component')}, {series.get('quantity')}: the clock went back from "
-                f"{times[back - 1]:g} to {times[back]:g} s",
+                f"{times[reversal - 1]:g} to {times[reversal]:g} s",
             )
 
 
