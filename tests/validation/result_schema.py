@@ -1,4 +1,4 @@
-"""What a document of a validation must look like: `result.schema.json`."""
+"""Check validation results against `result.schema.json`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ SCHEMA = json.loads((Path(__file__).parent / "result.schema.json").read_text())
 
 
 def conforms(document: Any) -> None:
-    """Raises what `jsonschema` finds wrong; importing it takes seconds, which only these tests should cost."""
+    """Raise if the document violates the schema. `jsonschema` is imported lazily because it takes seconds to load."""
     _validator().validate(document)
 
 
@@ -19,6 +19,6 @@ def conforms(document: Any) -> None:
 def _validator() -> Any:
     from jsonschema.validators import validator_for
 
-    kind = validator_for(SCHEMA)
-    kind.check_schema(SCHEMA)
-    return kind(SCHEMA)
+    validator_class = validator_for(SCHEMA)
+    validator_class.check_schema(SCHEMA)
+    return validator_class(SCHEMA)

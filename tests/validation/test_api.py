@@ -1,4 +1,4 @@
-"""The Kubernetes API over a real etcd group: a small run with the stand-in, and the simulated side."""
+"""Tests of API validation: the simulated side, and a short run with emulated API servers on real etcd."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ def setting(**more: float) -> Setting:
 
 
 def test_a_write_waits_for_etcds_own_time_out_and_a_read_for_the_leader() -> None:
-    found = list(ApiModel(setting(), CALM).draws(100))
-    writes = [t for trial in found for t in trial.outages]
+    trials = list(ApiModel(setting(), CALM).draws(100))
+    writes = [t for trial in trials for t in trial.outages]
     assert writes == pytest.approx([7.001] * 100, abs=0.05)
-    reads = np.array([trial.read_outages[0] for trial in found])
-    leaders = np.array([trial.leader_after for trial in found])
+    reads = np.array([trial.read_outages[0] for trial in trials])
+    leaders = np.array([trial.leader_after for trial in trials])
     assert np.all(np.abs(reads - leaders) < 0.1) and 0.9 < np.median(reads) < 1.5
 
 
 def test_an_impatient_client_asks_again_and_sees_less() -> None:
-    """Attempts at 0, 1, 2, ... s: the first one after the new leader gets through."""
-    found = [t for trial in ApiModel(setting(client_timeout=1.0), CALM).draws(100) for t in trial.outages]
-    assert all(0.7 < t < 4.1 for t in found) and np.median(found) == pytest.approx(2.0, abs=0.3)
+    """The client retries every second, and the first attempt after the election succeeds."""
+    outages = [t for trial in ApiModel(setting(client_timeout=1.0), CALM).draws(100) for t in trial.outages]
+    assert all(0.7 < t < 4.1 for t in outages) and np.median(outages) == pytest.approx(2.0, abs=0.3)
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""A disk that stalls, without root: a real program's synchronous writes wait until they are let go."""
+"""Tests of the wrapper that stalls a real program's fsync calls without root."""
 
 from __future__ import annotations
 
@@ -92,9 +92,9 @@ def test_an_etcd_leader_whose_disk_stalls_is_replaced() -> None:
 
 
 def test_a_member_whose_disk_stalls_gives_no_alarms(tmp_path: Path) -> None:
-    """Alarms are asked through raft. The guard asks for them, and so takes such a member for one without a part."""
+    """Listing alarms goes through Raft. The quorum guard relies on this to detect a stalled member."""
 
-    async def story() -> None:
+    async def scenario() -> None:
         group = EtcdProcesses(Setting(fault="disk-stall"), tmp_path)
         try:
             await group.start()
@@ -109,4 +109,4 @@ def test_a_member_whose_disk_stalls_gives_no_alarms(tmp_path: Path) -> None:
         finally:
             await group.close()
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""Pairs of WireGuard peers: what their events amount to, a small real run, and the simulated side."""
+"""Tests of mesh validation: event analysis, the simulated side, and a short run with real WireGuard."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def setting(fault: str = "partition", cut: float = 200.0) -> Setting:
 
 
 def story(*extra: Happening) -> list[Happening]:
-    told = [
+    events = [
         Happening(0, 1, "handshake", 5.0),
         Happening(0, 1, "handshake", 125.0),
         Happening(0, 0, "cut", 250.0),
@@ -34,17 +34,17 @@ def story(*extra: Happening) -> list[Happening]:
         Happening(0, 0, "resumed", 452.1, 249.9),
         Happening(0, 1, "resumed", 452.2, 305.0),
     ]
-    return sorted([*told, *extra], key=lambda h: h.t)
+    return sorted([*events, *extra], key=lambda event: event.t)
 
 
 def test_a_pairs_events_are_times_from_the_fault_and_from_the_heal() -> None:
-    found = seen(story(), setting("partition-one-way"), phase=10.0, tick=30.0)
-    assert (found.key_age, found.renewals) == (125.0, [120.0])
-    assert found.back_after == pytest.approx(2.2) and found.black_hole == pytest.approx(202.2)
-    assert found.carried_on == pytest.approx(55.0)  # 180 s after the handshake at 125 s
-    assert found.noticed == pytest.approx(15.1)
-    # down once the handshake is 275 s old, at 400 s; looked at at 10, 40, ... 400, 430 s: the look at 400 s is in time
-    assert found.marked_down == pytest.approx(150.0)
+    trial = seen(story(), setting("partition-one-way"), phase=10.0, tick=30.0)
+    assert (trial.key_age, trial.renewals) == (125.0, [120.0])
+    assert trial.back_after == pytest.approx(2.2) and trial.black_hole == pytest.approx(202.2)
+    assert trial.carried_on == pytest.approx(55.0)  # 180 s after the handshake at 125 s
+    assert trial.noticed == pytest.approx(15.1)
+    # The handshake is 275 s old at 400 s, which coincides with a check (10, 40, ..., 400 s).
+    assert trial.marked_down == pytest.approx(150.0)
 
 
 def test_a_moment_in_which_the_machine_was_busy_is_not_the_end_of_a_direction() -> None:
@@ -53,9 +53,11 @@ def test_a_moment_in_which_the_machine_was_busy_is_not_the_end_of_a_direction() 
 
 
 def test_a_direction_that_never_broke_is_back_at_the_heal() -> None:
-    told = [h for h in story() if h.side == 0 or h.kind != "resumed"] + [Happening(0, 1, "last", 464.0)]
-    found = seen(told, setting("partition-one-way"), 10.0, 30.0)
-    assert found.back_after == pytest.approx(2.1) and found.carried_on == pytest.approx(200.0)
+    events = [event for event in story() if event.side == 0 or event.kind != "resumed"] + [
+        Happening(0, 1, "last", 464.0)
+    ]
+    trial = seen(events, setting("partition-one-way"), 10.0, 30.0)
+    assert trial.back_after == pytest.approx(2.1) and trial.carried_on == pytest.approx(200.0)
 
 
 def test_the_programs_own_message_is_told() -> None:
@@ -72,9 +74,10 @@ def test_pairs_are_hit_at_every_phase_of_keys_and_of_attempts() -> None:
 
 
 def test_a_short_cut_costs_the_cut_and_a_long_one_an_attempt_more() -> None:
-    """Closed forms: the larger of two uniform gaps of 0.1 s, the smaller of two uniform parts of 5.334 s.
+    """Expect the maximum of two U(0, 0.1 s) after a short cut, and the minimum of two U(0, 5.334 s) after a
+    long one.
 
-    Five standard errors each: a false alarm in a million.
+    Tolerances are five standard errors, for about one false failure in a million.
     """
     short = [t.back_after for t in MeshModel(setting(cut=30.0)).draws(400)]
     assert np.mean(short) == pytest.approx(0.1 * 2 / 3, abs=5 * 0.0236 / 20)
@@ -85,8 +88,8 @@ def test_a_short_cut_costs_the_cut_and_a_long_one_an_attempt_more() -> None:
 
 
 def test_a_restarted_peer_shakes_hands_at_once() -> None:
-    found = [t.back_after for t in MeshModel(setting("restart", 20.0)).draws(100)]
-    assert max(t for t in found if t is not None) <= 0.1 + 1e-9
+    recovery_times = [t.back_after for t in MeshModel(setting("restart", 20.0)).draws(100)]
+    assert max(t for t in recovery_times if t is not None) <= 0.1 + 1e-9
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""The simulated sides, where a closed form is known."""
+"""Compare the validation models with closed-form results."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ def costs(hop: float = 5e-3, fsync: float = 2e-3, shared: SharedMachine | None =
 
 
 def machine(processors: int = 2, pace: float = 1.0, **work: float) -> SharedMachine:
-    """Processors that members and clients share; work that is not named takes nothing."""
+    """Return CPUs shared by members and clients. Unspecified kinds of work cost nothing."""
     rng = np.random.default_rng(1)
-    takes = dict.fromkeys(("client", "serve", "store", "message", "relay"), 0.0) | work
+    cpu_costs = dict.fromkeys(("client", "serve", "store", "message", "relay"), 0.0) | work
     return SharedMachine(
-        processors, turn=5e-5, choose=lambda n: int(rng.integers(n)), pace=lambda time: pace, **takes
+        processors, turn=5e-5, choose=lambda n: int(rng.integers(n)), pace=lambda time: pace, **cpu_costs
     )
 
 
@@ -40,63 +40,63 @@ def test_five_members_wait_for_the_second_fastest_follower() -> None:
     hops = iter(range(10**6))
     slow = Costs(lambda: 0.0, lambda: 0.0, lambda: 1e-3 * (1 + next(hops) % 4))
     path = CommitPath(5, 1, slow)
-    first = path.run(1)[0]  # out: 1, 2, 3, 4 ms to the four followers; back in order of arrival: 1, 2, ... ms
+    first = path.run(1)[0]  # Outbound hops take 1, 2, 3, 4 ms; replies take 1, 2, ... ms in arrival order.
     assert first == pytest.approx(2e-3 + 2e-3)
 
 
 def test_clients_share_a_write_to_the_disk() -> None:
-    """64 clients on a disk of 100 writes a second get more than 100 puts a second: group commit."""
-    found = put_latencies(1, 64, costs(fsync=10e-3), 2000)
-    assert 64 / np.mean(found) > 2000
+    """With group commit, 64 clients exceed the disk's 100 writes per second."""
+    latencies = put_latencies(1, 64, costs(fsync=10e-3), 2000)
+    assert 64 / np.mean(latencies) > 2000
 
 
 def test_no_more_puts_than_the_clients_program_can_do() -> None:
-    found = put_latencies(3, 64, costs(hop=0.0, fsync=1e-4, shared=machine(client=1e-3)), 3000)
-    assert 64 / np.mean(found) == pytest.approx(1000, rel=0.02)
+    latencies = put_latencies(3, 64, costs(hop=0.0, fsync=1e-4, shared=machine(client=1e-3)), 3000)
+    assert 64 / np.mean(latencies) == pytest.approx(1000, rel=0.02)
 
 
 @pytest.mark.parametrize("processors", [1, 2, 4])
 def test_members_on_one_machine_share_its_processors(processors: int) -> None:
-    """Each put is stored three times: 64 clients get what so many processors can do in that time."""
+    """Each put is stored three times, so total CPU time limits throughput."""
     shared = machine(processors, serve=1e-4, store=4e-4)
-    found = put_latencies(3, 64, costs(hop=0.0, fsync=1e-4, shared=shared), 3000)
-    most = processors / (1e-4 + 3 * 4e-4)
-    serial = 1 / (4e-4 / 2 + 1e-4 / 2)  # the leader applies and answers in one loop
-    assert 64 / np.mean(found) == pytest.approx(min(most, serial), rel=0.06)
+    latencies = put_latencies(3, 64, costs(hop=0.0, fsync=1e-4, shared=shared), 3000)
+    cpu_limit = processors / (1e-4 + 3 * 4e-4)
+    serial_limit = 1 / (4e-4 / 2 + 1e-4 / 2)  # The leader applies and responds in one loop.
+    assert 64 / np.mean(latencies) == pytest.approx(min(cpu_limit, serial_limit), rel=0.06)
 
 
 def test_half_the_pace_is_half_the_puts() -> None:
-    found = [
+    latencies = [
         np.mean(put_latencies(3, 64, costs(0.0, 1e-5, machine(pace=pace, store=3e-4)), 2000))
         for pace in (1.0, 0.5)
     ]
-    assert found[1] / found[0] == pytest.approx(2.0, rel=0.05)
+    assert latencies[1] / latencies[0] == pytest.approx(2.0, rel=0.05)
 
 
 def test_one_client_alone_waits_for_nobody() -> None:
-    """What its own steps take is in their costs already: a shared machine adds only the waiting for others."""
+    """The costs already include a put's CPU time. Shared CPUs add only queueing."""
     shared = machine(processors=16, client=2e-4, serve=1e-4, store=1e-4, message=5e-5, relay=5e-5)
     assert put_latencies(3, 1, costs(shared=shared), 50) == pytest.approx(1e-3 + 2 * 5e-3 + 2e-3)
 
 
 def test_messages_that_wait_for_the_relays_go_together() -> None:
-    """A relay of 1 ms a piece passes more than 1000 messages a second: what waits on a connection is one piece."""
-    found = put_latencies(3, 64, costs(hop=0.0, fsync=1e-5, shared=machine(relay=1e-3)), 2000)
-    assert 64 / np.mean(found) > 4000
+    """At 1 ms per batch, a relay forwards more than 1000 messages per second."""
+    latencies = put_latencies(3, 64, costs(hop=0.0, fsync=1e-5, shared=machine(relay=1e-3)), 2000)
+    assert 64 / np.mean(latencies) > 4000
 
 
 @pytest.mark.parametrize(("etcd", "expected"), [("3.5.1", 1.0e-3), ("3.5.5", 0.0)])
 def test_an_old_etcd_of_one_member_did_not_wait_for_its_disk(etcd: str, expected: float) -> None:
-    """etcd#14370: so of a put measured there, nothing was the disk's."""
+    """Before the fix for etcd#14370, the measured put latency contains no fsync time."""
     inputs = Machine(CALM.fsync, CALM.ask, CALM.put, together=[1e-3] * 200)
-    found = simulated(Setting(measure="commit"), inputs, 20, etcd)
-    assert found.latencies == pytest.approx([expected + 1e-3 + 2e-4] * 20)
+    result = simulated(Setting(measure="commit"), inputs, 20, etcd)
+    assert result.latencies == pytest.approx([expected + 1e-3 + 2e-4] * 20)
 
 
 def test_a_new_leader_comes_after_the_smaller_of_two_draws() -> None:
-    """10 to 19 ticks each from the last heartbeat, of which half a tick, on average, was before the kill."""
-    found = [d.leader_after for d in EtcdModel(Setting(), CALM).draws(300)]
-    times = np.array([t for t in found if t is not None])
+    """Each follower waits 10 to 19 ticks from the last heartbeat, on average half a tick before the kill."""
+    election_times = [trial.leader_after for trial in EtcdModel(Setting(), CALM).draws(300)]
+    times = np.array([t for t in election_times if t is not None])
     assert len(times) == 300
     assert times.min() > 0.79 and np.median(times) == pytest.approx(1.2, abs=0.06)
     assert times.mean() == pytest.approx(
@@ -105,19 +105,19 @@ def test_a_new_leader_comes_after_the_smaller_of_two_draws() -> None:
 
 
 def test_a_cut_off_leader_steps_down_within_two_election_time_outs() -> None:
-    found = [d.stepped_down_after for d in EtcdModel(Setting(fault="partition"), CALM).draws(100)]
-    assert all(t is not None and t < 2.05 for t in found)
+    times = [trial.stepped_down_after for trial in EtcdModel(Setting(fault="partition"), CALM).draws(100)]
+    assert all(t is not None and t < 2.05 for t in times)
 
 
 def test_a_lost_put_waits_for_its_time_out_whatever_the_election_does() -> None:
-    setting = Setting(measure="outage", client_timeout=10.0)
-    found = [v for d in EtcdModel(setting, CALM).draws(200) for v in d.outages]
-    in_flight = [v for v in found if v > 6.9]
-    assert in_flight and max(in_flight) < 7.1  # etcd's own 5 s + 2 election time-outs, not the client's 10 s
+    experiment = Setting(measure="outage", client_timeout=10.0)
+    outages = [v for trial in EtcdModel(experiment, CALM).draws(200) for v in trial.outages]
+    in_flight = [v for v in outages if v > 6.9]
+    assert in_flight and max(in_flight) < 7.1  # etcd's limit (5 s + 2 election timeouts) applies first.
 
 
 def test_a_follower_killed_changes_no_leader() -> None:
-    assert {d.terms for d in EtcdModel(Setting(fault="kill-follower"), CALM).draws(100)} == {0}
+    assert {trial.terms for trial in EtcdModel(Setting(fault="kill-follower"), CALM).draws(100)} == {0}
 
 
 def vault(fault: str) -> Setting:
@@ -125,12 +125,12 @@ def vault(fault: str) -> Setting:
 
 
 def test_an_active_pod_lost_before_the_others_vote_is_not_replaced() -> None:
-    """Measured on three real OpenBao processes: no leader for as long as one looks."""
-    found = list(VaultModel(vault("kill-before-promotion"), CALM).draws(30))
-    assert all(d.serving_after is None for d in found)
+    """Three real OpenBao processes also elected no leader while they were observed."""
+    trials = list(VaultModel(vault("kill-before-promotion"), CALM).draws(30))
+    assert all(trial.serving_after is None for trial in trials)
 
 
 def test_an_active_pod_lost_later_is_replaced_after_the_second_has_noticed() -> None:
-    found = [d.leader_after for d in VaultModel(vault("kill"), CALM).draws(200)]
-    times = [t for t in found if t is not None]
+    election_times = [trial.leader_after for trial in VaultModel(vault("kill"), CALM).draws(200)]
+    times = [t for t in election_times if t is not None]
     assert len(times) == 200 and min(times) > 5.0 and np.median(times) == pytest.approx(10.2, abs=1.0)

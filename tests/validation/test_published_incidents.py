@@ -1,4 +1,4 @@
-"""Incidents that others published: the model says the same, or it is written down why not."""
+"""The model must reproduce published incidents, or each difference must be explained."""
 
 from __future__ import annotations
 
@@ -25,18 +25,22 @@ def said(incident: Published) -> tuple[tuple[float, float], ...]:
 
 def test_every_scenario_has_its_history_and_its_source() -> None:
     files = {file.stem for file in data_file("published").glob("*.yaml") if file.name != HISTORY}
-    assert {one.name for one in ALL} == files
+    assert {incident.name for incident in ALL} == files
     assert len(files) >= 12
-    assert all(one.source.startswith("http") and one.held for one in ALL)
+    assert all(incident.source.startswith("http") and incident.held for incident in ALL)
 
 
-@pytest.mark.parametrize("incident", ALL, ids=lambda one: one.name)
+@pytest.mark.parametrize("incident", ALL, ids=lambda incident: incident.name)
 def test_the_model_meets_what_is_known_or_it_is_said_why_not(incident: Published) -> None:
-    for one, (low, high) in zip(incident.held, said(incident), strict=True):
-        agrees = one.agrees(low, high)
-        assert agrees is not False or one.because, f"{one.what}: {low:.0f} to {high:.0f} s"
-        assert agrees is not True or not one.because, f"{one.what}: the model does not say otherwise any more"
-        assert agrees is None or one.known or one.because, f"{one.what}: how well is that known?"
+    for observation, (low, high) in zip(incident.held, said(incident), strict=True):
+        agrees = observation.agrees(low, high)
+        assert agrees is not False or observation.because, f"{observation.what}: {low:.0f} to {high:.0f} s"
+        assert agrees is not True or not observation.because, (
+            f"{observation.what}: the model does not say otherwise any more"
+        )
+        assert agrees is None or observation.known or observation.because, (
+            f"{observation.what}: how well is that known?"
+        )
 
 
 def test_what_a_source_does_not_say_is_held_against_nothing() -> None:
@@ -46,9 +50,11 @@ def test_what_a_source_does_not_say_is_held_against_nothing() -> None:
 
 
 def test_the_page_has_what_the_model_says_today() -> None:
-    """Make it anew where this fails: python scripts/incidents.py"""
+    """If this fails, regenerate the page with ``python scripts/incidents.py``."""
     spec = importlib.util.spec_from_file_location("incidents_script", ROOT / "scripts" / "incidents.py")
     assert spec is not None and spec.loader is not None
     script = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(script)
-    assert script.PAGE.read_text(encoding="utf-8") == script.page([(one, said(one)) for one in ALL])
+    assert script.PAGE.read_text(encoding="utf-8") == script.page(
+        [(incident, said(incident)) for incident in ALL]
+    )

@@ -1,6 +1,6 @@
-"""A small validation from end to end, on real etcd processes; and nothing of it left behind.
+"""End-to-end tests of a short validation on real etcd processes, including cleanup.
 
-How long an election took is the machine's affair too; that there was one, in a later term, is the protocol's.
+Election time depends on host load, so the tests assert only that an election happened and raised the term.
 """
 
 from __future__ import annotations
@@ -63,14 +63,14 @@ def test_ctrl_c_ends_every_process() -> None:
     )
     try:
         deadline = time.monotonic() + PATIENCE_S
-        seen: list[psutil.Process] = []
-        while len(seen) < 3:
+        children: list[psutil.Process] = []
+        while len(children) < 3:
             assert time.monotonic() < deadline and process.poll() is None
-            seen = etcd_children(process.pid)
+            children = etcd_children(process.pid)
             time.sleep(0.05)
         os.kill(process.pid, signal.SIGINT)
         assert process.wait(PATIENCE_S) == 130
-        _, alive = psutil.wait_procs(seen, timeout=PATIENCE_S)
+        _, alive = psutil.wait_procs(children, timeout=PATIENCE_S)
         assert alive == []
     finally:
         process.kill()

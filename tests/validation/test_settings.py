@@ -1,4 +1,4 @@
-"""Bad input to `meshlab validate`: what is wrong, and what to do."""
+"""Tests of the errors that `meshlab validate` reports for invalid options."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from meshlab.validation.requests import setting_of
 
 
 @pytest.mark.parametrize(
-    ("told", "message"),
+    ("options", "message"),
     [
         ({"members": 2}, "does not survive the loss of its leader"),
         ({"members": 0}, "--members 0: must be 1 to 9"),
@@ -52,13 +52,13 @@ from meshlab.validation.requests import setting_of
         ({"system": "vault", "heartbeat": 0.1, "election": 1.0}, "performance_multiplier"),
     ],
 )
-def test_a_setting_that_cannot_be_says_why(told: dict[str, Any], message: str) -> None:
+def test_invalid_experiment_is_rejected(options: dict[str, Any], message: str) -> None:
     with pytest.raises(CannotValidate, match=message):
-        Setting(**told)
+        Setting(**options)
 
 
 @pytest.mark.parametrize(
-    ("system", "told", "message"),
+    ("system", "options", "message"),
     [
         ("mesh", {"members": 3}, "--members does not apply to mesh"),
         ("mesh", {"heartbeat": "50ms"}, "--heartbeat does not apply to mesh"),
@@ -66,11 +66,9 @@ def test_a_setting_that_cannot_be_says_why(told: dict[str, Any], message: str) -
         ("etcd", {"clients": 4}, "--clients applies only to --measure commit"),
     ],
 )
-def test_an_option_that_would_change_nothing_is_refused(
-    system: str, told: dict[str, Any], message: str
-) -> None:
+def test_inapplicable_option_is_rejected(system: str, options: dict[str, Any], message: str) -> None:
     with pytest.raises(CannotValidate, match=message):
-        setting_of(system, **told)
+        setting_of(system, **options)
 
 
 def test_every_problem_is_told_at_once() -> None:
@@ -103,10 +101,10 @@ def test_a_stalled_disk_needs_the_kernels_help(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_missing_program_is_named_with_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    def nowhere(name: str) -> None:
+    def raise_missing(name: str) -> None:
         raise binaries.MissingBinary(name)
 
-    monkeypatch.setattr(binaries, "find", nowhere)
+    monkeypatch.setattr(binaries, "find", raise_missing)
     result = CliRunner().invoke(app, ["validate", "etcd", "--repeats", "1"])
     assert isinstance(result.exception, binaries.MissingBinary)
     assert result.exception.exit_code == 2
@@ -120,12 +118,12 @@ def test_an_option_without_a_unit_is_refused_by_name() -> None:
 
 
 @pytest.mark.parametrize(
-    "setting",
+    "experiment",
     [
         Setting(members=5, link_delay=0.01, fault="pause"),
         Setting(system="mesh", members=2, measure="traffic", fault="restart", cut=20.0),
         Setting(system="api", measure="outage", server="stand-in"),
     ],
 )
-def test_a_setting_survives_json(setting: Setting) -> None:
-    assert Setting(**json.loads(json.dumps(setting.as_json()))) == setting
+def test_experiment_round_trips_through_json(experiment: Setting) -> None:
+    assert Setting(**json.loads(json.dumps(experiment.as_json()))) == experiment

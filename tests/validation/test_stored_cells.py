@@ -1,4 +1,4 @@
-"""The committed results: each is a whole document, and docs/validation.md says what they say."""
+"""The committed validation results must be complete and match docs/validation.md."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ def script() -> ModuleType:
 
 
 def test_there_are_results_of_every_fault_of_both_systems() -> None:
-    found = {(d["system"], d["fault"]) for d in (json.loads(p.read_text())["setting"] for p in RESULTS)}
+    covered = {(d["system"], d["fault"]) for d in (json.loads(p.read_text())["setting"] for p in RESULTS)}
     for fault in ("kill", "kill-follower", "pause", "partition", "partition-one-way", "disk-stall"):
-        assert ("etcd", fault) in found
+        assert ("etcd", fault) in covered
     for fault in ("partition", "partition-one-way", "restart"):
-        assert ("mesh", fault) in found
+        assert ("mesh", fault) in covered
     for fault in ("kill", "kill-machine"):
-        assert ("api", fault) in found
+        assert ("api", fault) in covered
     for fault in ("kill", "kill-before-promotion", "full-restart", "seal-after-restart"):
-        assert ("vault", fault) in found
+        assert ("vault", fault) in covered
 
 
 @pytest.mark.parametrize("path", RESULTS, ids=[p.stem for p in RESULTS])

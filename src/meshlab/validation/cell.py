@@ -1,7 +1,7 @@
-"""One cell of the validation grid: measured, simulated, compared, and written down as one JSON document.
+"""Run one experiment on real processes and in the simulator, and record the comparison as a JSON document.
 
-The document holds the real samples and the measured inputs, so that the simulated side can be computed again whenever
-the model changes (:func:`with_simulation`), without running the processes again.
+The document stores the real samples and the host measurements. After a model change, :func:`with_simulation`
+recomputes the simulated side without running the processes again.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from meshlab.validation.vault.model import VaultModel
 SCHEMA = 1
 NOTHING = Machine([], [], [])
 KEPT = 200
-"""So many quantiles of each measured input are kept in the document, and the model draws from them."""
+"""The number of quantiles stored for each host measurement. The model samples from them."""
 
 SAMPLES = {
     "leader_after_ms": "leader_after",
@@ -49,7 +49,7 @@ SAMPLES = {
     "noticed_ms": "noticed",
     "renewal_ms": "renewals",
 }
-"""Samples of a document, and the field of a trial that each comes from."""
+"""Maps each sample key of a document to the trial field that it comes from."""
 
 ALWAYS = ("leader_after_ms", "serving_after_ms", "stepped_down_ms", "outage_ms", "latency_ms")
 """Samples that a document holds even when they are empty."""
@@ -58,12 +58,12 @@ Document = dict[str, Any]
 
 
 async def real_side(setting: Setting, *, progress: bool = True) -> Document:
-    """Measures the machine, then the real group; gives the document without the simulated side.
+    """Measure the host, run the real trials, and return a document without the simulated side.
 
     Raises
     ------
     CannotValidate, MissingBinary
-        The fault cannot be made here, or a program is missing.
+        The fault cannot be injected on this host, or a program is missing.
     """
     if setting.system == "etcd":
         etcd_trials.refuse_what_cannot_be(setting)
@@ -71,34 +71,32 @@ async def real_side(setting: Setting, *, progress: bool = True) -> Document:
         folder = Path(temporary)
         load_before = os.getloadavg()[0]
         if setting.measure == "commit":
-            machine, latencies = await commit.real(setting, folder)
-            seen: list[Any] = [latencies]
+            host, latencies = await commit.real(setting, folder)
+            trials: list[Any] = [latencies]
         else:
-            machine = NOTHING if setting.system == "mesh" else await measured(setting, folder)
-            seen = [trial async for trial in _real(setting, folder, progress)]
-    machine = kept(machine)
+            host = NOTHING if setting.system == "mesh" else await measured(setting, folder)
+            trials = [trial async for trial in _real(setting, folder, progress)]
+    host = kept(host)
     return {
         "schema": SCHEMA,
         "setting": setting.as_json(),
         "when": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d"),
         "versions": versions(setting),
         "machine": description() | {"load": [round(load_before, 1), round(os.getloadavg()[0], 1)]},
-        "inputs": {k: [round(v * 1000, 3) for v in vs] for k, vs in machine.samples().items()},
-        "use": asdict(machine.use) if machine.use is not None else {},
-        "real": _seen(seen),
+        "inputs": {k: [round(v * 1000, 3) for v in vs] for k, vs in host.samples().items()},
+        "use": asdict(host.use) if host.use is not None else {},
+        "real": _seen(trials),
     }
 
 
 def _real(setting: Setting, folder: Path, progress: bool) -> AsyncIterator[Any]:
-    """The trials on real processes."""
     if setting.system == "mesh":
         return mesh_trials.trials(setting, folder, progress=progress)
-    trials = {"api": api_trials.trials, "vault": vault_trials.trials, "etcd": etcd_trials.trials}
-    return _shown(trials[setting.system](setting, folder), setting, progress)
+    runners = {"api": api_trials.trials, "vault": vault_trials.trials, "etcd": etcd_trials.trials}
+    return _shown(runners[setting.system](setting, folder), setting, progress)
 
 
 def _model(setting: Setting, machine: Machine, count: int, programs: dict[str, str]) -> Iterator[Any]:
-    """The same faults in the simulator."""
     if setting.measure == "commit":
         return iter([commit.simulated(setting, machine, count, programs["etcd"])])
     if setting.system == "vault":
@@ -120,24 +118,26 @@ async def _shown(stream: AsyncIterator[Any], setting: Setting, progress: bool) -
 
 
 def versions(setting: Setting) -> dict[str, str]:
-    """The versions of meshlab and of the programs that were run."""
+    """Return the versions of meshlab and of the programs that the experiment runs."""
     from importlib.metadata import version
 
     from meshlab.emulate.processes import binaries
 
-    found = {"meshlab": version("meshlab")}
+    program_versions = {"meshlab": version("meshlab")}
     if setting.system == "mesh":
-        return found | {"wireguard-go": wireguard_version()}
+        return program_versions | {"wireguard-go": wireguard_version()}
     if setting.system == "api":
         from meshlab.emulate.kubernetes.upstream.server import available, described
 
-        found["API server"] = described(available() if setting.server == "kube-apiserver" else None)
+        program_versions["API server"] = described(
+            available() if setting.server == "kube-apiserver" else None
+        )
     name = (setting.server or "bao") if setting.system == "vault" else "etcd"
-    return found | {name: ".".join(map(str, binaries.version(binaries.find(name))))}
+    return program_versions | {name: ".".join(map(str, binaries.version(binaries.find(name))))}
 
 
 def kept(machine: Machine) -> Machine:
-    """The machine with each sample reduced to evenly spaced quantiles, rounded to a microsecond."""
+    """Reduce each host sample to evenly spaced quantiles, rounded to a microsecond."""
     import numpy as np
 
     grid = (np.arange(KEPT) + 0.5) / KEPT
@@ -149,84 +149,84 @@ def kept(machine: Machine) -> Machine:
 
 
 def _ms(value: Any, digits: int | None) -> list[float]:
-    """A field of a trial as rounded milliseconds; what never came is left out."""
+    """Convert a trial field to rounded milliseconds, dropping missing and infinite values."""
     values = value if isinstance(value, list) else [value]
     return [round(1000 * v, digits) for v in values if v is not None and math.isfinite(v)]
 
 
 def _seen(found: Iterable[Any]) -> Document:
-    """Samples of either side, rounded to a millisecond."""
+    """Gather the samples of real or simulated trials, in milliseconds."""
     trials = list(found)
     side: Document = {"n": len(trials), "terms": [t.terms for t in trials if hasattr(t, "terms")]}
     for name, attribute in SAMPLES.items():
         digits = 2 if name == "latency_ms" else None
-        found_of = [v for t in trials for v in _ms(getattr(t, attribute, None), digits)]
-        if found_of or name in ALWAYS:
-            side[name] = found_of
+        samples = [v for t in trials for v in _ms(getattr(t, attribute, None), digits)]
+        if samples or name in ALWAYS:
+            side[name] = samples
     return side
 
 
 def simulated_side(document: Document, simulate: int = SIMULATED) -> Document:
-    """Gives the samples of the simulated side, computed now from the document's setting and inputs."""
-    setting = Setting(**document["setting"])
+    """Simulate a document's experiment with its stored host measurements."""
+    experiment = Setting(**document["setting"])
     use = ProcessorUse(**document["use"]) if document.get("use") else None
-    machine = Machine(**{k: [v / 1000 for v in vs] for k, vs in document["inputs"].items()}, use=use)
-    return _seen(_model(setting, machine, simulate, document["versions"]))
+    host = Machine(**{k: [v / 1000 for v in vs] for k, vs in document["inputs"].items()}, use=use)
+    return _seen(_model(experiment, host, simulate, document["versions"]))
 
 
 def with_simulation(document: Document, simulate: int = SIMULATED) -> Document:
-    """Gives the document with the simulated side and the comparison computed anew from its inputs."""
-    setting = Setting(**document["setting"])
+    """Return the document with the simulated side and the comparison recomputed."""
+    experiment = Setting(**document["setting"])
     side = simulated_side(document, simulate)
     return document | {
         "simulated": _summary(side),
-        "comparison": _comparison(setting, document["real"], side),
+        "comparison": _comparison(experiment, document["real"], side),
     }
 
 
 def _summary(side: Document) -> Document:
-    """The simulated side is computed again at will: its quantiles are enough."""
+    """Keep only the quantiles, because simulated samples can be regenerated."""
     return {"n": side["n"]} | {
         name: [asdict(q) for q in quantiles(side[name])] for name in SAMPLES if side.get(name)
     }
 
 
 def _comparison(setting: Setting, real: Document, simulated: Document) -> Document:
-    found: Document = {}
+    comparison: Document = {}
     for name in SAMPLES:
         if real.get(name) and simulated.get(name):
-            found[name] = compare(real[name], simulated[name]).as_json()
+            comparison[name] = compare(real[name], simulated[name]).as_json()
     if setting.measure == "commit" or setting.system == "api":
-        return found
+        return comparison
     if setting.system == "mesh":
-        return found | _of_the_mesh(setting, real, simulated)
+        return comparison | _of_the_mesh(setting, real, simulated)
     if setting.fault == "kill-follower":
-        found["leader_changed"] = _shares(real["terms"], simulated["terms"], 1)
-        return found
+        comparison["leader_changed"] = _shares(real["terms"], simulated["terms"], 1)
+        return comparison
     if real["terms"]:
-        found["split_vote"] = _shares(real["terms"], simulated["terms"], 2)
-    served = "leader_after_ms" if setting.system == "etcd" else "serving_after_ms"
-    lost = [side["n"] - len(side[served]) for side in (real, simulated)]
-    found["no_leader"] = _share_of(lost[0], real["n"], lost[1] / simulated["n"])
-    return found
+        comparison["split_vote"] = _shares(real["terms"], simulated["terms"], 2)
+    recovery_key = "leader_after_ms" if setting.system == "etcd" else "serving_after_ms"
+    unrecovered = [side["n"] - len(side[recovery_key]) for side in (real, simulated)]
+    comparison["no_leader"] = _share_of(unrecovered[0], real["n"], unrecovered[1] / simulated["n"])
+    return comparison
 
 
 def _of_the_mesh(setting: Setting, real: Document, simulated: Document) -> Document:
-    """How many pairs did not come back, and how many Talos had called down by then."""
+    """Compare the proportions of pairs that did not recover and that Talos marked down."""
     sides = real, simulated
-    lost = [side["n"] - len(side.get("back_ms", [])) for side in sides]
-    found = {"not_back": _share_of(lost[0], real["n"], lost[1] / simulated["n"])}
+    unrecovered = [side["n"] - len(side.get("back_ms", [])) for side in sides]
+    comparison = {"not_back": _share_of(unrecovered[0], real["n"], unrecovered[1] / simulated["n"])}
     if setting.fault != "restart":
         down = [len(side.get("marked_down_ms", [])) for side in sides]
-        found["marked_down"] = _share_of(down[0], real["n"], down[1] / simulated["n"])
-    return found
+        comparison["marked_down"] = _share_of(down[0], real["n"], down[1] / simulated["n"])
+    return comparison
 
 
 def _shares(real: list[int], simulated: list[int], least: int) -> Document:
-    ours = sum(terms >= least for terms in simulated) / len(simulated)
-    return _share_of(sum(terms >= least for terms in real), len(real), ours)
+    simulated_share = sum(terms >= least for terms in simulated) / len(simulated)
+    return _share_of(sum(terms >= least for terms in real), len(real), simulated_share)
 
 
 def _share_of(count: int, of: int, simulated: float) -> Document:
-    theirs = share(count, of)
-    return {"real": asdict(theirs), "simulated": simulated, "inside": theirs.holds(simulated)}
+    observed = share(count, of)
+    return {"real": asdict(observed), "simulated": simulated, "inside": observed.holds(simulated)}

@@ -1,4 +1,4 @@
-"""What one validation compares: which system, on what links, with what timers, hit by what fault, how often."""
+"""The definition of a validation experiment: system, link delays, timers, fault and repetitions."""
 
 from __future__ import annotations
 
@@ -18,39 +18,39 @@ KNOWN_MEASURES = {"vault": ("leadership",), "mesh": ("traffic",), "api": ("outag
 
 
 class CannotValidate(MeshlabError):
-    """The comparison asked for cannot be made here; the message says why and what would be needed."""
+    """The requested experiment is invalid or cannot run on this host."""
 
 
 @dataclass(frozen=True)
 class Setting:
-    """One cell of the validation grid. Times in seconds.
+    """One comparison of a real system with the simulator. Times are in seconds.
 
     Parameters
     ----------
     members
-        Voters of the group.
+        The number of Raft voters.
     link_delay, jitter
-        One-way delay between any two members, and by how much it varies to either side (uniform).
+        The one-way delay between members, and its maximum deviation (uniformly distributed).
     heartbeat, election
-        The raft timers; etcd's own defaults are 0.1 and 1.0.
+        The Raft timers. etcd defaults to 0.1 and 1.0.
     fault
-        What is done to the leader (``kill-follower``: to a follower), or to a pair of the mesh.
+        The fault to inject into the leader, a follower (``kill-follower``) or a pair of mesh peers.
     measure
-        ``leadership``: no client at all, who leads is polled. ``outage``: closed-loop writers, one at each
-        surviving member (of the API: a reader and a writer at each surviving API server). ``commit``: latency of
-        puts by ``clients`` closed-loop writers, no fault. ``traffic``: packets between two peers of the mesh.
+        ``leadership``: poll for the leader, without client load.
+        ``outage``: run a closed-loop writer per surviving member, or a reader and a writer per surviving API server.
+        ``commit``: measure the put latency of ``clients`` closed-loop writers, without a fault.
+        ``traffic``: send packets between two mesh peers.
     repeats
-        Real faults, or, for ``commit``, thousands of puts; for the mesh, pairs.
+        The number of real faults, of puts for ``commit``, or of peer pairs for the mesh.
     poll
-        How often each survivor is asked whether it leads: the resolution of the leadership measure. Of the mesh:
-        how far apart a peer's packets are.
+        The interval between leader polls, which limits the resolution. For the mesh, the interval between packets.
     client_timeout
-        How long a client waits for one answer before it tries again.
+        How long a client waits for a response before it retries.
     cut
-        How long a pair of the mesh is cut off, or its restarted peer is away; 0 elsewhere.
+        The duration of a mesh partition or peer restart; 0 for other systems.
     server
-        Which API server runs, the real one or the embedded cluster's stand-in; ``vault`` for HashiCorp's in place of
-        OpenBao; empty elsewhere.
+        ``kube-apiserver`` or ``stand-in`` (the emulator) for the API; ``vault`` to use HashiCorp Vault instead of
+        OpenBao; otherwise empty.
     """
 
     system: str = "etcd"
@@ -75,78 +75,80 @@ class Setting:
             raise CannotValidate("; ".join(problems))
 
     def _problems(self) -> list[str]:
-        found = []
+        problems = []
         if self.members < 1 or self.members > 9:
-            found.append(f"--members {self.members}: must be 1 to 9")
+            problems.append(f"--members {self.members}: must be 1 to 9")
         elif self.members < 3 and self.measure not in ("commit", "traffic"):
-            found.append(
+            problems.append(
                 f"--members {self.members}: a group of {self.members} does not survive the loss of its leader, "
                 "so there is no failover to measure; use 3 or 5"
             )
         if self.link_delay < 0 or self.jitter < 0:
-            found.append("--link-delay and --jitter must not be negative")
+            problems.append("--link-delay and --jitter must not be negative")
         if self.jitter > self.link_delay:
-            found.append(
+            problems.append(
                 f"--jitter {self.jitter:g} s is more than --link-delay {self.link_delay:g} s: a message cannot "
                 "arrive before it was sent"
             )
         if self.system not in KNOWN_FAULTS:
             return [f"{self.system}: choose one of {', '.join(KNOWN_FAULTS)}"]
         if not 0 < self.heartbeat < self.election and self.system != "vault":
-            found.append("--heartbeat must be above 0 and below --election")
+            problems.append("--heartbeat must be above 0 and below --election")
         elif self.system in ("etcd", "api") and self.election < 5 * self.heartbeat:
-            found.append(
+            problems.append(
                 f"--election {self.election:g} s is less than 5 heartbeats of {self.heartbeat:g} s, the minimum that "
                 "etcd accepts"
             )
         known = KNOWN_FAULTS[self.system]
         if self.fault not in known:
-            found.append(f"--fault {self.fault}: for {self.system} choose one of {', '.join(known)}")
+            problems.append(f"--fault {self.fault}: for {self.system} choose one of {', '.join(known)}")
         measures = KNOWN_MEASURES.get(self.system, MEASURES[:3])
         if self.measure not in measures:
-            found.append(f"--measure {self.measure}: for {self.system} choose one of {', '.join(measures)}")
+            problems.append(
+                f"--measure {self.measure}: for {self.system} choose one of {', '.join(measures)}"
+            )
         if self.system == "vault":
-            found += self._vault_problems()
+            problems += self._vault_problems()
         if self.system == "mesh" and not 1.0 <= self.cut <= 3600.0:
-            found.append(f"--cut {self.cut:g} s: must be 1 s to 1 h")
+            problems.append(f"--cut {self.cut:g} s: must be 1 s to 1 h")
         if self.system != "mesh" and self.cut:
-            found.append("--cut (fault duration) applies only to mesh validation")
+            problems.append("--cut (fault duration) applies only to mesh validation")
         if self.system == "api":
-            found += self._api_problems()
+            problems += self._api_problems()
         elif self.system == "vault" and self.server not in ("", "vault"):
-            found.append(f"--server {self.server}: use vault for HashiCorp Vault, or omit for OpenBao")
+            problems.append(f"--server {self.server}: use vault for HashiCorp Vault, or omit for OpenBao")
         elif self.server and self.system != "vault":
-            found.append("--server applies only to api and vault validation")
+            problems.append("--server applies only to api and vault validation")
         if self.repeats < 1:
-            found.append(f"--repeats {self.repeats}: must be at least 1")
+            problems.append(f"--repeats {self.repeats}: must be at least 1")
         if self.clients < 1:
-            found.append(f"--clients {self.clients}: must be at least 1")
+            problems.append(f"--clients {self.clients}: must be at least 1")
         if self.poll <= 0 or self.client_timeout <= 0:
-            found.append("--poll and --client-timeout must be above 0")
-        return found
+            problems.append("--poll and --client-timeout must be above 0")
+        return problems
 
     def _api_problems(self) -> list[str]:
-        found = []
+        problems = []
         if self.server not in SERVERS:
-            found.append(f"--server {self.server or '(none)'}: choose one of {', '.join(SERVERS)}")
+            problems.append(f"--server {self.server or '(none)'}: choose one of {', '.join(SERVERS)}")
         if self.link_delay:
-            found.append("--link-delay is not supported for api validation; omit it")
-        return found
+            problems.append("--link-delay is not supported for api validation; omit it")
+        return problems
 
     def _vault_problems(self) -> list[str]:
-        found = []
+        problems = []
         if self.link_delay:
-            found.append("--link-delay is not supported for vault validation; omit it")
+            problems.append("--link-delay is not supported for vault validation; omit it")
         if (
             self.heartbeat != self.election
             or self.heartbeat != round(self.heartbeat)
             or not 1 <= self.heartbeat <= 10
         ):
-            found.append(
+            problems.append(
                 "for vault, --heartbeat and --election must be the same whole number of seconds from 1 to 10 (both "
                 "are performance_multiplier times 1 s)"
             )
-        return found
+        return problems
 
     @property
     def relayed(self) -> bool:
@@ -155,7 +157,7 @@ class Setting:
 
     @property
     def slug(self) -> str:
-        """A file name for this cell."""
+        """The file name stem for this experiment's result."""
         parts = [self.system, f"{self.members}"]
         if self.system == "mesh":
             parts = [self.system, self.fault, f"{self.cut:g}s"]
@@ -177,5 +179,5 @@ class Setting:
         return "-".join(parts)
 
     def as_json(self) -> dict[str, Any]:
-        """The fields; ``cut`` and ``server`` only where they say something."""
+        """Return the fields, omitting ``cut`` and ``server`` if they are unset."""
         return {name: value for name, value in asdict(self).items() if name not in ("cut", "server") or value}

@@ -1,4 +1,4 @@
-"""A validation small enough to run while somebody waits, and what must hold of it on any machine."""
+"""A short validation run, with checks that should pass on any host."""
 
 from __future__ import annotations
 
@@ -10,27 +10,27 @@ from meshlab.validation.experiment import Setting
 KILLS = 3
 SIMULATED = 300
 LATE = 15.0
-"""A new leader that takes longer than so many election time-outs counts as none."""
+"""An election that takes more than this many election timeouts counts as failed."""
 
 
 async def quick_run(kills: int = KILLS, *, progress: bool = False) -> dict[str, Any]:
-    """Gives the real side of a few leader kills on three real etcd processes, with short timers: ten seconds."""
-    setting = Setting(heartbeat=0.05, election=0.5, repeats=kills)
-    return await real_side(setting, progress=progress)
+    """Kill the leader of three real etcd processes a few times. With short timers this takes about ten seconds."""
+    experiment = Setting(heartbeat=0.05, election=0.5, repeats=kills)
+    return await real_side(experiment, progress=progress)
 
 
 def checks(document: dict[str, Any]) -> list[tuple[str, bool]]:
-    """Gives what must hold of such a run, and whether it does.
+    """Return each check's description and whether the run passed it.
 
-    The bounds are those of the protocol, not of this machine: an election cannot begin before the shortest time-out,
-    less one heartbeat that was already counted; a busy machine only makes it later.
+    The bounds come from the protocol. An election cannot start before the shortest timeout, less one heartbeat
+    already counted. Load on the host can only delay it.
     """
-    setting = document["setting"]
+    experiment = document["setting"]
     real = document["real"]
     times = real["leader_after_ms"]
     simulated = simulated_side(document, SIMULATED)["leader_after_ms"]
-    election = 1000 * setting["election"]
-    heartbeat = 1000 * setting["heartbeat"]
+    election = 1000 * experiment["election"]
+    heartbeat = 1000 * experiment["heartbeat"]
     earliest = election - 2 * heartbeat
     return [
         ("every kill was followed by a new leader", len(times) == real["n"]),

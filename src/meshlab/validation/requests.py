@@ -1,4 +1,4 @@
-"""What a person asks for, as a setting; who measures it; and the result as a text for people."""
+"""Build an experiment from the options of ``meshlab validate``."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _USUAL: dict[str, dict[str, str]] = {
     "api": {"heartbeat": "100ms", "election": "1s", "poll": "10ms", "client_timeout": "10s", "cut": "0s"},
     "mesh": {"heartbeat": "100ms", "election": "1s", "poll": "100ms", "client_timeout": "1s", "cut": "200s"},
 }
-"""Durations unless told otherwise: etcd's, Vault's and KubeSpan's own defaults where they have any."""
+"""These follow the defaults of etcd, Vault and KubeSpan, where those exist."""
 _MEASURE = {"etcd": "leadership", "vault": "leadership", "api": "outage", "mesh": "traffic"}
 _FAULT = {"mesh": "partition"}
 _MEANS_NOTHING = {
@@ -26,7 +26,7 @@ _NEEDS = {"etcd": ("etcd",), "vault": ("bao",), "api": ("etcd",), "mesh": ()}
 
 
 def setting_of(system: str, **told: Any) -> Setting:
-    """Gives the setting that the options describe; durations are texts with a unit.
+    """Build an experiment from command options. Durations are strings with a unit.
 
     Raises
     ------
@@ -35,17 +35,20 @@ def setting_of(system: str, **told: Any) -> Setting:
     MissingBinary
         The program to validate against is not installed.
     """
-    usual = _USUAL[system]
+    defaults = _USUAL[system]
     _refuse_idle(system, told)
-    for name in ("link_delay", "jitter", *usual):
-        text = told.get(name) or usual.get(name, "0s")
+    for name in ("link_delay", "jitter", *defaults):
+        text = told.get(name) or defaults.get(name, "0s")
         try:
             told[name] = parse(text, "duration")
         except UnitError as error:
             raise CannotValidate(f"--{name.replace('_', '-')} {text}: {error}") from error
     told["measure"] = told.get("measure") or _MEASURE[system]
     told["fault"] = told.get("fault") or _FAULT.get(system, "kill")
-    told["members"] = 2 if system == "mesh" else 3 if told.get("members") is None else told["members"]
+    if system == "mesh":
+        told["members"] = 2
+    elif told.get("members") is None:
+        told["members"] = 3
     told["clients"] = 1 if told.get("clients") is None else told["clients"]
     told["server"] = told.get("server") or ""
     if system == "api":
@@ -56,7 +59,6 @@ def setting_of(system: str, **told: Any) -> Setting:
 
 
 def _refuse_idle(system: str, told: dict[str, Any]) -> None:
-    """Raises where an option was told that would change nothing."""
     for name in _MEANS_NOTHING.get(system, ()):
         if told.get(name) not in (None, ""):
             raise CannotValidate(f"--{name.replace('_', '-')} does not apply to {system}; omit it")
@@ -65,7 +67,7 @@ def _refuse_idle(system: str, told: dict[str, Any]) -> None:
 
 
 def _server(asked: str) -> str:
-    """The API server that was asked for; unless told, the real one if it is there."""
+    """Return the requested API server. The default is kube-apiserver if it is installed."""
     from meshlab.emulate.kubernetes.upstream.server import available
 
     if asked == "kube-apiserver":

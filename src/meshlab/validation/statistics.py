@@ -1,4 +1,4 @@
-"""Two samples side by side: quantiles with bootstrap intervals, Kolmogorov-Smirnov, shares with exact intervals."""
+"""Statistics for comparing two samples: bootstrap quantiles, Kolmogorov-Smirnov tests and proportions."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Quantile:
 
 @dataclass(frozen=True)
 class Share:
-    """How many of how many, and the exact (Clopper-Pearson) 95 % interval of the probability behind it."""
+    """`count` successes in `of` trials, with an exact (Clopper-Pearson) 95 % confidence interval."""
 
     count: int
     of: int
@@ -58,7 +58,7 @@ class Comparison:
 
 
 def quantiles(sample: Sequence[float], *, seed: int = 0) -> tuple[Quantile, ...]:
-    """Gives p50, p90 and p99 with their intervals.
+    """Return p50, p90 and p99 with their confidence intervals.
 
     Raises
     ------
@@ -71,26 +71,25 @@ def quantiles(sample: Sequence[float], *, seed: int = 0) -> tuple[Quantile, ...]
     if not values.size:
         raise ValueError("cannot compute percentiles of an empty sample")
     rng = np.random.default_rng(seed)
-    found = np.quantile(values, QUANTILES)
+    estimates = np.quantile(values, QUANTILES)
     low, high = np.quantile(_resampled(values, rng), (0.025, 0.975), axis=0)
     return tuple(
         Quantile(p, float(v), float(a), float(b))
-        for p, v, a, b in zip(QUANTILES, found, low, high, strict=True)
+        for p, v, a, b in zip(QUANTILES, estimates, low, high, strict=True)
     )
 
 
 def _resampled(values: NDArray[np.float64], rng: np.random.Generator) -> NDArray[np.float64]:
     import numpy as np
 
-    found = np.empty((RESAMPLES, len(QUANTILES)))
+    estimates = np.empty((RESAMPLES, len(QUANTILES)))
     for start in range(0, RESAMPLES, _AT_ONCE):
-        drawn = rng.integers(values.size, size=(min(_AT_ONCE, RESAMPLES - start), values.size))
-        found[start : start + len(drawn)] = np.quantile(values[drawn], QUANTILES, axis=1).T
-    return found
+        indices = rng.integers(values.size, size=(min(_AT_ONCE, RESAMPLES - start), values.size))
+        estimates[start : start + len(indices)] = np.quantile(values[indices], QUANTILES, axis=1).T
+    return estimates
 
 
 def share(count: int, of: int) -> Share:
-    """Gives a share and its exact 95 % interval."""
     from scipy.stats import binomtest
 
     interval = binomtest(count, of).proportion_ci(confidence_level=0.95, method="exact")
@@ -98,21 +97,27 @@ def share(count: int, of: int) -> Share:
 
 
 def compare(real: Sequence[float], simulated: Sequence[float], *, seed: int = 0) -> Comparison:
-    """Compares two samples of one quantity."""
+    """Compare a real and a simulated sample of one quantity."""
     from scipy.stats import ks_2samp
 
-    ours = quantiles(simulated, seed=seed)
-    theirs = quantiles(real, seed=seed)
+    simulated_quantiles = quantiles(simulated, seed=seed)
+    real_quantiles = quantiles(real, seed=seed)
     test = ks_2samp(real, simulated, method="auto")
     errors = {
         name(a.p): round(100.0 * (b.value - a.value) / a.value, 2) if a.value else float("nan")
-        for a, b in zip(theirs, ours, strict=True)
+        for a, b in zip(real_quantiles, simulated_quantiles, strict=True)
     }
     return Comparison(
-        len(real), len(simulated), theirs, ours, float(test.statistic), float(test.pvalue), errors
+        len(real),
+        len(simulated),
+        real_quantiles,
+        simulated_quantiles,
+        float(test.statistic),
+        float(test.pvalue),
+        errors,
     )
 
 
 def name(p: float) -> str:
-    """p50, p99, ..."""
+    """Return a label such as ``p50`` or ``p99``."""
     return f"p{100 * p:g}"

@@ -1,4 +1,4 @@
-"""The results that are kept, what each cell is called, and which targets they reach.
+"""Load the stored validation results and check them against the accuracy targets.
 
 A result file comes from ``meshlab validate ... --output data/validation``.
 """
@@ -12,40 +12,41 @@ from typing import Any
 
 Document = dict[str, Any]
 Result = tuple[str, float, bool]
-"""A cell, what was measured, and whether that reaches the target."""
+"""An experiment's name, the measured value, and whether it meets the target."""
 
 
 def folder() -> Path:
-    """Where the results are."""
     from meshlab.model.spec import data_file
 
     return data_file("reference.yaml").parent / "validation"
 
 
 def documents(place: Path | None = None) -> dict[str, Document]:
-    """Gives every result by the name of its file, in order."""
+    """Return every result, keyed and sorted by file name."""
     return {path.stem: json.loads(path.read_text()) for path in sorted((place or folder()).glob("*.json"))}
 
 
 def compared(place: Path | None = None) -> dict[str, Document]:
-    """Gives the results that have a simulated side; one that was cut off has none until it is computed."""
+    """Return the results that have a simulated side. An interrupted run lacks one until it is recomputed."""
     return {name: document for name, document in documents(place).items() if "comparison" in document}
 
 
 def cell_name(s: Document) -> str:
-    """Gives what a setting is called in tables."""
-    again = f", run {s['seed']}" if s["seed"] != 1 else ""
+    """Return an experiment's display name, given its stored fields."""
+    run = f", run {s['seed']}" if s["seed"] != 1 else ""
     delay = f", {_ms(s['link_delay'])}" + (f" ± {_ms(s['jitter'])}" if s["jitter"] else "") + " one way"
     if s["system"] == "mesh":
-        away = "down for" if s["fault"] == "restart" else "for"
-        return f"{s['fault']} {away} {s['cut']:g} to {s['cut'] + 10:g} s{delay if s['link_delay'] else ''}{again}"
+        label = "down for" if s["fault"] == "restart" else "for"
+        return (
+            f"{s['fault']} {label} {s['cut']:g} to {s['cut'] + 10:g} s{delay if s['link_delay'] else ''}{run}"
+        )
     timers = f", {s['heartbeat'] * 1000:g}/{s['election'] * 1000:g}" if s["system"] != "vault" else ""
     if s["measure"] == "commit":
         return f"{s['members']} members{timers}{delay}, {s['clients']} client{'s' * (s['clients'] > 1)}"
-    patience = f", timeout {s['client_timeout']:g} s" if s["measure"] == "outage" else ""
+    timeout = f", timeout {s['client_timeout']:g} s" if s["measure"] == "outage" else ""
     server = f", {s['server']}" if s.get("server") else ""
     delay = delay if s["link_delay"] else ""
-    return f"{s['fault']}, {s['members']} members{timers}{delay}{patience}{server}{again}"
+    return f"{s['fault']}, {s['members']} members{timers}{delay}{timeout}{server}{run}"
 
 
 def _ms(seconds: float) -> str:
@@ -53,7 +54,7 @@ def _ms(seconds: float) -> str:
 
 
 def goals(found: dict[str, Document]) -> Iterable[tuple[str, list[Result]]]:
-    """Gives each target with the cells that it is about."""
+    """Yield each accuracy target with the results of the experiments that it applies to."""
     kills = [
         d for d in found.values() if _is(d, system="etcd", measure="leadership", fault="kill", link_delay=0.0)
     ]
@@ -88,10 +89,10 @@ def goals(found: dict[str, Document]) -> Iterable[tuple[str, list[Result]]]:
     yield "Vault, at least 40 kills, time to a new leader: KS distance at most 0.25", _ks(vault, 0.25)
     yield "Vault, time to an active pod: KS distance at most 0.25", _ks(vault, 0.25, "serving_after_ms")
     commits = [d for d in found.values() if _is(d, measure="commit")]
-    for clients, called in ((1, "1 client"), (16, "16 clients"), (64, "64 clients")):
-        some = [d for d in commits if d["setting"]["clients"] == clients]
-        yield f"commit latency p50 within 10 %, {called}", _errors(some, "latency_ms", "p50", 10)
-        yield f"commit latency p99 within 25 %, {called}", _errors(some, "latency_ms", "p99", 25)
+    for clients, label in ((1, "1 client"), (16, "16 clients"), (64, "64 clients")):
+        matching = [d for d in commits if d["setting"]["clients"] == clients]
+        yield f"commit latency p50 within 10 %, {label}", _errors(matching, "latency_ms", "p50", 10)
+        yield f"commit latency p99 within 25 %, {label}", _errors(matching, "latency_ms", "p99", 25)
     outages = [d for d in found.values() if _is(d, system="etcd", measure="outage")]
     yield "client-visible outage p50 within 15 %", _errors(outages, "outage_ms", "p50", 15)
     api = [d for d in found.values() if _is(d, system="api")]
@@ -107,22 +108,22 @@ def _is(document: Document, **wanted: Any) -> bool:
 
 
 def _ks(chosen: list[Document], most: float, key: str = "leader_after_ms") -> list[Result]:
-    found = [(d, d["comparison"][key]["ks"]) for d in chosen if key in d["comparison"]]
-    return [(cell_name(d["setting"]), ks, ks <= most) for d, ks in found]
+    distances = [(d, d["comparison"][key]["ks"]) for d in chosen if key in d["comparison"]]
+    return [(cell_name(d["setting"]), ks, ks <= most) for d, ks in distances]
 
 
 def _errors(chosen: list[Document], key: str, p: str, most: float) -> list[Result]:
-    found = [(d, abs(d["comparison"][key]["error_percent"][p])) for d in chosen if key in d["comparison"]]
-    return [(cell_name(d["setting"]), error, error <= most) for d, error in found]
+    errors = [(d, abs(d["comparison"][key]["error_percent"][p])) for d in chosen if key in d["comparison"]]
+    return [(cell_name(d["setting"]), error, error <= most) for d, error in errors]
 
 
 def _inside(document: Document, key: str) -> bool:
-    found = document["comparison"][key]
-    return bool(found["real"]["low"] <= found["simulated"] <= found["real"]["high"])
+    comparison = document["comparison"][key]
+    return bool(comparison["real"]["low"] <= comparison["simulated"] <= comparison["real"]["high"])
 
 
 def target(title: str, results: list[Result]) -> tuple[str, str, str, str]:
-    """Gives a target as a row: what it is, of how many cells, in how many it is reached, the worst."""
+    """Return a target's title, number of experiments, number that meet it, and worst result."""
     if not results:
         return title, "0", "not measured", ""
     missed = [r for r in results if not r[2]]
@@ -132,7 +133,7 @@ def target(title: str, results: list[Result]) -> tuple[str, str, str, str]:
 
 
 def _worst(title: str, value: float) -> str:
-    """A value in the unit of its target: an error in per cent, a share of the kills, a distance of two curves."""
+    """Format a value in its target's unit: percentage error, proportion of kills, or KS distance."""
     if "split-vote" in title:
         return f"{value:.1%} of the kills"
     return f"{value:.3g} %" if "within" in title else f"KS {value:.3f}"

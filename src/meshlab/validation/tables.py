@@ -1,4 +1,4 @@
-"""A validation document as rows for people."""
+"""Format a validation result as table rows and notes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TITLES = {
     "carried_on_ms": "time the unblocked direction kept working",
     "marked_down_ms": "time until Talos marks the peer down",
 }
-"""What each compared quantity is called."""
+"""The display name of each compared quantity."""
 SHARES = {
     "split_vote": "elections that took more than one term",
     "no_leader": "no leader elected",
@@ -30,38 +30,40 @@ SHARES = {
 
 
 def rows(document: dict[str, Any]) -> list[list[str]]:
-    """Gives real, simulated and error of each compared quantity, in milliseconds."""
-    found = []
+    """Return rows with the real and simulated values (ms) and the error of each quantity."""
+    table = []
     for key, title in TITLES.items():
-        compared = document["comparison"].get(key)
-        if compared is None:
+        comparison = document["comparison"].get(key)
+        if comparison is None:
             continue
         for side in ("real", "simulated"):
-            cells = [f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in compared[side]]
-            found.append([title, side, str(compared[f"{side}_n"]), *cells])
-        errors = [f"{compared['error_percent'][name(p)]:+.1f} %" for p in (0.5, 0.9, 0.99)]
-        found.append(["", f"error; KS {compared['ks']:.3f}, p {compared['p_value']:.2g}", "", *errors])
-    return found
+            cells = [f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in comparison[side]]
+            table.append([title, side, str(comparison[f"{side}_n"]), *cells])
+        errors = [f"{comparison['error_percent'][name(p)]:+.1f} %" for p in (0.5, 0.9, 0.99)]
+        table.append(["", f"error; KS {comparison['ks']:.3f}, p {comparison['p_value']:.2g}", "", *errors])
+    return table
 
 
 def remarks(document: dict[str, Any]) -> list[str]:
-    """Gives the shares, and what the numbers belong to."""
+    """Return lines that describe the compared proportions and the measurement conditions."""
     lines = []
     for key, title in SHARES.items():
-        found = document["comparison"].get(key)
-        if found is not None:
-            real = found["real"]
+        comparison = document["comparison"].get(key)
+        if comparison is not None:
+            real = comparison["real"]
             lines.append(
                 f"{title}: real {real['count']} of {real['of']} [{real['low']:.3f}, {real['high']:.3f}], "
-                f"simulated {found['simulated']:.3f}"
+                f"simulated {comparison['simulated']:.3f}"
             )
-    setting = document["setting"]
+    experiment = document["setting"]
     machine = document["machine"]
-    how = f"polled every {setting['poll'] * 1000:g} ms; client timeout {setting['client_timeout']:g} s"
-    if setting["system"] == "mesh":
-        how = f"a packet each way every {setting['poll'] * 1000:g} ms"
+    method = (
+        f"polled every {experiment['poll'] * 1000:g} ms; client timeout {experiment['client_timeout']:g} s"
+    )
+    if experiment["system"] == "mesh":
+        method = f"a packet each way every {experiment['poll'] * 1000:g} ms"
     lines.append(
-        f"{', '.join(f'{name} {number}' for name, number in document['versions'].items())}; {how}; "
+        f"{', '.join(f'{name} {number}' for name, number in document['versions'].items())}; {method}; "
         f"{machine['processor']}, {machine['cpus']} CPUs, load {machine['load']}"
     )
     return lines

@@ -1,1 +1,1 @@
-"""Real API servers and the simulator's control plane, the same fault on both."""
+"""Compare Kubernetes API outages on real API servers (`trials`) and in the simulator (`model`)."""

@@ -1,10 +1,10 @@
-"""Closed-loop clients of the Kubernetes API in a process of their own: a reader and a writer at each API server.
+"""A subprocess that runs a closed-loop reader and writer against each Kubernetes API server.
 
     python -m meshlab.validation.api.clients '{"ports": [6443, ...], ...}'
 
-A reader gets one ConfigMap (a quorum read of etcd), a writer makes one after another. Each waits for its answer or its
-time-out, pauses, and asks again. A line for each request goes to a file, as `etcd.writers` has them;
-client 2k writes and client 2k + 1 reads at server k. The process ends with its parent.
+A reader gets one ConfigMap, which is a quorum read in etcd. A writer creates new ConfigMaps. Each waits for a
+response or timeout, pauses, and repeats. Requests are logged in the format of `etcd.writers`. Client 2k writes
+to server k, and client 2k + 1 reads from it. The process exits with its parent.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ PROBE = "probe"
 
 @dataclass(frozen=True)
 class Orders:
-    """What the clients do: where the servers are (ports of 127.0.0.1), how long they wait, where it is written down."""
+    """The servers' ports on 127.0.0.1, the certificate folder, the request log, and the clients' timing."""
 
     ports: list[int]
     folder: str
@@ -38,7 +38,6 @@ class Orders:
 
 
 def command(orders: Orders) -> list[str]:
-    """The command line of a process that does it."""
     return [sys.executable, "-P", "-m", "meshlab.validation.api.clients", json.dumps(asdict(orders))]
 
 
@@ -57,21 +56,21 @@ def _session(orders: Orders) -> aiohttp.ClientSession:
 
 async def _write(session: aiohttp.ClientSession, base: str, name: str) -> bool:
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
-    async with session.post(base + MAPS, json=body) as answer:
-        await answer.read()
-        return answer.status == 201
+    async with session.post(base + MAPS, json=body) as response:
+        await response.read()
+        return response.status == 201
 
 
 async def _read(session: aiohttp.ClientSession, base: str) -> bool:
-    async with session.get(f"{base}{MAPS}/{PROBE}") as answer:
-        await answer.read()
-        return answer.status == 200
+    async with session.get(f"{base}{MAPS}/{PROBE}") as response:
+        await response.read()
+        return response.status == 200
 
 
 async def _ask(number: int, orders: Orders, out: TextIO) -> None:
     import aiohttp
 
-    base = f"https://127.0.0.1:{orders.ports[number // 2]}"
+    base_url = f"https://127.0.0.1:{orders.ports[number // 2]}"
     count = 0
     async with _session(orders) as session:
         while True:
@@ -79,24 +78,23 @@ async def _ask(number: int, orders: Orders, out: TextIO) -> None:
             start = time.monotonic()
             try:
                 if number % 2:
-                    done = await _read(session, base)
+                    succeeded = await _read(session, base_url)
                 else:
-                    done = await _write(session, base, f"c{number}-{count}")
+                    succeeded = await _write(session, base_url, f"c{number}-{count}")
             except (aiohttp.ClientError, TimeoutError, OSError):
-                done = False
-            out.write(f"{number} {start:.6f} {time.monotonic():.6f} {int(done)}\n")
+                succeeded = False
+            out.write(f"{number} {start:.6f} {time.monotonic():.6f} {int(succeeded)}\n")
             await asyncio.sleep(orders.pause_s)
 
 
 async def _probe(orders: Orders) -> None:
-    """Makes the ConfigMap that is read."""
     import aiohttp
 
-    base = f"https://127.0.0.1:{orders.ports[0]}"
+    base_url = f"https://127.0.0.1:{orders.ports[0]}"
     async with _session(orders) as session:
         while True:
             try:
-                if await _read(session, base) or await _write(session, base, PROBE):
+                if await _read(session, base_url) or await _write(session, base_url, PROBE):
                     return
             except (aiohttp.ClientError, TimeoutError, OSError):
                 pass
@@ -110,7 +108,7 @@ async def _all(orders: Orders) -> None:
 
 
 def main() -> None:
-    """Runs the clients that the first argument describes."""
+    """Run the clients with the JSON configuration in the first argument."""
     asyncio.run(_all(Orders(**json.loads(sys.argv[1]))))
 
 

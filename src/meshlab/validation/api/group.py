@@ -1,4 +1,4 @@
-"""An API server on each member of a real etcd group: a real kube-apiserver where there is one, else the stand-in."""
+"""Run an API server, either kube-apiserver or the emulator, on each member of a real etcd cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshlab.validation.experiment import Setting
 
 
 class ApiProcesses:
-    """The servers, by the number of the member that each stands on; their clients; the etcd group below."""
+    """An etcd cluster, its API servers (indexed by member) and their clients."""
 
     def __init__(self, setting: Setting, folder: Path) -> None:
         self.setting = setting
@@ -30,17 +30,16 @@ class ApiProcesses:
         self._servers: dict[int, ApiServerProcess] = {}
 
     async def start(self) -> None:
-        """Starts etcd, the servers and the clients; :meth:`through` says when they get through."""
+        """Start etcd, the servers and the clients, without waiting for requests to succeed."""
         await self.etcd.start()
         await asyncio.gather(*(self.start_server(i) for i in range(self.setting.members)))
-        orders = api_clients.Orders(
+        config = api_clients.Orders(
             self.ports, str(self.keys), str(self.requests), self.setting.client_timeout
         )
-        await self.etcd.table.spawn("clients", api_clients.command(orders), log=self.folder / "clients.log")
+        await self.etcd.table.spawn("clients", api_clients.command(config), log=self.folder / "clients.log")
 
     @property
     def requests(self) -> Path:
-        """The file of the clients' requests."""
         return self.folder / "requests"
 
     async def start_server(self, i: int) -> None:
@@ -52,38 +51,38 @@ class ApiProcesses:
             self._servers[i] = server
             await server.start()
             return
-        orders = api_server.Orders(url, self.ports[i], str(self.keys))
-        await self.etcd.table.spawn(f"api-{i}", api_server.command(orders), log=self.folder / f"api-{i}.log")
+        config = api_server.Orders(url, self.ports[i], str(self.keys))
+        await self.etcd.table.spawn(f"api-{i}", api_server.command(config), log=self.folder / f"api-{i}.log")
 
     async def kill_server(self, i: int) -> None:
-        """Ends a server at once, as a loss of power does."""
+        """Kill a server abruptly, as a power failure would."""
         if self._real:
             await self._servers.pop(i).kill()
         else:
             await self.etcd.table.kill(f"api-{i}")
 
     async def close(self) -> None:
-        """Ends every process."""
+        """Terminate all processes."""
         for i in list(self._servers):
             await self.kill_server(i)
         await self.etcd.close()
 
 
 def _certificates(folder: Path) -> ServingTls:
-    """Makes an authority, the servers' certificate and an administrator's, and writes them for the child processes."""
-    authority = pki.new_authority("ecdsa", common_name="validation")
+    """Create a CA with server and admin certificates, and write them for the subprocesses."""
+    ca = pki.new_authority("ecdsa", common_name="validation")
     serving = pki.issue(
-        authority, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"], names=["localhost"]
+        ca, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"], names=["localhost"]
     )
-    admin = pki.issue(authority, usage="client", organizations=["system:masters"], common_name="admin")
+    admin = pki.issue(ca, usage="client", organizations=["system:masters"], common_name="admin")
     tls = ServingTls(
         serving.certificate.encode(),
         serving.key.reveal().encode(),
-        authority.certificate.encode(),
-        pki.standard_key_pem(authority.key).reveal().encode(),
+        ca.certificate.encode(),
+        pki.standard_key_pem(ca.key).reveal().encode(),
     )
     api_server.keep(tls, folder)
-    pair = folder / "admin.pem"
-    pair.touch(mode=0o600)
-    pair.write_text(admin.certificate + admin.key.reveal())
+    admin_pem = folder / "admin.pem"
+    admin_pem.touch(mode=0o600)
+    admin_pem.write_text(admin.certificate + admin.key.reveal())
     return tls

@@ -1,8 +1,8 @@
-"""The same fault in the simulator's layers (raft, control plane, clients) with the same timers and measured inputs.
+"""Simulate an API experiment with the simulator's Raft, control-plane and client layers.
 
-Set are the raft timers, the client's time-out and etcd's own (5 s and two election time-outs, whichever is shorter);
-measured beforehand, the time of a message and of a synchronous write (their medians). A read of one object is a
-linearizable read of etcd: the layers name that for etcd itself. Nothing is fitted.
+The experiment sets the Raft timers and the request timeout, which is the shorter of the client's and etcd's (5
+s plus two election timeouts). Message and fsync latencies are the medians measured on the host. Reading one
+object is modelled as a linearizable etcd read. Nothing is fitted to the real trials.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ API = "kubernetes-api"
 
 
 class ApiModel:
-    """Draws faults of one setting on one machine."""
+    """Simulates the trials of one API experiment, given the host's measurements."""
 
     def __init__(self, setting: Setting, machine: Machine) -> None:
         self.setting = setting
@@ -46,34 +46,34 @@ class ApiModel:
 
     @cached_property
     def parameters(self) -> Parameters:
-        setting = self.setting
+        experiment = self.setting
         table = Parameters.defaults().joined(self.topology)
-        hop = statistics.median(self.machine.ask) / 2
-        given = {
-            f"raft.{ETCD}.heartbeat": setting.heartbeat,
-            f"raft.{ETCD}.election": setting.election,
-            "etcd.request-timeout": min(setting.client_timeout, 5.0 + 2 * setting.election),
+        hop_s = statistics.median(self.machine.ask) / 2
+        overrides = {
+            f"raft.{ETCD}.heartbeat": experiment.heartbeat,
+            f"raft.{ETCD}.election": experiment.election,
+            "etcd.request-timeout": min(experiment.client_timeout, 5.0 + 2 * experiment.election),
             "kubespan.added-latency": 0.0,
-            "local.latency": hop,
+            "local.latency": hop_s,
         }
-        given |= {f"link.{link.name}.latency": hop for link in self.topology.links}
-        given |= {
+        overrides |= {f"link.{link.name}.latency": hop_s for link in self.topology.links}
+        overrides |= {
             f"machine.{m}.fsync": statistics.median(self.machine.fsync)
             for m in self.topology.raft_group(ETCD).voters
         }
-        for name, value in given.items():
+        for name, value in overrides.items():
             table = table.with_value(name, value, "validation: set, or measured beforehand")
         return table
 
     def draws(self, count: int) -> Iterator[ApiTrial]:
-        """Gives ``count`` independent faults."""
+        """Yield ``count`` independent trials."""
         for replicate in range(count):
             yield self._draw(Streams(self.setting.seed, replicate))
 
     def _draw(self, streams: Streams) -> ApiTrial:
         rng = streams.of("validation")
-        at = AT + float(rng.random())  # any phase of the ticks
-        scenario = Scenario("x", at + 90.0, (Fault.fail(LEADER, at=at),), {ETCD: LEADER})
+        fault_time = AT + float(rng.random())  # Randomize the phase relative to Raft ticks.
+        scenario = Scenario("x", fault_time + 90.0, (Fault.fail(LEADER, at=fault_time),), {ETCD: LEADER})
         topology = self.topology
         parameters = self.parameters
         horizon = scenario.horizon
@@ -82,17 +82,17 @@ class ApiModel:
         overlay = build_overlay(topology, parameters, underlay, faults, streams)
         spec = topology.raft_group(ETCD)
         running = {m: Track(True) for m in spec.voters}
-        running[LEADER].set(at, False, "killed")
+        running[LEADER].set(fault_time, False, "killed")
         group = run_group(
             spec, topology, parameters, underlay, overlay, faults, streams, horizon, running=running, leader=LEADER
         )  # fmt: skip
         control = run_control_plane(topology, parameters, faults, overlay, group, streams, horizon)
         outages = client_outages(topology, parameters, faults, control, [group], streams, horizon)
-        won = next((r for r in group.reigns if r.elected > at), None)
-        ends = {(o.service, o.kind): o.end - at for o in outages if o.start <= at + 1e-6}
+        new_leader = next((r for r in group.reigns if r.elected > fault_time), None)
+        ends = {(o.service, o.kind): o.end - fault_time for o in outages if o.start <= fault_time + 1e-6}
         return ApiTrial(
-            None if won is None else won.elected - at + self._poll(rng),
-            0 if won is None else won.term - 1,
+            None if new_leader is None else new_leader.elected - fault_time + self._poll(rng),
+            0 if new_leader is None else new_leader.term - 1,
             [ends[self._api, "write"] + self._answer(rng)] if (self._api, "write") in ends else [],
             [ends[ETCD, "linearizable read"] + self._answer(rng)]
             if (ETCD, "linearizable read") in ends
@@ -107,5 +107,5 @@ class ApiModel:
         return float(rng.random()) * self.setting.poll + float(rng.choice(self.machine.ask))
 
     def _answer(self, rng: np.random.Generator) -> float:
-        """The request that gets through takes its time; the one before it ended a pause earlier."""
+        """Sample the latency of the first request that succeeds."""
         return float(rng.choice(self.machine.put))

@@ -1,8 +1,8 @@
-"""The embedded API server in a process of its own, on one member of a real etcd group.
+"""A subprocess that runs the emulated API server on one member of a real etcd cluster.
 
     python -m meshlab.validation.api.server '{"etcd": "http://127.0.0.1:2379", "port": 6443, "folder": "..."}'
 
-Certificates and keys are read from the folder. The process ends with its parent.
+Certificates and keys are read from the folder. The process exits with its parent.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from meshlab.emulate.kubernetes.server.apiserver import ApiServer, ServingTls
 
 @dataclass(frozen=True)
 class Orders:
-    """Where the etcd member answers, which port of 127.0.0.1 to serve, and the folder of the certificates."""
+    """The etcd member's URL, the port to serve on 127.0.0.1, and the certificate folder."""
 
     etcd: str
     port: int
@@ -26,12 +26,11 @@ class Orders:
 
 
 def command(orders: Orders) -> list[str]:
-    """The command line of a process that does it."""
     return [sys.executable, "-P", "-m", "meshlab.validation.api.server", json.dumps(asdict(orders))]
 
 
 def keep(tls: ServingTls, folder: Path) -> None:
-    """Writes what the process reads, for this user only."""
+    """Write the certificates and keys, readable only by the current user."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     parts = {
         "serving.crt": tls.certificate,
@@ -60,7 +59,7 @@ async def _serve(orders: Orders) -> None:
 
 
 def main() -> None:
-    """Serves what the first argument describes until it is killed."""
+    """Serve until killed, with the JSON configuration in the first argument."""
     asyncio.run(_serve(Orders(**json.loads(sys.argv[1]))))
 
 

@@ -1,7 +1,7 @@
-"""One fault after another on a real etcd group with an API server on each member, and what clients of the API saw.
+"""Inject faults into real etcd members and measure the outage that Kubernetes API clients see.
 
-``kill``: the etcd leader's process. ``kill-machine``: the leader's process and the API server beside it. Counted are
-the clients of the other API servers.
+``kill`` kills the etcd leader. ``kill-machine`` also kills its API server. Only the clients of the other API
+servers are measured.
 """
 
 from __future__ import annotations
@@ -24,10 +24,11 @@ CALM_S = 1.0
 
 @dataclass(frozen=True)
 class ApiTrial:
-    """What one fault did, in seconds.
+    """The effect of one fault, in seconds.
 
-    ``leader_after`` and ``terms`` as in :class:`~meshlab.validation.etcd.trials.Trial`. ``outages``: per writer at a
-    surviving API server, from the fault to the first success of a request begun after it; ``read_outages``: per reader.
+    ``leader_after`` and ``terms`` are as in :class:`~meshlab.validation.etcd.trials.EtcdTrial`. ``outages`` has
+    one entry per writer at a surviving server: the time from the fault until a request started after it
+    succeeds. ``read_outages`` is the same for readers.
     """
 
     leader_after: float | None
@@ -37,7 +38,7 @@ class ApiTrial:
 
 
 async def trials(setting: Setting, folder: Path) -> AsyncIterator[ApiTrial]:
-    """Starts everything, does ``setting.repeats`` faults, and ends it however the loop is left."""
+    """Start the processes and yield one trial per repeat. The processes are always stopped afterwards."""
     rng = random.Random(setting.seed)
     group = ApiProcesses(setting, folder)
     try:
@@ -52,50 +53,54 @@ async def _trial(group: ApiProcesses, setting: Setting, rng: random.Random) -> A
     await _through(group, range(2 * setting.members))
     leader, term = await agreed(group.etcd, setting)
     await asyncio.sleep(CALM_S + rng.random() * setting.election)
-    others = [i for i in range(setting.members) if i != leader]
-    on_file = group.requests.stat().st_size
-    at = group.etcd.signal_kill(leader)
+    survivors = [i for i in range(setting.members) if i != leader]
+    log_offset = group.requests.stat().st_size
+    fault_time = group.etcd.signal_kill(leader)
     if setting.fault == "kill-machine":
         await group.kill_server(leader)
-    found = await group.etcd.first_leader(others, at + GIVE_UP_ELECTIONS * setting.election)
-    rose = await new_term(group.etcd, found[0], term) - term if found is not None else 0
-    asking = [client for i in others for client in (2 * i, 2 * i + 1)]
-    longest = GIVE_UP_ELECTIONS * setting.election + 2 * setting.client_timeout
-    first = await _first_success(group, asking, at, on_file, at + longest)
-    await group.etcd.kill(leader)  # waits for its end
+    elected = await group.etcd.first_leader(survivors, fault_time + GIVE_UP_ELECTIONS * setting.election)
+    term_increase = await new_term(group.etcd, elected[0], term) - term if elected is not None else 0
+    clients = [client for i in survivors for client in (2 * i, 2 * i + 1)]
+    max_wait_s = GIVE_UP_ELECTIONS * setting.election + 2 * setting.client_timeout
+    first_success = await _first_success(group, clients, fault_time, log_offset, fault_time + max_wait_s)
+    await group.etcd.kill(leader)  # Waits for the process to exit.
     await group.etcd.start_member(leader)
     if setting.fault == "kill-machine":
         await group.start_server(leader)
-    after = [first.get(client, at + longest) - at for client in asking]
-    return ApiTrial(None if found is None else found[2] - at, rose, after[::2], after[1::2])
+    outages = [first_success.get(client, fault_time + max_wait_s) - fault_time for client in clients]
+    return ApiTrial(
+        None if elected is None else elected[2] - fault_time, term_increase, outages[::2], outages[1::2]
+    )
 
 
 async def _first_success(
     group: ApiProcesses, clients: list[int], at: float, on_file: int, deadline: float
 ) -> dict[int, float]:
-    """When each client first got through with a request that it began after the fault."""
-    first: dict[int, float] = {}
-    while time.monotonic() < deadline and len(first) < len(clients):
+    """Return when each client first completed a request that it started after the fault."""
+    first_success: dict[int, float] = {}
+    while time.monotonic() < deadline and len(first_success) < len(clients):
         await asyncio.sleep(0.1)
-        first = {}
+        first_success = {}
         for request in writers.read(group.requests, on_file):
             if request.writer in clients and request.done and request.start >= at:
-                first.setdefault(request.writer, request.end)
-    return first
+                first_success.setdefault(request.writer, request.end)
+    return first_success
 
 
 async def _through(group: ApiProcesses, clients: range) -> None:
-    """Waits until every client gets through again."""
-    begun = time.monotonic()
-    end = begun + READY_S
-    on_file = group.requests.stat().st_size if group.requests.exists() else 0
+    """Wait until every client has completed a new request."""
+    start = time.monotonic()
+    deadline = start + READY_S
+    log_offset = group.requests.stat().st_size if group.requests.exists() else 0
     while True:
-        seen = {r.writer for r in writers.read(group.requests, on_file) if r.done and r.start >= begun}
-        if seen >= set(clients):
+        successful = {
+            r.writer for r in writers.read(group.requests, log_offset) if r.done and r.start >= start
+        }
+        if successful >= set(clients):
             return
-        if time.monotonic() > end:
-            silent = sorted({client // 2 for client in clients if client not in seen})
-            raise CannotValidate(f"clients cannot reach the API server: {_last_words(group, silent[0])}")
+        if time.monotonic() > deadline:
+            unreachable = sorted({client // 2 for client in clients if client not in successful})
+            raise CannotValidate(f"clients cannot reach the API server: {_last_words(group, unreachable[0])}")
         await asyncio.sleep(0.2)
 
 

@@ -1,1 +1,1 @@
-"""Real etcd processes and the simulator's etcd, the same fault on both."""
+"""Compare etcd failover on real processes (`trials`) and in the simulator (`model`). `commit` compares latency."""

@@ -1,4 +1,4 @@
-"""The two calls of etcd's own gRPC API that a validation makes: put a key, and ask a member who leads.
+"""A minimal gRPC client for etcd's Put and Status calls.
 
 Field numbers: etcd's ``rpc.proto`` (etcdserverpb: PutRequest, StatusResponse, ResponseHeader).
 """
@@ -19,12 +19,12 @@ _HASTE = [
     ("grpc.min_reconnect_backoff_ms", 20),
     ("grpc.max_reconnect_backoff_ms", 100),
 ]
-"""For a member on this machine that was just killed and started again; 20 ms are also the time to connect in."""
+"""Reconnect quickly to a restarted local member. The 20 ms minimum backoff is also the connect timeout."""
 
 
 @dataclass(frozen=True)
 class Standing:
-    """What a member says: its own id, the id of the leader it follows (0: none), term and applied index."""
+    """A member's ID, its leader's ID (0 without a leader), its term and its applied index."""
 
     member: int
     leader: int
@@ -38,7 +38,7 @@ class Standing:
 
 @cache
 def _messages() -> dict[str, Any]:
-    """Message classes, made at run time of the fields that are used; unknown fields are passed over."""
+    """Build protobuf classes with only the fields in use. Parsing ignores the others."""
     from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
     kind = descriptor_pb2.FieldDescriptorProto
@@ -58,11 +58,13 @@ def _messages() -> dict[str, Any]:
         name="meshlab_validation.proto", package="meshlab.validation", syntax="proto3"
     )
     for message, members in fields.items():
-        described = file.message_type.add(name=message)
+        message_proto = file.message_type.add(name=message)
         for field, (number, type_) in members.items():
-            added = described.field.add(name=field, number=number, type=type_, label=kind.LABEL_OPTIONAL)
+            field_proto = message_proto.field.add(
+                name=field, number=number, type=type_, label=kind.LABEL_OPTIONAL
+            )
             if type_ == kind.TYPE_MESSAGE:
-                added.type_name = ".meshlab.validation.Header"
+                field_proto.type_name = ".meshlab.validation.Header"
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
     return {
@@ -72,12 +74,11 @@ def _messages() -> dict[str, Any]:
 
 
 class EtcdCaller:
-    """A connection to the client port of one member, in an event loop; ``far``: over a link with a delay."""
+    """An async connection to one member's client port. Set ``relayed`` if the link adds delay."""
 
     def __init__(self, host: str, port: int, *, far: bool = False) -> None:
-        os.environ.setdefault(
-            "GRPC_ENABLE_FORK_SUPPORT", "0"
-        )  # children are started by exec: nothing to prepare
+        # Child processes exec immediately, so gRPC's fork handlers are unnecessary.
+        os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
         import grpc.aio
 
         self._channel: grpc.aio.Channel = grpc.aio.insecure_channel(
@@ -96,7 +97,7 @@ class EtcdCaller:
         )
 
     async def put(self, key: bytes, value: bytes, timeout_s: float) -> bool:
-        """Puts a key; gives whether it was acknowledged in time."""
+        """Put a key and return whether it was acknowledged in time."""
         import grpc
 
         try:
@@ -106,14 +107,16 @@ class EtcdCaller:
         return True
 
     async def standing(self, timeout_s: float = 0.25) -> Standing | None:
-        """Asks who leads; None when there is no answer in time."""
+        """Return the member's status, or None if the call fails or times out."""
         import grpc
 
         try:
-            told = await self._status(_messages()["Ask"](), timeout=timeout_s)
+            response = await self._status(_messages()["Ask"](), timeout=timeout_s)
         except grpc.RpcError:
             return None
-        return Standing(told.header.member_id, told.leader, told.raft_term, told.raft_applied_index)
+        return Standing(
+            response.header.member_id, response.leader, response.raft_term, response.raft_applied_index
+        )
 
     async def close(self) -> None:
         await self._channel.close(None)

@@ -1,8 +1,8 @@
-"""Commit latency: puts of closed-loop clients to a real leader, and the same through the simulated commit path.
+"""Compare the commit latency of closed-loop puts on a real etcd leader and in the simulator.
 
-What is measured beforehand, on a group of one member: the round trip of one client (put), the time of a synchronous
-write, and how much processor a put and a call take while as many clients as there will be make them. Replication
-itself is never measured beforehand: a follower is taken to store an entry at the cost at which the one member did.
+The model's inputs come from a single-member cluster: put latency with one client, fsync latency, and the CPU
+time of puts and status calls under the experiment's client count. Replication is not measured. A follower is
+assumed to store an entry at the same cost as the single member.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     import numpy as np
 
 ROUNDS = 5
-"""Inputs are measured before each fifth of the real puts: on a machine that others use too, a minute changes much."""
+"""Inputs are measured again before each round, because load on a shared host changes quickly."""
 ALONE_PUTS = 120
 KEPT_PUTS = 4000
-"""Of more puts than that, evenly spaced ones are kept: neighbours in time tell the same."""
+"""Longer runs are thinned evenly to about this many puts; consecutive latencies are correlated."""
 
 
 @dataclass(frozen=True)
@@ -38,32 +38,32 @@ class Latencies:
 
 
 async def real(setting: Setting, folder: Path) -> tuple[Machine, Latencies]:
-    """Measures the inputs and the group's puts in turn; no fault. The one that is not measured is idle meanwhile."""
-    alone = EtcdProcesses(probes.one_member(setting), folder / "alone")
+    """Measure the single-member baseline and the full cluster alternately, leaving the other idle."""
+    standalone = EtcdProcesses(probes.one_member(setting), folder / "alone")
     group = EtcdProcesses(setting, folder / "group")
     inputs = Machine([], [], [])
-    used = []
-    found = Latencies([])
+    cpu_samples = []
+    result = Latencies([])
     try:
-        await alone.start()
+        await standalone.start()
         await group.start()
         for _ in range(ROUNDS):
-            await _measure(alone, inputs, setting, folder / "alone")
-            used.append(await processor_use.measured(alone, setting, folder / "alone"))
+            await _measure(standalone, inputs, setting, folder / "alone")
+            cpu_samples.append(await processor_use.measured(standalone, setting, folder / "alone"))
             leader, _ = await group.settled()
-            found.latencies.extend(
+            result.latencies.extend(
                 await probes.put_latencies(
                     group, leader, setting.clients, -(-setting.repeats // ROUNDS), folder / "group"
                 )
             )
     finally:
-        await asyncio.gather(alone.close(), group.close())
-    every = max(1, len(found.latencies) // KEPT_PUTS)
-    return replace(inputs, use=processor_use.typical(used)), Latencies(found.latencies[::every])
+        await asyncio.gather(standalone.close(), group.close())
+    stride = max(1, len(result.latencies) // KEPT_PUTS)
+    return replace(inputs, use=processor_use.typical(cpu_samples)), Latencies(result.latencies[::stride])
 
 
 async def _measure(alone: EtcdProcesses, inputs: Machine, setting: Setting, folder: Path) -> None:
-    """Adds to the inputs: writes, calls, and puts of one client."""
+    """Append fsync, status call and single-client put latencies to `inputs`."""
     inputs.fsync.extend(probes.fsync_times(folder, ALONE_PUTS))
     inputs.together.extend(await probes.fsync_times_together(folder, setting.members, ALONE_PUTS))
     inputs.ask.extend(await probes.ask_times(alone, ALONE_PUTS))
@@ -71,33 +71,35 @@ async def _measure(alone: EtcdProcesses, inputs: Machine, setting: Setting, fold
 
 
 ALONE_WAITS_FOR_DISK = (3, 5, 5)
-"""Before, a group of one member answered a put without waiting for its own write (etcd#14370)."""
+"""Before this version, a single member acknowledged a put without waiting for fsync (etcd#14370)."""
 MATCHED_PUTS = 2000
 MATCHING_STEPS = 7
 
 
 def simulated(setting: Setting, machine: Machine, count: int, etcd: str) -> Latencies:
-    """The same clients in the simulated commit path, of an etcd of that version."""
+    """Simulate ``count`` puts by the experiment's clients."""
     version = tuple(map(int, etcd.split(".")))
     pace = _matched(setting, machine, version) if machine.use and setting.clients > 1 else 1.0
-    found = put_latencies(setting.members, setting.clients, _costs(setting, machine, version, pace), count)
-    return Latencies([float(v) for v in found])
+    latencies = put_latencies(
+        setting.members, setting.clients, _costs(setting, machine, version, pace), count
+    )
+    return Latencies([float(v) for v in latencies])
 
 
 def _matched(setting: Setting, machine: Machine, etcd: tuple[int, ...]) -> float:
-    """The pace at which a simulated group of one member does as many puts a second as the real one did.
+    """Find the CPU speed factor at which a simulated single member matches the measured throughput.
 
-    The processors are not always busy when there is work: that is in the real group's rate, not in what its work takes.
+    CPUs sometimes idle while work is waiting. That lowers real throughput but does not appear in CPU time.
     """
     assert machine.use is not None
-    alone = replace(setting, members=1)
+    standalone = replace(setting, members=1)
     clients = setting.clients
     low = 0.25
     high = 2.0
     for _ in range(MATCHING_STEPS):
         pace = math.sqrt(low * high)
-        found = put_latencies(1, clients, _costs(alone, machine, etcd, pace), MATCHED_PUTS)
-        if float(clients / found.mean()) > machine.use.rate:
+        latencies = put_latencies(1, clients, _costs(standalone, machine, etcd, pace), MATCHED_PUTS)
+        if float(clients / latencies.mean()) > machine.use.rate:
             high = pace
         else:
             low = pace
@@ -105,37 +107,42 @@ def _matched(setting: Setting, machine: Machine, etcd: tuple[int, ...]) -> float
 
 
 def _costs(setting: Setting, machine: Machine, etcd: tuple[int, ...], pace: float) -> Costs:
-    """A put to one member is overhead and a write: quantile by quantile, the overhead is what is left.
+    """Derive the simulator's costs from the host measurements.
 
-    Before etcd 3.5.5 it is overhead alone.
+    Overhead is single-member put latency minus fsync latency, quantile by quantile. Before etcd 3.5.5 it is the
+    whole put latency.
 
-    A message between members costs what half a client's call that needs no disk costs, and the link delay. The members
-    of the validation share one disk, so their writes take what writes take there while as many others write.
+    A message between members costs half a status call plus the link delay. The members share one disk, so their
+    writes use the concurrent fsync measurements.
     """
     import numpy as np
 
     rng = np.random.default_rng(setting.seed)
     fsync = sorted(machine.fsync)
     put = sorted(machine.put)
-    waits = etcd >= ALONE_WAITS_FOR_DISK
-    rest = [max(0.0, p - f) for p, f in zip(put, fsync, strict=True)] if waits else put
+    waits_for_fsync = etcd >= ALONE_WAITS_FOR_DISK
+    overhead = [max(0.0, p - f) for p, f in zip(put, fsync, strict=True)] if waits_for_fsync else put
 
-    def of(sample: list[float]) -> float:
+    def draw(sample: list[float]) -> float:
         return sample[int(rng.integers(len(sample)))]
 
-    def hop() -> float:
+    def draw_hop_latency() -> float:
         jitter = setting.jitter * (2 * float(rng.random()) - 1) if setting.jitter else 0.0
-        return setting.link_delay + jitter + 0.5 * of(machine.ask)
+        return setting.link_delay + jitter + 0.5 * draw(machine.ask)
 
-    disk = machine.together if setting.members > 1 else fsync if waits else [0.0]
+    if setting.members > 1:
+        disk = machine.together
+    else:
+        disk = fsync if waits_for_fsync else [0.0]
     shared = _shared(machine.use, rng, pace) if machine.use else None
-    return Costs(lambda: of(rest), lambda: of(disk), hop, shared)
+    return Costs(lambda: draw(overhead), lambda: draw(disk), draw_hop_latency, shared)
 
 
 def _shared(use: ProcessorUse, rng: np.random.Generator, pace: float) -> SharedMachine:
-    """A put is a call and an entry stored; a call is a message taken in and one sent, and the kernel has its share.
+    """Derive the costs of CPU contention.
 
-    The measured paces come one after the other, again and again, from one that is drawn.
+    A put costs one call plus storing an entry. A call costs two messages plus kernel time. The measured speed
+    factors repeat cyclically from a random offset.
     """
     paces = use.paces or [1.0]
     first = int(rng.integers(len(paces)))

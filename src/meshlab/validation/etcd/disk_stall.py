@@ -1,10 +1,9 @@
-"""Starts a program whose disk can be made to stall, without root: its synchronous writes wait until they are let go.
+"""Run a program whose fsync calls can be blocked on demand, to emulate a stalled disk without root.
 
     python disk_stall.py PROGRAM ARGUMENT...
 
-The program's fsync and fdatasync calls are reported to this process by the kernel (seccomp user notification, Linux 5.5
-and later) and wait for its answer. Normally that comes at once; after SIGUSR1 it does not come until SIGUSR2. Nothing
-else of the program is touched: this is what a disk that stops answering looks like to it.
+This process intercepts fsync and fdatasync through seccomp user notification (Linux 5.5 or later). It resumes
+them immediately, except between SIGUSR1 and SIGUSR2. Other system calls are unaffected.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ import struct
 import sys
 
 SYSTEM_CALLS = {"x86_64": (0xC000003E, 317, 74, 75), "aarch64": (0xC00000B7, 277, 82, 83)}
-"""Of each machine: the kernel's name for it (AUDIT_ARCH), and the numbers of seccomp, fsync and fdatasync."""
+"""By architecture: AUDIT_ARCH, and the system call numbers of seccomp, fsync and fdatasync."""
 _ALLOW = 0x7FFF0000
 _NOTIFY = 0x7FC00000
 _RECEIVE = 0xC0502100
@@ -37,7 +36,7 @@ _RETURN = 0x06
 
 
 def possible() -> bool:
-    """Whether this machine's kernel can do it."""
+    """Return whether this kernel version and architecture support the filter."""
     if not sys.platform.startswith("linux") or platform.machine() not in SYSTEM_CALLS:
         return False
     numbers = platform.release().split("-")[0].split(".")[:2]
@@ -45,17 +44,17 @@ def possible() -> bool:
 
 
 def command(program: list[str]) -> list[str]:
-    """The command line that starts a program so."""
+    """Return the command line that runs `program` under this wrapper."""
     return [sys.executable, __file__, *program]
 
 
 def _filter() -> ctypes.Array[ctypes.c_char]:
-    """The kernel's program: synchronous writes are reported, everything else passes."""
+    """Build the BPF program that intercepts fsync and fdatasync and allows everything else."""
     architecture, _, fsync, fdatasync = SYSTEM_CALLS[platform.machine()]
     steps = [
-        (_LOAD, 0, 0, 4),  # the machine that the call is made for
+        (_LOAD, 0, 0, 4),  # seccomp_data.arch
         (_EQUAL, 0, 3, architecture),
-        (_LOAD, 0, 0, 0),  # the number of the call
+        (_LOAD, 0, 0, 0),  # seccomp_data.nr
         (_EQUAL, 2, 0, fsync),
         (_EQUAL, 1, 0, fdatasync),
         (_RETURN, 0, 0, _ALLOW),
@@ -65,22 +64,22 @@ def _filter() -> ctypes.Array[ctypes.c_char]:
 
 
 def _listener() -> int:
-    """Puts the filter on this process and what it starts; gives the file on which calls are reported."""
+    """Install the filter for this process and its children. Return the notification file descriptor."""
     libc = ctypes.CDLL(None, use_errno=True)
     code = _filter()
     program = struct.pack("HL", (len(code) - 1) // 8, ctypes.addressof(code))
-    holder = ctypes.create_string_buffer(program)
+    buffer = ctypes.create_string_buffer(program)
     libc.prctl(_NO_NEW_PRIVILEGES, 1, 0, 0, 0)
     number = SYSTEM_CALLS[platform.machine()][1]
-    found = int(libc.syscall(number, _SET_FILTER, _NEW_LISTENER, ctypes.byref(holder)))
-    if found < 0:
+    descriptor = int(libc.syscall(number, _SET_FILTER, _NEW_LISTENER, ctypes.byref(buffer)))
+    if descriptor < 0:
         error = ctypes.get_errno()
         sys.exit(f"disk_stall: seccomp user notification is unavailable: {os.strerror(error)}")
-    return found
+    return descriptor
 
 
 def _become(program: list[str], sender: socket.socket, parent: int) -> None:
-    """In the child: hands the listener over, and becomes the program; it is killed when its parent dies."""
+    """Send the notification descriptor to the parent, then exec the program. It is killed if the parent dies."""
     ctypes.CDLL(None).prctl(_DIE_WITH_PARENT, int(signal.SIGKILL), 0, 0, 0)
     if os.getppid() != parent:
         os._exit(127)
@@ -92,7 +91,7 @@ def _become(program: list[str], sender: socket.socket, parent: int) -> None:
 
 
 class _Disk:
-    """Lets reported calls go on at once, or holds them."""
+    """Resumes intercepted calls, or blocks them while the disk is stalled."""
 
     def __init__(self, listener: int) -> None:
         self.listener = listener
@@ -105,12 +104,12 @@ class _Disk:
 
     def release(self, *_: object) -> None:
         self.stalled = False
-        held, self.held = self.held, []
-        for call in held:
+        blocked, self.held = self.held, []
+        for call in blocked:
             self._go_on(call)
 
     def take(self) -> None:
-        """Takes one reported call; its caller may be gone meanwhile."""
+        """Receive one intercepted call. Its caller may already have exited."""
         notice = ctypes.create_string_buffer(_NOTICE_BYTES)
         if self._libc.ioctl(self.listener, ctypes.c_ulong(_RECEIVE), notice) != 0:
             return
@@ -121,12 +120,12 @@ class _Disk:
             self._go_on(call)
 
     def _go_on(self, call: int) -> None:
-        answer = ctypes.create_string_buffer(struct.pack("QqiI", call, 0, 0, _CONTINUE))
-        self._libc.ioctl(self.listener, ctypes.c_ulong(_SEND), answer)
+        response = ctypes.create_string_buffer(struct.pack("QqiI", call, 0, 0, _CONTINUE))
+        self._libc.ioctl(self.listener, ctypes.c_ulong(_SEND), response)
 
 
 def main() -> None:
-    """Runs the program that the arguments name until it ends, and ends with its status."""
+    """Run the program given in the arguments and exit with its status."""
     receiver, sender = socket.socketpair()
     parent = os.getpid()
     child = os.fork()
@@ -134,10 +133,10 @@ def main() -> None:
         receiver.close()
         _become(sys.argv[1:], sender, parent)
     sender.close()
-    _, handed, _, _ = receiver.recvmsg(1, socket.CMSG_SPACE(4))
-    if not handed:
+    _, ancillary_data, _, _ = receiver.recvmsg(1, socket.CMSG_SPACE(4))
+    if not ancillary_data:
         sys.exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
-    disk = _Disk(struct.unpack("i", handed[0][2][:4])[0])
+    disk = _Disk(struct.unpack("i", ancillary_data[0][2][:4])[0])
     signal.signal(signal.SIGUSR1, disk.stall)
     signal.signal(signal.SIGUSR2, disk.release)
     poll = select.poll()
@@ -146,7 +145,7 @@ def main() -> None:
         events = poll.poll()
         if any(event & select.POLLIN for _, event in events):
             disk.take()
-        elif events:  # hung up: the program has ended
+        elif events:  # POLLHUP: the program has exited.
             break
     sys.exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 

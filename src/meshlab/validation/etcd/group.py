@@ -1,4 +1,4 @@
-"""A group of real etcd processes on loopback addresses, with the link relays between them where they are needed."""
+"""Run real etcd members on loopback addresses, with relays if links need delay or partitions."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ _given: set[int] = set()
 
 
 def free_block(port: int = PEER_PORT) -> int:
-    """A third octet of the validation's loopback network that no other group uses now, here or in other processes.
+    """Return the third octet of a loopback /24 that no other validation cluster on this host is using.
 
     Raises
     ------
     LiveError
-        There is none.
+        All blocks are in use.
     """
     for step in range(250):
         block = 1 + (7 * os.getpid() + step) % 250
@@ -53,10 +53,10 @@ def free_block(port: int = PEER_PORT) -> int:
 
 
 class EtcdProcesses:
-    """The members of one group, by number from 0.
+    """The member processes of one etcd cluster, indexed from 0.
 
-    Plain HTTP on loopback: what is compared is raft, not TLS. The client port of each member is reached directly,
-    without a relay, so that the measuring does not add to what is measured.
+    They use plain HTTP, because the experiments measure Raft and not TLS. Clients bypass the relays so that
+    measuring adds no delay.
     """
 
     def __init__(self, setting: Setting, folder: Path) -> None:
@@ -75,21 +75,21 @@ class EtcdProcesses:
         self._callers: dict[int, EtcdCaller] = {}
         self.ids: dict[int, int] = {}
 
-    # --- processes
+    # Processes
 
     async def start(self, after: Sequence[float] = ()) -> None:
-        """Starts all members and the links, and waits for a leader; `after`: seconds that each member waits first."""
+        """Start the links and members, each member after its delay, and wait for a leader."""
         if self.fabric is not None:
             self.restore_links()
             for i, name in enumerate(self.names):
                 await self.fabric.expose(name, PEER_PORT, ("127.0.0.1", self._peer_ports[i]))
                 await self.fabric.expose(name, CLIENT_PORT, self.client_address(i))
 
-        async def begin(i: int) -> None:
+        async def start_after_delay(i: int) -> None:
             await asyncio.sleep(after[i] if after else 0.0)
             await self.start_member(i)
 
-        await asyncio.gather(*(begin(i) for i in range(len(self.names))))
+        await asyncio.gather(*(start_after_delay(i) for i in range(len(self.names))))
         await self.settled()
 
     async def start_member(self, i: int) -> None:
@@ -131,11 +131,11 @@ class EtcdProcesses:
         await self.table.kill(self.names[i])
 
     def signal_kill(self, i: int) -> float:
-        """Kills a member without waiting for its end; gives the instant (monotonic)."""
+        """Send SIGKILL to a member without waiting for it to exit. Return the monotonic time."""
         pid = next(child.pid for child in self.table.running() if child.name == self.names[i])
-        at = time.monotonic()
+        killed_at = time.monotonic()
         os.killpg(pid, signal.SIGKILL)
-        return at
+        return killed_at
 
     async def pause(self, i: int) -> None:
         await self.table.pause(self.names[i])
@@ -144,35 +144,35 @@ class EtcdProcesses:
         await self.table.resume(self.names[i])
 
     def stall_disk(self, i: int) -> None:
-        """Lets a member's synchronous writes wait from now on."""
+        """Block a member's fsync calls until `release_disk`."""
         self._signal(i, signal.SIGUSR1)
 
     def release_disk(self, i: int) -> None:
         self._signal(i, signal.SIGUSR2)
 
     def _signal(self, i: int, number: signal.Signals) -> None:
-        """Signals the process that was started for a member, which for ``disk-stall`` is not etcd itself."""
+        """Signal a member's top-level process, which for ``disk-stall`` is the wrapper and not etcd."""
         child = next(child for child in self.table.running() if child.name == self.names[i])
         os.kill(child.pid, number)
 
     async def close(self) -> None:
-        """Ends every process and closes every connection."""
+        """Terminate all processes and close all connections."""
         for i in list(self._callers):
             await self._forget(i)
         await self.table.close(0.0)
         if self.fabric is not None:
             await self.fabric.close()
 
-    # --- links
+    # Links
 
     def cut(self, pairs: Iterable[tuple[int, int]]) -> None:
-        """Cuts the given directions."""
+        """Block traffic for each (source, destination) pair."""
         assert self.fabric is not None
         for a, b in pairs:
             self.fabric.set_link(self.names[a], self.names[b], LinkPolicy(cut=True))
 
     def restore_links(self) -> None:
-        """Puts the delays of the setting on every link."""
+        """Reset every link to the experiment's delay and jitter."""
         assert self.fabric is not None
         policy = LinkPolicy(delay_s=self.setting.link_delay, jitter_s=self.setting.jitter)
         for a in (OUTSIDE, *self.names):
@@ -180,13 +180,13 @@ class EtcdProcesses:
                 if a != b:
                     self.fabric.set_link(a, b, policy)
 
-    # --- asking
+    # Queries
 
     def client_address(self, i: int) -> tuple[str, int]:
         return "127.0.0.1", self._client_ports[i]
 
     def far_caller(self, i: int) -> EtcdCaller:
-        """A connection to a member over a link like those between members; the caller closes it."""
+        """Connect to a member through the same kind of link as its peers. The caller must close the client."""
         if self.fabric is None:
             return EtcdCaller(*self.client_address(i))
         return EtcdCaller(loopback(self.addresses[i]), CLIENT_PORT, far=True)
@@ -197,39 +197,39 @@ class EtcdProcesses:
         return self._callers[i]
 
     async def _forget(self, i: int) -> None:
-        caller = self._callers.pop(i, None)
-        if caller is not None:
-            await caller.close()
+        client = self._callers.pop(i, None)
+        if client is not None:
+            await client.close()
 
     async def standings(self, members: Iterable[int]) -> dict[int, Standing]:
-        """Asks members who leads; those that do not answer are left out."""
-        asked = list(members)
-        told = await asyncio.gather(*(self.caller(i).standing() for i in asked))
-        return {i: standing for i, standing in zip(asked, told, strict=True) if standing is not None}
+        """Return the status of each member that responds."""
+        indices = list(members)
+        statuses = await asyncio.gather(*(self.caller(i).standing() for i in indices))
+        return {i: status for i, status in zip(indices, statuses, strict=True) if status is not None}
 
     async def settled(self, deadline_s: float = 60.0) -> tuple[int, int]:
-        """Waits until all members follow one leader in one term, at one index; gives (leader, term).
+        """Wait until all members agree on leader, term and applied index. Return (leader, term).
 
         Raises
         ------
         LiveError
-            That is not so in time; the message holds the last line of a log.
+            The wait timed out or a member exited. The message includes a member's last log line.
         """
-        end = time.monotonic() + deadline_s
-        everyone = range(len(self.names))
-        told: dict[int, Standing] = {}
-        while time.monotonic() < end and len(self.table.running()) >= len(self.names):
-            told = await self.standings(everyone)
-            if len(told) == len(self.names):
-                same = len({(s.leader, s.term, s.applied) for s in told.values()}) == 1
-                leader = next((i for i, s in told.items() if s.leads), None)
-                if same and leader is not None:
-                    return leader, told[leader].term
+        deadline = time.monotonic() + deadline_s
+        members = range(len(self.names))
+        statuses: dict[int, Standing] = {}
+        while time.monotonic() < deadline and len(self.table.running()) >= len(self.names):
+            statuses = await self.standings(members)
+            if len(statuses) == len(self.names):
+                in_agreement = len({(s.leader, s.term, s.applied) for s in statuses.values()}) == 1
+                leader = next((i for i, s in statuses.items() if s.leads), None)
+                if in_agreement and leader is not None:
+                    return leader, statuses[leader].term
             await asyncio.sleep(0.05)
-        silent = [i for i in everyone if i not in told]
-        lines = [self._last_line(i) for i in silent or everyone][:1]
+        unresponsive = [i for i in members if i not in statuses]
+        lines = [self._last_line(i) for i in unresponsive or members][:1]
         raise LiveError(
-            f"etcd did not become healthy: {told}; last log lines of an unresponsive member: {lines}"
+            f"etcd did not become healthy: {statuses}; last log lines of an unresponsive member: {lines}"
         )
 
     def _last_line(self, i: int) -> str:
@@ -238,15 +238,15 @@ class EtcdProcesses:
         return f"{self.names[i]}: {lines[-1] if lines else '(nothing)'}"
 
     async def first_leader(self, among: Iterable[int], deadline: float) -> tuple[int, Standing, float] | None:
-        """Polls members until one says that it leads: (member, what it said, when); None at the deadline."""
+        """Poll until a member reports that it is the leader. Return (member, status, time), or None on timeout."""
         members = list(among)
-        due = time.monotonic()
-        while due < deadline:
-            told = await self.standings(members)
+        next_poll = time.monotonic()
+        while next_poll < deadline:
+            statuses = await self.standings(members)
             now = time.monotonic()
-            for i, standing in told.items():
-                if standing.leads:
-                    return i, standing, now
-            due = max(due + self.setting.poll, now)
-            await asyncio.sleep(max(0.0, due - time.monotonic()))
+            for i, status in statuses.items():
+                if status.leads:
+                    return i, status, now
+            next_poll = max(next_poll + self.setting.poll, now)
+            await asyncio.sleep(max(0.0, next_poll - time.monotonic()))
         return None

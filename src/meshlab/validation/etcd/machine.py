@@ -1,6 +1,6 @@
-"""What is measured of this machine beforehand: it goes into the model, and nothing else of the real run does.
+"""Measure the host's fsync latency and the round trips to a single-member etcd before an experiment.
 
-How long a synchronous write of a raft record takes, and the round trips of a client to a group of one member.
+These are the model's only measured inputs. It uses nothing from the real trials.
 """
 
 from __future__ import annotations
@@ -24,18 +24,31 @@ ASK_FEWER_ABOVE_S = 0.02
 WRITTEN = "latency-puts"
 PACE_S = 0.01
 WARM_PUTS, WARM_S = 4000, 0.5
-"""Of several clients: so many puts come before those that count, or as many as the links let through in that time."""
+"""With several clients, warm-up lasts this many puts, or as many as the link delay allows in this time."""
 
 
 @dataclass(frozen=True)
 class ProcessorUse:
-    """Seconds of processor, while as many clients as there will be call a group of one member.
+    """CPU usage of a single-member etcd under the experiment's client count. Times are CPU seconds.
 
-    ``put``, ``ask``: of the member, for a put and for a call that needs no log. ``client``: of the writers' program,
-    for a put. ``relay``: for a message through the relays. ``kernel``: for a put, on the network and on
-    nobody's account (Linux: softirq). ``turn``: for how long the member's threads run at a time.
-    ``rate``: puts a second. ``processors``: how many there are. ``paces``: puts done in each 10 ms one after the other,
-    the usual number being 1; empty with one client.
+    Attributes
+    ----------
+    put, ask
+        The member's time per put and per status call.
+    client
+        The writer process's time per put.
+    relay
+        The relays' time per message.
+    kernel
+        Network processing per put that is not charged to a process (softirq on Linux).
+    turn
+        The mean scheduler time slice of the member's threads.
+    rate
+        Puts per second.
+    processors
+        The number of CPUs.
+    paces
+        Throughput in consecutive 10 ms windows, relative to the median. Empty with one client.
     """
 
     put: float
@@ -51,12 +64,20 @@ class ProcessorUse:
 
 @dataclass(frozen=True)
 class Machine:
-    """The measured inputs, in seconds: samples, not fits.
+    """Raw latency samples from the host, in seconds.
 
-    ``fsync``: appending a record of 256 bytes and fdatasync. ``ask``: a call to one member that needs no disk, over a
-    link like those between members, without the delay set on it.
-    ``put``: a put to a one-member group, one closed-loop client. ``together``: like ``fsync``, while as many others as
-    the group has members do the same on the same disk. ``use``: of the processors (both only for commit latency).
+    Attributes
+    ----------
+    fsync
+        Appending a 256-byte record and calling fdatasync.
+    ask
+        A status call through the same kind of link as between members, minus the configured delay.
+    put
+        A put to a single member by one closed-loop client.
+    together
+        Like ``fsync``, with one concurrent writer per member. Measured only for commit latency.
+    use
+        CPU usage. Measured only for commit latency.
     """
 
     fsync: list[float]
@@ -66,12 +87,12 @@ class Machine:
     use: ProcessorUse | None = None
 
     def samples(self) -> dict[str, list[float]]:
-        """The samples by name."""
+        """Return the latency samples by field name."""
         return {f.name: getattr(self, f.name) for f in fields(self) if f.name != "use"}
 
 
 def description() -> dict[str, Any]:
-    """The machine and the software that a result belongs to."""
+    """Return the hardware and library versions to record with a result."""
     import grpc
     import numpy as np
 
@@ -91,14 +112,15 @@ def description() -> dict[str, Any]:
 
 
 def fsync_times(folder: Path, count: int = WRITES) -> list[float]:
-    """Appends records to a file and syncs each, as a write-ahead log does; gives the times in seconds."""
+    """Append and sync records as a write-ahead log does. Return each latency in seconds."""
     sync = getattr(os, "fdatasync", os.fsync)
     record = b"r" * RECORD_BYTES
     path = folder / "fsync-probe"
     times = []
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     try:
-        os.posix_fallocate(descriptor, 0, 1 << 20) if hasattr(os, "posix_fallocate") else None
+        if hasattr(os, "posix_fallocate"):
+            os.posix_fallocate(descriptor, 0, 1 << 20)
         for _ in range(count):
             start = time.perf_counter()
             os.write(descriptor, record)
@@ -111,31 +133,33 @@ def fsync_times(folder: Path, count: int = WRITES) -> list[float]:
 
 
 async def measured(setting: Setting, folder: Path) -> Machine:
-    """Measures this machine with a one-member etcd."""
+    """Measure this host with a single-member etcd."""
     fsync = fsync_times(folder)
-    own = folder / "alone"
-    own.mkdir()
-    alone = EtcdProcesses(one_member(setting), own)
+    work_dir = folder / "alone"
+    work_dir.mkdir()
+    standalone = EtcdProcesses(one_member(setting), work_dir)
     try:
-        await alone.start()
-        ask = await ask_times(alone, ROUND_TRIPS)
-        put = await put_latencies(alone, 0, 1, ROUND_TRIPS, own)
+        await standalone.start()
+        status = await ask_times(standalone, ROUND_TRIPS)
+        put = await put_latencies(standalone, 0, 1, ROUND_TRIPS, work_dir)
     finally:
-        await alone.close()
-    return Machine(fsync, ask, put)
+        await standalone.close()
+    return Machine(fsync, status, put)
 
 
 async def fsync_times_together(folder: Path, members: int, count: int) -> list[float]:
-    """The same for several writers at once, each with a file of its own."""
-    places = [folder / f"disk-{i}" for i in range(members)]
-    for place in places:
-        place.mkdir(exist_ok=True)
-    found = await asyncio.gather(*(asyncio.to_thread(fsync_times, place, count) for place in places))
-    return [each for times in found for each in times]
+    """Measure fsync latency with several concurrent writers, each on a separate file."""
+    directories = [folder / f"disk-{i}" for i in range(members)]
+    for directory in directories:
+        directory.mkdir(exist_ok=True)
+    latencies = await asyncio.gather(
+        *(asyncio.to_thread(fsync_times, directory, count) for directory in directories)
+    )
+    return [latency for times in latencies for latency in times]
 
 
 def one_member(setting: Setting) -> Setting:
-    """The setting of the group of one member, behind the same link as the members of the real one have."""
+    """Return a single-member experiment with the same link settings."""
     if setting.system == "vault":
         return Setting(members=1, measure="commit")
     if setting.system == "api":
@@ -144,40 +168,40 @@ def one_member(setting: Setting) -> Setting:
 
 
 async def ask_times(alone: EtcdProcesses, count: int) -> list[float]:
-    """Round trips of calls that need no disk, over a link like those between members, without the delays set on it."""
-    found: list[float] = []
-    caller = alone.far_caller(0)
+    """Measure status call round trips through the relay, minus the configured link delay."""
+    latencies: list[float] = []
+    client = alone.far_caller(0)
     if alone.setting.link_delay > ASK_FEWER_ABOVE_S:
         count = max(20, count // 4)
     try:
         for k in range(count + 5):
             start = time.perf_counter()
-            told = await caller.standing(5.0)
-            if told is not None and k >= 5:  # the first ones open the connection
-                found.append(max(0.0, time.perf_counter() - start - 2 * alone.setting.link_delay))
+            status = await client.standing(5.0)
+            if status is not None and k >= 5:  # The first calls include connection setup.
+                latencies.append(max(0.0, time.perf_counter() - start - 2 * alone.setting.link_delay))
             await asyncio.sleep(0.002)
     finally:
-        await caller.close()
-    if not found:
+        await client.close()
+    if not latencies:
         raise CannotValidate("the single-member etcd is unreachable over its emulated link")
-    return found
+    return latencies
 
 
 async def puts(
     group: EtcdProcesses, member: int, clients: int, count: int, folder: Path
 ) -> list[writers.Put]:
-    """Has closed-loop writers put to one member; gives those that were done once all programs were warm."""
-    each = -(-count // clients)
-    warm = -(-max(count // 10, _warm_puts(group.setting, clients)) // clients)
+    """Run closed-loop writers against one member. Return the successful puts after warm-up."""
+    puts_per_client = -(-count // clients)
+    warmup_per_client = -(-max(count // 10, _warm_puts(group.setting, clients)) // clients)
     path = folder / WRITTEN
     targets = [group.client_address(member)] * clients
-    orders = writers.Orders(targets, str(path), 30.0, 0.0, warm + each)
-    child = await group.table.spawn("writers", writers.command(orders), log=folder / "writers.log")
+    config = writers.Orders(targets, str(path), 30.0, 0.0, warmup_per_client + puts_per_client)
+    child = await group.table.spawn("writers", writers.command(config), log=folder / "writers.log")
     await child.wait()
-    done = sorted((put for put in writers.read(path) if put.done), key=lambda put: put.start)
-    if len(done) <= warm * clients:
+    successful = sorted((put for put in writers.read(path) if put.done), key=lambda put: put.start)
+    if len(successful) <= warmup_per_client * clients:
         raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
-    return done[warm * clients :]
+    return successful[warmup_per_client * clients :]
 
 
 def _warm_puts(setting: Setting, clients: int) -> int:
@@ -191,5 +215,5 @@ def _warm_puts(setting: Setting, clients: int) -> int:
 async def put_latencies(
     group: EtcdProcesses, member: int, clients: int, count: int, folder: Path
 ) -> list[float]:
-    """The latencies of such puts, in seconds."""
+    """Return the latencies of `run_puts`, in seconds."""
     return [put.end - put.start for put in await puts(group, member, clients, count, folder)]

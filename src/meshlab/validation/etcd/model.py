@@ -1,9 +1,8 @@
-"""The same fault in the simulator: raft at message level, with nothing of the real run but what was set and measured
-beforehand.
+"""Simulate an etcd experiment with message-level Raft, using only its settings and the host measurements.
 
-What a client sees is followed here from the group's history, by etcd's own rules (server/etcdserver/v3_server.go,
-raft/node.go): a put to a member that still believes in the lost leader is forwarded into the void and waits for its
-time-out; a put to a member that knows no leader waits there and goes through once there is one.
+Client outages are derived from the election log by etcd's rules (server/etcdserver/v3_server.go, raft/node.go).
+A member that still follows the lost leader forwards a put to it, and the put times out. A member without a
+leader queues the put until one is elected.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
     import numpy as np
 
 SIMULATED = 4000
-"""Replicates of the simulated side: enough that its own noise (KS 0.02) is small beside the real side's."""
+"""Enough that the simulation's sampling noise (KS 0.02) is small compared with that of the real trials."""
 GIVE_UP_ELECTIONS = 15
 WARM_ELECTIONS = 3.0
 LEADER = "m0"
@@ -32,7 +31,7 @@ LEADER = "m0"
 
 @dataclass(frozen=True)
 class Predicted:
-    """What one simulated fault did; the fields mean what they mean in :class:`etcd_trials.Trial`."""
+    """The effect of one simulated fault. The fields match :class:`~meshlab.validation.etcd.trials.EtcdTrial`."""
 
     leader_after: float | None
     terms: int
@@ -41,7 +40,7 @@ class Predicted:
 
 
 class EtcdModel:
-    """Draws faults of one setting on one machine."""
+    """Simulates the trials of one etcd experiment, given the host's measurements."""
 
     def __init__(self, setting: Setting, machine: Machine) -> None:
         self.setting = setting
@@ -49,28 +48,31 @@ class EtcdModel:
         self.names = tuple(f"m{i}" for i in range(setting.members))
 
     def draws(self, count: int = SIMULATED) -> Iterator[Predicted]:
-        """Gives ``count`` independent faults."""
+        """Yield ``count`` independent trials."""
         import numpy as np
 
         for replicate in range(count):
             yield self._draw(np.random.default_rng([self.setting.seed, replicate]))
 
     def _draw(self, rng: np.random.Generator) -> Predicted:
-        setting = self.setting
-        at = (WARM_ELECTIONS + float(rng.random())) * setting.election  # any phase of ticks and quorum checks
-        world = self._world(rng)
-        self._strike(world, at, rng)
-        phases = {LEADER: self._last_contact(at, rng) % setting.heartbeat} if self._speaks else None
+        experiment = self.setting
+        # Randomize the phase relative to ticks and quorum checks.
+        fault_time = (WARM_ELECTIONS + float(rng.random())) * experiment.election
+        environment = self._world(rng)
+        self._strike(environment, fault_time, rng)
+        phases = (
+            {LEADER: self._last_contact(fault_time, rng) % experiment.heartbeat} if self._speaks else None
+        )
         group = EtcdGroup(
-            world,
-            heartbeat=setting.heartbeat,
-            election=setting.election,
+            environment,
+            heartbeat=experiment.heartbeat,
+            election=experiment.election,
             rng=rng,
             leader=LEADER,
             phases=phases,
         )
-        _, log = group.run(at + GIVE_UP_ELECTIONS * setting.election)
-        return self._seen(log, at, rng)
+        _, log = group.run(fault_time + GIVE_UP_ELECTIONS * experiment.election)
+        return self._seen(log, fault_time, rng)
 
     @property
     def _loaded(self) -> bool:
@@ -78,25 +80,25 @@ class EtcdModel:
 
     @property
     def _speaks(self) -> bool:
-        """Whether followers hear of the leader between its heartbeats."""
+        """Whether the leader sends entries between its heartbeats."""
         return self._loaded or self.setting.fault == "disk-stall"
 
     def _last_contact(self, at: float, rng: np.random.Generator) -> float:
-        """Under load every append is a contact: the last one was as long ago as the writers' puts lie apart."""
+        """Sample when the leader last contacted its followers. Under load, every append resets their timers."""
         if self.setting.fault == "disk-stall":
-            return at  # a leader tells its followers of an entry before it writes it
+            return at  # A leader sends an entry to its followers before writing it to disk.
         cycle = PAUSE_S + float(rng.choice(self.machine.put)) + 2 * self.setting.link_delay
         return at - float(rng.random()) * cycle / self.setting.members
 
     def _world(self, rng: np.random.Generator) -> World:
         names = self.names
-        setting = self.setting
+        experiment = self.setting
         fsync = self.machine.fsync
-        ask = self.machine.ask
+        round_trips = self.machine.ask
 
         def delay(a: str, b: str, time: float) -> float:
-            jitter = setting.jitter * (2 * float(rng.random()) - 1) if setting.jitter else 0.0
-            return setting.link_delay + jitter + 0.5 * ask[int(rng.integers(len(ask)))]
+            jitter = experiment.jitter * (2 * float(rng.random()) - 1) if experiment.jitter else 0.0
+            return experiment.link_delay + jitter + 0.5 * round_trips[int(rng.integers(len(round_trips)))]
 
         return World(
             members=names,
@@ -128,17 +130,19 @@ class EtcdModel:
                     world.flows[other, LEADER].set(at, False, "cut")
 
     def _seen(self, log: list[Election], at: float, rng: np.random.Generator) -> Predicted:
-        """What polling and the writers would have seen of it."""
-        won = next((e for e in log if e.kind == "leader" and e.time > at and e.member != LEADER), None)
-        if won is None:
+        """Derive from the election log what the poller and the writers would measure."""
+        elected = next((e for e in log if e.kind == "leader" and e.time > at and e.member != LEADER), None)
+        if elected is None:
             terms = max((e.term for e in log if e.time > at), default=1) - 1
             return Predicted(None, terms, self._stepped(log, at, rng), self._outages(log, None, at, rng))
-        terms = won.term - 1
-        after = won.time - at + self._poll(rng)
-        return Predicted(after, terms, self._stepped(log, at, rng), self._outages(log, won, at, rng))
+        terms = elected.term - 1
+        leader_after = elected.time - at + self._poll(rng)
+        return Predicted(
+            leader_after, terms, self._stepped(log, at, rng), self._outages(log, elected, at, rng)
+        )
 
     def _poll(self, rng: np.random.Generator) -> float:
-        """From an event to the answer of the first poll after it."""
+        """Sample the time from an event until the next poll returns."""
         return float(rng.random()) * self.setting.poll + float(rng.choice(self.machine.ask))
 
     def _stepped(self, log: list[Election], at: float, rng: np.random.Generator) -> float | None:
@@ -147,7 +151,7 @@ class EtcdModel:
         down = next((e for e in log if e.kind == "step-down" and e.time > at and e.member == LEADER), None)
         return None if down is None else down.time - at + self._poll(rng)
 
-    # --- what the writers see
+    # Client outages
 
     def _outages(
         self, log: list[Election], won: Election | None, at: float, rng: np.random.Generator
@@ -159,7 +163,7 @@ class EtcdModel:
     def _outage(
         self, member: str, log: list[Election], won: Election | None, at: float, rng: np.random.Generator
     ) -> float:
-        """From the fault to the first success of a put begun after it, for the writer at one survivor."""
+        """Sample the time from the fault until a put started after it succeeds at one surviving member."""
         timeout = self.setting.client_timeout
         hop = self.setting.link_delay
         latency = float(rng.choice(self.machine.put)) + 2 * hop + (2 * hop if member != LEADER else 0.0)
@@ -167,28 +171,28 @@ class EtcdModel:
             return (
                 float(rng.random()) * PAUSE_S + latency if won is None and self._quiet(log, at) else math.inf
             )
-        aware = self._knows_it_is_gone(member, log, won, at)
-        back = won.time + (0.0 if member == won.member else hop)
-        patience = min(timeout, 5.0 + 2 * self.setting.election)  # etcd's own time-out for a request
+        detected_at = self._knows_it_is_gone(member, log, won, at)
+        recovered_at = won.time + (0.0 if member == won.member else hop)
+        request_timeout = min(timeout, 5.0 + 2 * self.setting.election)  # etcd's server-side limit
         start = at + float(rng.random()) * PAUSE_S
-        if float(rng.random()) < latency / (latency + PAUSE_S):  # one was under way
-            start = at + patience - float(rng.random()) * latency + PAUSE_S
+        if float(rng.random()) < latency / (latency + PAUSE_S):  # A put was in flight.
+            start = at + request_timeout - float(rng.random()) * latency + PAUSE_S
         while True:
-            if start >= back:
+            if start >= recovered_at:
                 return start + latency - at
-            if start >= aware and back + latency <= start + patience:
-                return back + latency - at
-            start += patience + PAUSE_S
+            if start >= detected_at and recovered_at + latency <= start + request_timeout:
+                return recovered_at + latency - at
+            start += request_timeout + PAUSE_S
 
     def _quiet(self, log: list[Election], at: float) -> bool:
         return not any(e.kind == "step-down" and e.time > at for e in log)
 
     def _knows_it_is_gone(self, member: str, log: list[Election], won: Election, at: float) -> float:
-        """When a survivor stopped forwarding to the lost leader: as it stands itself, or when asked for a real vote."""
-        own = (e.time for e in log if e.member == member and e.time > at and e.kind == "pre-candidate")
-        asked = (
+        """Return when a member stops forwarding to the lost leader: on its own pre-vote, or on a vote request."""
+        campaigns = (e.time for e in log if e.member == member and e.time > at and e.kind == "pre-candidate")
+        vote_requests = (
             e.time + self.setting.link_delay
             for e in log
             if e.member != member and e.time > at and e.kind == "candidate"
         )
-        return min([*own, *asked], default=won.time)
+        return min([*campaigns, *vote_requests], default=won.time)

@@ -1,4 +1,4 @@
-"""One real fault after another on a group of etcd processes, and what was seen of each."""
+"""Inject faults into real etcd processes and measure failover times and client outages."""
 
 from __future__ import annotations
 
@@ -15,22 +15,29 @@ from meshlab.validation.etcd.group import EtcdProcesses
 from meshlab.validation.experiment import CannotValidate, Setting
 
 STALL_S = 0.01
-"""From the signal that stalls a disk to the put that meets it."""
+"""The wait between signalling a disk stall and sending the put that triggers it."""
 UNANSWERED = 0.3
-"""A put that takes so many election time-outs met the stall; no election is over by then."""
+"""A put that takes this fraction of an election timeout has hit the stall. No election finishes that fast."""
 GIVE_UP_ELECTIONS = 15
-"""A group without a leader after so many election time-outs counts as lost."""
+"""A cluster without a leader after this many election timeouts counts as unrecovered."""
 
 
 @dataclass(frozen=True)
 class Trial:
-    """What one fault did.
+    """The effect of one fault. Times are seconds since the fault.
 
-    ``leader_after``: seconds from the fault until a survivor said that it leads; None if none did.
-    ``terms``: by how much the term rose; more than 1 is a split or failed vote.
-    ``stepped_down_after``: seconds until the cut-off leader said that it leads no more.
-    ``outages``: per surviving writer, seconds from the fault to the first success of a put begun after it.
-    ``in_flight``: which of these writers had a put under way at the fault.
+    Attributes
+    ----------
+    leader_after
+        When a surviving member reported being the leader; None if none did.
+    terms
+        The increase of the Raft term. More than 1 means a split or failed vote.
+    stepped_down_after
+        When the partitioned leader reported stepping down.
+    outages
+        For each surviving writer, when a put started after the fault first succeeded.
+    in_flight
+        For each surviving writer, whether a put was in flight at the fault.
     """
 
     leader_after: float | None
@@ -41,13 +48,7 @@ class Trial:
 
 
 def refuse_what_cannot_be(setting: Setting) -> None:
-    """Says why a fault cannot be made on real processes here.
-
-    Raises
-    ------
-    CannotValidate
-        It cannot.
-    """
+    """Raise `CannotValidate` if the experiment's fault cannot be injected on this host."""
     if setting.fault == "disk-stall" and not disk_stall.possible():
         raise CannotValidate(
             "disk-stall uses seccomp user notification, which needs Linux 5.5 or later on x86_64 or aarch64; this is "
@@ -57,7 +58,7 @@ def refuse_what_cannot_be(setting: Setting) -> None:
 
 
 async def trials(setting: Setting, folder: Path) -> AsyncIterator[Trial]:
-    """Starts the group, does ``setting.repeats`` faults, and ends the group however the loop is left."""
+    """Start the cluster and yield one trial per repeat. The cluster is always stopped afterwards."""
     refuse_what_cannot_be(setting)
     rng = random.Random(setting.seed)
     group = EtcdProcesses(setting, folder)
@@ -73,18 +74,18 @@ async def trials(setting: Setting, folder: Path) -> AsyncIterator[Trial]:
 
 async def _start_writers(group: EtcdProcesses, setting: Setting, folder: Path) -> None:
     targets = [group.client_address(i) for i in range(setting.members)]
-    orders = writers.Orders(targets, str(folder / "puts"), setting.client_timeout)
-    await group.table.spawn("writers", writers.command(orders), log=folder / "writers.log")
-    end = time.monotonic() + 30
+    config = writers.Orders(targets, str(folder / "puts"), setting.client_timeout)
+    await group.table.spawn("writers", writers.command(config), log=folder / "writers.log")
+    deadline = time.monotonic() + 30
     while {put.writer for put in writers.read(folder / "puts") if put.done} != set(range(setting.members)):
-        if time.monotonic() > end:
+        if time.monotonic() > deadline:
             raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
         await asyncio.sleep(0.1)
 
 
 async def _settled(group: EtcdProcesses, setting: Setting) -> tuple[int, int]:
-    """The leader and term once everything is quiet, a few heartbeats and a random phase later."""
-    if setting.measure == "outage":  # indices move all the time: terms and leaders must agree
+    """Wait until the cluster has been stable for a few heartbeats. Return (leader, term)."""
+    if setting.measure == "outage":  # Indices keep changing under load, so compare only leaders and terms.
         return await agreed(group, setting)
     leader = await group.settled()
     await asyncio.sleep(3 * setting.heartbeat)
@@ -92,47 +93,53 @@ async def _settled(group: EtcdProcesses, setting: Setting) -> tuple[int, int]:
 
 
 async def agreed(group: EtcdProcesses, setting: Setting, deadline_s: float = 60.0) -> tuple[int, int]:
-    end = time.monotonic() + deadline_s
-    while time.monotonic() < end:
-        told = await group.standings(range(setting.members))
-        if len(told) == setting.members and len({(s.leader, s.term) for s in told.values()}) == 1:
-            leader = next((i for i, s in told.items() if s.leads), None)
+    deadline = time.monotonic() + deadline_s
+    while time.monotonic() < deadline:
+        statuses = await group.standings(range(setting.members))
+        if len(statuses) == setting.members and len({(s.leader, s.term) for s in statuses.values()}) == 1:
+            leader = next((i for i, s in statuses.items() if s.leads), None)
             if leader is not None:
                 await asyncio.sleep(max(1.0, 3 * setting.heartbeat))
-                return leader, told[leader].term
+                return leader, statuses[leader].term
         await asyncio.sleep(0.05)
     raise CannotValidate(f"etcd did not agree on a leader within {deadline_s:g} s")
 
 
 async def _trial(group: EtcdProcesses, setting: Setting, rng: random.Random, folder: Path) -> Trial:
     leader, term = await _settled(group, setting)
-    await asyncio.sleep(rng.random() * setting.election)  # any phase of the leader's checks of its quorum
-    others = [i for i in range(setting.members) if i != leader]
+    await asyncio.sleep(rng.random() * setting.election)  # Randomize the phase of quorum checks.
+    followers = [i for i in range(setting.members) if i != leader]
     if setting.fault == "kill-follower":
-        return await _follower_killed(group, setting, rng.choice(others), term, folder)
-    on_file = _on_file(folder)
-    at = await _strike(group, setting, leader, others)
-    deadline = at + GIVE_UP_ELECTIONS * setting.election
-    stepping = asyncio.create_task(_stepped_down(group, setting, leader, deadline))
+        return await _follower_killed(group, setting, rng.choice(followers), term, folder)
+    log_offset = _on_file(folder)
+    fault_time = await _strike(group, setting, leader, followers)
+    deadline = fault_time + GIVE_UP_ELECTIONS * setting.election
+    step_down_task = asyncio.create_task(_stepped_down(group, setting, leader, deadline))
     try:
-        found = await group.first_leader(others, deadline)
-        stepped = await stepping if setting.fault.startswith("partition") else None
-        rose = await new_term(group, found[0], term) - term if found is not None else 0
-        outages, in_flight = await _outages(setting, folder, on_file, at, others)
+        elected = await group.first_leader(followers, deadline)
+        stepped_down_at = await step_down_task if setting.fault.startswith("partition") else None
+        term_increase = await new_term(group, elected[0], term) - term if elected is not None else 0
+        outages, in_flight = await _outages(setting, folder, log_offset, fault_time, followers)
     finally:
-        stepping.cancel()
+        step_down_task.cancel()
         await _mend(group, setting, leader, rng)
-    after = found[2] - at if found is not None else None
-    return Trial(after, rose, None if stepped is None else stepped - at, outages, in_flight)
+    leader_after = elected[2] - fault_time if elected is not None else None
+    return Trial(
+        leader_after,
+        term_increase,
+        None if stepped_down_at is None else stepped_down_at - fault_time,
+        outages,
+        in_flight,
+    )
 
 
 async def new_term(group: EtcdProcesses, leader: int, old: int, deadline_s: float = 5.0) -> int:
-    """The term of a new leader; etcd tells it only once the first entry of that term is applied."""
-    end = time.monotonic() + deadline_s
-    while time.monotonic() < end:
-        told = (await group.standings([leader])).get(leader)
-        if told is not None and told.term > old:
-            return told.term
+    """Return a new leader's term. etcd reports it only after applying that term's first entry."""
+    deadline = time.monotonic() + deadline_s
+    while time.monotonic() < deadline:
+        status = (await group.standings([leader])).get(leader)
+        if status is not None and status.term > old:
+            return status.term
         await asyncio.sleep(0.02)
     return old
 
@@ -142,35 +149,35 @@ async def _strike(group: EtcdProcesses, setting: Setting, leader: int, others: I
         return group.signal_kill(leader)
     if setting.fault == "disk-stall":
         return await _disk_stalled(group, leader)
-    at = time.monotonic()
+    fault_time = time.monotonic()
     if setting.fault == "pause":
         await group.pause(leader)
     else:
-        ways = [(leader, other) for other in others]
+        directions = [(leader, other) for other in others]
         if setting.fault == "partition":
-            ways += [(b, a) for a, b in ways]
-        group.cut(ways)
-    return at
+            directions += [(b, a) for a, b in directions]
+        group.cut(directions)
+    return fault_time
 
 
 async def _disk_stalled(group: EtcdProcesses, leader: int) -> float:
-    """Stalls the leader's disk and has it write: a leader that writes nothing does not notice its disk.
+    """Stall the leader's disk and write to it, since an idle leader does not notice a stall.
 
-    A put that is answered came before the stall; the first one that is not is the instant of the fault.
+    Return the start time of the first put that times out. Earlier puts preceded the stall.
     """
     group.stall_disk(leader)
     await asyncio.sleep(STALL_S)
     while True:
-        at = time.monotonic()
+        fault_time = time.monotonic()
         if not await group.caller(leader).put(b"stall", b"v", UNANSWERED * group.setting.election):
-            return at
+            return fault_time
 
 
 async def _mend(group: EtcdProcesses, setting: Setting, leader: int, rng: random.Random) -> None:
     if setting.fault == "kill":
-        await group.kill(leader)  # waits for its end
-        # Members count time in heartbeats from their start. One that always came back as long after the new leader's
-        # beat would keep step with it, and two that keep step campaign at once more often than those of a real cluster.
+        await group.kill(leader)  # Waits for the process to exit.
+        # A member's ticks are aligned to its start. A fixed restart delay would synchronize the members' ticks,
+        # and they would campaign simultaneously more often than in a real cluster.
         await asyncio.sleep(rng.random() * setting.heartbeat)
         await group.start_member(leader)
     elif setting.fault == "pause":
@@ -185,8 +192,8 @@ async def _stepped_down(group: EtcdProcesses, setting: Setting, leader: int, dea
     if not setting.fault.startswith("partition"):
         return None
     while time.monotonic() < deadline:
-        told = await group.standings([leader])
-        if leader in told and not told[leader].leads:
+        statuses = await group.standings([leader])
+        if leader in statuses and not statuses[leader].leads:
             return time.monotonic()
         await asyncio.sleep(setting.poll)
     return None
@@ -195,27 +202,27 @@ async def _stepped_down(group: EtcdProcesses, setting: Setting, leader: int, dea
 async def _outages(
     setting: Setting, folder: Path, on_file: int, at: float, survivors: list[int]
 ) -> tuple[list[float], list[bool]]:
-    """Waits until every surviving writer has got through again; gives how long each had not."""
+    """Wait for every surviving writer to recover. Return their outages, and whether each had a put in flight."""
     if setting.measure != "outage":
         return [], []
-    longest = setting.election * GIVE_UP_ELECTIONS + 2 * setting.client_timeout
-    end = time.monotonic() + longest
-    first: dict[int, float] = {}
-    under_way: dict[int, bool] = {}
-    while time.monotonic() < end and len(first) < len(survivors):
+    max_wait_s = setting.election * GIVE_UP_ELECTIONS + 2 * setting.client_timeout
+    deadline = time.monotonic() + max_wait_s
+    outages: dict[int, float] = {}
+    in_flight: dict[int, bool] = {}
+    while time.monotonic() < deadline and len(outages) < len(survivors):
         await asyncio.sleep(0.1)
-        first = {}
-        under_way = dict.fromkeys(survivors, False)
+        outages = {}
+        in_flight = dict.fromkeys(survivors, False)
         for put in writers.read(folder / "puts", on_file):
             if put.writer in survivors and put.start < at < put.end:
-                under_way[put.writer] = True
+                in_flight[put.writer] = True
             if put.writer in survivors and put.done and put.start >= at:
-                first.setdefault(put.writer, put.end - at)
-    return [first.get(i, longest) for i in survivors], [under_way.get(i, False) for i in survivors]
+                outages.setdefault(put.writer, put.end - at)
+    return [outages.get(i, max_wait_s) for i in survivors], [in_flight.get(i, False) for i in survivors]
 
 
 def _on_file(folder: Path) -> int:
-    """How many bytes the writers have written: a put that is under way now comes after them."""
+    """Return the size of the put log. Puts now in flight will be logged after this offset."""
     path = folder / "puts"
     return path.stat().st_size if path.exists() else 0
 
@@ -223,15 +230,15 @@ def _on_file(folder: Path) -> int:
 async def _follower_killed(
     group: EtcdProcesses, setting: Setting, victim: int, term: int, folder: Path
 ) -> Trial:
-    """Kills a follower, starts it again, and looks whether the group got another leader or term by either."""
-    on_file = _on_file(folder)
-    at = group.signal_kill(victim)
+    """Kill and restart a follower, and record whether either event changed the term."""
+    log_offset = _on_file(folder)
+    fault_time = group.signal_kill(victim)
     survivors = [i for i in range(setting.members) if i != victim]
-    outages, in_flight = await _outages(setting, folder, on_file, at, survivors)
-    await asyncio.sleep(max(0.0, at + 2 * setting.election - time.monotonic()))
-    told = await group.standings(survivors)
-    rose = max((s.term for s in told.values()), default=term) - term
+    outages, in_flight = await _outages(setting, folder, log_offset, fault_time, survivors)
+    await asyncio.sleep(max(0.0, fault_time + 2 * setting.election - time.monotonic()))
+    statuses = await group.standings(survivors)
+    term_increase = max((s.term for s in statuses.values()), default=term) - term
     await group.kill(victim)
     await group.start_member(victim)
-    _, now = await (agreed(group, setting) if setting.measure == "outage" else group.settled())
-    return Trial(None, max(rose, now - term), None, outages, in_flight)
+    _, final_term = await (agreed(group, setting) if setting.measure == "outage" else group.settled())
+    return Trial(None, max(term_increase, final_term - term), None, outages, in_flight)

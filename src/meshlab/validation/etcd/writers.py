@@ -1,10 +1,10 @@
-"""Closed-loop writers in a process of their own: each puts, waits for the answer or its time-out, and puts again.
+"""A subprocess of closed-loop etcd writers. Each puts a key, waits for the response or timeout, and repeats.
 
     python -m meshlab.validation.etcd.writers '{"targets": [["127.0.0.1", 2379]], ...}'
 
-A line for each put goes to a file: writer, start, end (seconds of the machine's monotonic clock, which all processes
-share), and 1 if it was acknowledged. The last line is the processor time that the puts took, and how many there were.
-The process ends with its parent.
+Each put is logged as one line: writer, start, end, and 1 if it was acknowledged. Times are seconds on the
+host's monotonic clock, which all processes share. The last line gives the total CPU time and number of puts.
+The process exits with its parent.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from typing import TextIO
 from meshlab.validation.etcd.calls import EtcdCaller
 
 PAUSE_S = 0.01
-"""Between the end of one put and the start of the next, so that the writers do not use up the machine."""
+"""The pause between puts, which keeps the writers from saturating the host."""
 
 
 @dataclass(frozen=True)
 class Orders:
-    """What the writers do: writer k puts to ``targets[k]``, ``size`` bytes, up to ``puts`` times (0: until ended)."""
+    """Writer k puts ``size`` bytes to ``targets[k]``, ``puts`` times (0 means until terminated)."""
 
     targets: list[tuple[str, int]]
     output: str
@@ -37,7 +37,7 @@ class Orders:
 
 @dataclass(frozen=True, slots=True)
 class Put:
-    """One put of one writer."""
+    """One line of the put log."""
 
     writer: int
     start: float
@@ -46,22 +46,22 @@ class Put:
 
 
 def read(path: Path, since: int = 0) -> list[Put]:
-    """Gives the puts on file from byte ``since`` on; a line that is still being written is left out."""
+    """Read the log from a byte offset, ignoring an incomplete last line."""
     if not path.exists():
         return []
     with path.open("rb") as file:
         file.seek(since)
         text = file.read().decode()
-    found = []
+    records = []
     for line in text.rpartition("\n")[0].splitlines():
         parts = line.split()
         if len(parts) == 4:
-            found.append(Put(int(parts[0]), float(parts[1]), float(parts[2]), parts[3] == "1"))
-    return found
+            records.append(Put(int(parts[0]), float(parts[1]), float(parts[2]), parts[3] == "1"))
+    return records
 
 
 def processor_time(path: Path) -> tuple[float, int]:
-    """Gives the seconds of processor that the puts on file took, and how many puts; (0, 0) before they are done."""
+    """Return the CPU seconds and put count from the log, or (0, 0) if the writers have not finished."""
     for line in reversed(path.read_text().splitlines()):
         word, *numbers = line.split()
         if word == "took":
@@ -70,7 +70,6 @@ def processor_time(path: Path) -> tuple[float, int]:
 
 
 def command(orders: Orders) -> list[str]:
-    """The command line of a process that does it."""
     return [sys.executable, "-P", "-m", "meshlab.validation.etcd.writers", json.dumps(asdict(orders))]
 
 
@@ -80,32 +79,34 @@ async def _write(writer: int, caller: EtcdCaller, orders: Orders, out: TextIO) -
     while not orders.puts or count < orders.puts:
         count += 1
         start = time.monotonic()
-        done = await caller.put(b"w%d" % writer, value, orders.timeout_s)
+        succeeded = await caller.put(b"w%d" % writer, value, orders.timeout_s)
         end = time.monotonic()
-        out.write(f"{writer} {start:.6f} {end:.6f} {int(done)}\n")
-        if not done and end - start < orders.pause_s:  # refused at once: a client backs off a little
+        out.write(f"{writer} {start:.6f} {end:.6f} {int(succeeded)}\n")
+        if not succeeded and end - start < orders.pause_s:  # Back off after an immediate rejection.
             await asyncio.sleep(orders.pause_s)
         if orders.pause_s:
             await asyncio.sleep(orders.pause_s)
 
 
 async def _all(orders: Orders) -> None:
-    places = [(host, port) for host, port in orders.targets]
-    callers = {place: EtcdCaller(*place) for place in dict.fromkeys(places)}
+    endpoints = [(host, port) for host, port in orders.targets]
+    clients = {endpoint: EtcdCaller(*endpoint) for endpoint in dict.fromkeys(endpoints)}
     with Path(orders.output).open("w", buffering=1) as out:
         try:
             before = time.process_time()
-            await asyncio.gather(*(_write(k, callers[place], orders, out) for k, place in enumerate(places)))
-            out.write(f"took {time.process_time() - before:.6f} {orders.puts * len(places)}\n")
+            await asyncio.gather(
+                *(_write(k, clients[endpoint], orders, out) for k, endpoint in enumerate(endpoints))
+            )
+            out.write(f"took {time.process_time() - before:.6f} {orders.puts * len(endpoints)}\n")
         finally:
-            for caller in callers.values():
-                await caller.close()
+            for client in clients.values():
+                await client.close()
 
 
 def main() -> None:
-    """Runs the writers that the first argument describes."""
-    told = json.loads(sys.argv[1])
-    asyncio.run(_all(Orders(**told)))
+    """Run the writers with the JSON configuration in the first argument."""
+    options = json.loads(sys.argv[1])
+    asyncio.run(_all(Orders(**options)))
 
 
 if __name__ == "__main__":

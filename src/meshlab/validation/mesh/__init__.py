@@ -1,1 +1,1 @@
-"""Real WireGuard tunnels and the simulator's mesh, the same fault on both."""
+"""Compare tunnel recovery on real WireGuard peers (`trials`) and in the simulator (`model`)."""

@@ -1,8 +1,8 @@
-"""The same fault on one pair in the simulator's overlay, with the constants that it ships with and nothing measured.
+"""Simulate a mesh experiment on one pair of peers, using only the default parameters.
 
-The pair are two workers of one site of the reference cluster: there Talos has one endpoint to try, so that what is
-compared is WireGuard's own behaviour. What the packets of the real side add (they are ``poll`` apart, and cross the
-link) is added to the simulated side.
+The peers are two workers in one site of the reference cluster. Talos has only one endpoint to try there, so the
+comparison isolates WireGuard's behaviour. The interval and link delay of the real probe packets are added to
+the simulated times.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ if TYPE_CHECKING:
 A = "worker-1"
 B = "worker-2"
 AT = 1000.0
-"""Long after the start: the age of the keys is whatever it is."""
+"""Late enough that the age of the session keys is arbitrary."""
 
 
 class MeshModel:
-    """Draws faults of one setting."""
+    """Simulates the trials of one mesh experiment."""
 
     def __init__(self, setting: Setting) -> None:
         self.setting = setting
@@ -43,13 +43,13 @@ class MeshModel:
     def _scenario(self, lasts: float) -> Scenario:
         if self.setting.fault == "restart":
             fault = Fault.fail(B, at=AT, lasts=lasts)
-        else:  # one-way: what B sends is lost, as in the real pairs
+        else:  # A one-way partition drops packets from PEER_B, as in the real trials.
             direction: Literal["both", "forward"] = "both" if self.setting.fault == "partition" else "forward"
             fault = Fault.partition((B,), (A,), at=AT, lasts=lasts, direction=direction)
         return Scenario("pair", AT + lasts + 600.0, (fault,))
 
     def draws(self, count: int) -> Iterator[MeshTrial]:
-        """Gives ``count`` independent faults."""
+        """Yield ``count`` independent trials."""
         for replicate in range(count):
             streams = Streams(self.setting.seed, replicate)
             rng = streams.of("packets")
@@ -62,7 +62,7 @@ class MeshModel:
 
 @dataclass(frozen=True)
 class _Seen:
-    """What the packets of the real pairs would have seen of one replicate's overlay."""
+    """Derives from a simulated overlay what the real probe packets would measure."""
 
     setting: Setting
     overlay: Overlay
@@ -70,33 +70,37 @@ class _Seen:
 
     def trial(self, rng: np.random.Generator) -> MeshTrial:
         overlay = self.overlay
-        ways = (overlay.flow(A, B), overlay.flow(B, A))
-        begun = self._knows()
-        shaken = [e.time for e in overlay.events if e.kind == "handshake" and e.time > AT]
-        back = max(way.next_at(begun, True) for way in ways) + self._packets(shaken, rng)
-        back_after = back - begun if back < FOREVER and back - begun < LAST_S else None
-        hit = self.heal - AT + back_after if back_after is not None else None
+        flows = (overlay.flow(A, B), overlay.flow(B, A))
+        start = self._knows()
+        handshakes = [e.time for e in overlay.events if e.kind == "handshake" and e.time > AT]
+        recovered_at = max(flow.next_at(start, True) for flow in flows) + self._packets(handshakes, rng)
+        back_after = (
+            recovered_at - start if recovered_at < FOREVER and recovered_at - start < LAST_S else None
+        )
+        outage_s = self.heal - AT + back_after if back_after is not None else None
         down = [e.time - AT for e in overlay.events if e.kind == "peer-down" and AT < e.time < self.heal]
         one_way = self.setting.fault == "partition-one-way"
         restart = self.setting.fault == "restart"
         return MeshTrial(
             key_age=None,
             back_after=back_after,
-            black_hole=hit,
-            carried_on=self._carried_on(ways[0], rng) if one_way else None,
+            black_hole=outage_s,
+            carried_on=self._carried_on(flows[0], rng) if one_way else None,
             marked_down=None if restart else next(iter(down), None),
         )
 
     def _knows(self) -> float:
-        """When the pair could meet again: healed, or the restarted machine has learnt of its peer."""
+        """Return when the link is repaired, or when the restarted machine has discovered its peer."""
         if self.setting.fault != "restart":
             return self.heal
         return self.overlay.joined[B].next_at(AT + 1e-6, True)
 
     def _packets(self, shaken: list[float], rng: np.random.Generator) -> float:
-        """A handshake takes two ways, and what waited for it one or two more; without one, packets are ``poll`` apart.
+        """Sample the delay until probe packets have arrived in both directions.
 
-        The peer of one that restarts has keys, for which nobody listens: its packets do not wait, they are lost.
+        A handshake takes two hops, and the packets queued behind it one or two more. Without a handshake, the
+        next packet is up to ``poll`` later. After a restart, the other peer still has stale keys, so its
+        packets are lost and not queued.
         """
         hop = self.setting.link_delay
         poll = self.setting.poll

@@ -1,8 +1,8 @@
-"""Pairs of real WireGuard peers, each hit by one fault, and what was seen of each.
+"""Inject one fault into each of many real WireGuard peer pairs and measure their recovery.
 
-All pairs run side by side in one process (wireguard-go). Both peers of a pair send a small packet every ``poll``, as
-machines of a cluster always have something to say; their persistent keepalive is KubeSpan's 25 s. What Talos would call
-a peer is worked out from the real handshakes by Talos' own rule (:func:`meshlab.simulate.layers.peers.stated`).
+All pairs run concurrently in one wireguard-go process. Both peers send a small packet every ``poll`` to imitate
+constant cluster traffic, and use KubeSpan's 25 s persistent keepalive. Peer state is derived from the real
+handshakes with the Talos rule in :mod:`meshlab.simulate.layers.peers`.
 """
 
 from __future__ import annotations
@@ -22,20 +22,22 @@ from meshlab.validation.experiment import CannotValidate, Setting
 from meshlab.validation.mesh.wireguard_binary import wireguard_pairs
 
 PAIRS = 60
-"""So many pairs at the same time: a tenth of a processor."""
+"""This many concurrent pairs use about a tenth of a CPU."""
 WARM_S = 250.0
-"""Pairs start spread over one renewal of keys (120 s), and are hit when each has renewed them at least once."""
+"""Pairs start spread over one rekey interval (120 s), and each rekeys at least once before the fault."""
 SHORT_WARM_S = 10.0
-"""A restart forgets all keys, so that their age does not matter."""
+"""A restart discards all session keys, so their age does not matter."""
 LAST_S = 15.0
 SPREAD_S = 10.0
-"""Pairs are healed after ``cut`` and up to so much more: two attempts of a handshake, so that each phase is met."""
+"""The maximum random extension of a fault. It spans two handshake retries, so every phase is sampled."""
 KEEPALIVE_S = 25
 
 
 @dataclass(frozen=True)
 class Plan:
-    """When one pair starts (``join``: its other side), is hit, healed and ended, in seconds."""
+    """The times in seconds at which the first peer starts, the second joins, the fault begins and heals, and
+    both stop.
+    """
 
     start: float
     join: float
@@ -46,14 +48,24 @@ class Plan:
 
 @dataclass(frozen=True)
 class MeshTrial:
-    """What one fault did to one pair, in seconds; None: it did not happen.
+    """The effect of one fault on one pair, in seconds. None means that the event did not occur.
 
-    ``key_age``: since the last handshake, at the fault. ``carried_on``: from a one-way cut to the last packet that
-    came through in the open direction, until healed. ``back_after``: from the heal (of a restart: from its new start)
-    until packets have come through in both directions. ``black_hole``: from the fault until then.
-    ``marked_down``: from the fault until Talos calls the peer down.
-    ``noticed``: from the fault until a peer tried a handshake because it heard nothing. ``renewals``: between
-    handshakes before the fault.
+    Attributes
+    ----------
+    key_age
+        From the last handshake to the fault.
+    back_after
+        From the repair or restart until packets have arrived in both directions.
+    black_hole
+        From the fault until packets have arrived in both directions.
+    carried_on
+        From a one-way partition to the last packet in the open direction, at most until the repair.
+    marked_down
+        From the fault until Talos marks the peer down.
+    noticed
+        From the fault until missing replies make a peer start a handshake.
+    renewals
+        The intervals between handshakes before the fault.
     """
 
     key_age: float | None
@@ -67,7 +79,7 @@ class MeshTrial:
 
 @dataclass(frozen=True)
 class Happening:
-    """One event that the program told of (see ``wireguard/pairs.go``)."""
+    """One event reported by ``wireguard/pairs.go``."""
 
     pair: int
     side: int
@@ -77,28 +89,28 @@ class Happening:
 
 
 async def trials(setting: Setting, folder: Path, *, progress: bool = True) -> AsyncIterator[MeshTrial]:
-    """Gives the trials of all pairs, ``PAIRS`` at a time, and ends the program however the loop is left."""
+    """Yield one trial per pair, running the pairs in batches."""
     rng = random.Random(setting.seed)
-    left = setting.repeats
+    remaining = setting.repeats
     batch = 0
-    while left > 0:
-        plans = planned(setting, min(left, PAIRS), rng)
+    while remaining > 0:
+        plans = planned(setting, min(remaining, PAIRS), rng)
         for trial in await _batch(setting, plans, folder / f"batch-{batch}", rng, progress):
             yield trial
-        left = left - len(plans)
+        remaining = remaining - len(plans)
         batch = batch + 1
 
 
 def planned(setting: Setting, pairs: int, rng: random.Random) -> list[Plan]:
-    """Gives when each pair starts and is hit."""
-    warm, spread = (SHORT_WARM_S, 1.0) if setting.fault == "restart" else (WARM_S, 120.0)
-    found = []
+    """Return a randomized schedule for each pair."""
+    warmup, spread = (SHORT_WARM_S, 1.0) if setting.fault == "restart" else (WARM_S, 120.0)
+    schedules = []
     for _ in range(pairs):
         start = rng.random() * spread
-        cut = warm + rng.random()
+        cut = warmup + rng.random()
         heal = cut + setting.cut + rng.random() * SPREAD_S
-        found.append(Plan(start, start + 0.2 + rng.random(), cut, heal, heal + LAST_S))
-    return found
+        schedules.append(Plan(start, start + 0.2 + rng.random(), cut, heal, heal + LAST_S))
+    return schedules
 
 
 async def _batch(
@@ -106,7 +118,7 @@ async def _batch(
 ) -> list[MeshTrial]:
     program = await asyncio.to_thread(wireguard_pairs)
     folder.mkdir(parents=True)
-    orders = {
+    config = {
         "fault": setting.fault,
         "interval_s": setting.poll,
         "delay_s": setting.link_delay,
@@ -114,7 +126,7 @@ async def _batch(
         "keepalive_s": KEEPALIVE_S,
         "pairs": [asdict(plan) for plan in plans],
     }
-    (folder / "orders.json").write_text(json.dumps(orders))
+    (folder / "orders.json").write_text(json.dumps(config))
     table = ProcessTable(folder)
     try:
         child = await table.spawn(
@@ -123,15 +135,15 @@ async def _batch(
         await _awaited(child, max(plan.end for plan in plans), f"{len(plans)} pairs", progress)
     finally:
         await table.close(0.0)
-    told = happenings((folder / "events.jsonl").read_text())
+    events = happenings((folder / "events.jsonl").read_text())
     tick = Parameters.defaults().value("kubespan.reconcile-tick")
     return [
-        seen([h for h in told if h.pair == k], setting, rng.random() * tick, tick) for k in range(len(plans))
+        seen([event for event in events if event.pair == k], setting, rng.random() * tick, tick)
+        for k in range(len(plans))
     ]
 
 
 async def _awaited(child: Child, seconds: float, what: str, progress: bool) -> None:
-    """Waits for the end of the program, and shows how far it is."""
     from tqdm import tqdm
 
     with tqdm(total=round(seconds), desc=what, unit="s", disable=not progress) as bar:
@@ -141,69 +153,71 @@ async def _awaited(child: Child, seconds: float, what: str, progress: bool) -> N
 
 
 def happenings(text: str) -> list[Happening]:
-    """Reads what the program told, in order of time.
+    """Parse the program's output into events sorted by time.
 
     Raises
     ------
     CannotValidate
-        It ended with a message of its own.
+        The output contains an error message.
     """
-    found = []
+    events = []
     for line in text.splitlines():
         if not line.startswith("{"):
             raise CannotValidate(f"mesh: the WireGuard process exited: {line}")
-        told = json.loads(line)
-        found.append(Happening(told["pair"], told["side"], told["kind"], told["t"], told.get("from", -1.0)))
-    return sorted(found, key=lambda h: h.t)
+        record = json.loads(line)
+        events.append(
+            Happening(record["pair"], record["side"], record["kind"], record["t"], record.get("from", -1.0))
+        )
+    return sorted(events, key=lambda event: event.t)
 
 
 def seen(told: list[Happening], setting: Setting, phase: float, tick: float) -> MeshTrial:
-    """Gives what one pair's events amount to; Talos looks at its peers every ``tick`` seconds, first at ``phase``."""
-    cut = next(h.t for h in told if h.kind == "cut")
-    heal = next(h.t for h in told if h.kind == "heal")
-    shaken = [h.t for h in told if h.kind == "handshake"]
-    before = [t for t in shaken if t < cut]
-    back = [_first_after(told, side, heal) for side in (0, 1)]
-    both = max(t for t in back if t is not None) if None not in back else None
-    noticed = [h.t - cut for h in told if h.kind == "noticed" and cut < h.t < heal]
+    """Summarize one pair's events. Talos checks its peers every ``tick`` seconds, starting at ``phase``."""
+    cut = next(event.t for event in told if event.kind == "cut")
+    heal = next(event.t for event in told if event.kind == "heal")
+    handshakes = [event.t for event in told if event.kind == "handshake"]
+    before = [t for t in handshakes if t < cut]
+    recovery_times = [_first_after(told, side, heal) for side in (0, 1)]
+    recovered_at = max(t for t in recovery_times if t is not None) if None not in recovery_times else None
+    noticed = [event.t - cut for event in told if event.kind == "noticed" and cut < event.t < heal]
     return MeshTrial(
         key_age=cut - before[-1] if before else None,
-        back_after=None if both is None else both - heal,
-        black_hole=None if both is None else both - cut,
+        back_after=None if recovered_at is None else recovered_at - heal,
+        black_hole=None if recovered_at is None else recovered_at - cut,
         carried_on=_carried_on(told, cut, heal) if setting.fault == "partition-one-way" else None,
-        marked_down=None if setting.fault == "restart" else _marked_down(shaken, cut, heal, phase, tick),
+        marked_down=None if setting.fault == "restart" else _marked_down(handshakes, cut, heal, phase, tick),
         noticed=min(noticed, default=None),
         renewals=[b - a for a, b in pairwise(before)],
     )
 
 
 def _gap(told: Iterable[Happening], side: int, heal: float) -> Happening | None:
-    """The silence at one side that the heal fell into; one that ended before was the machine's, not the link's."""
-    resumed = (h for h in told if h.side == side and h.kind == "resumed")
-    return next((h for h in resumed if h.since < heal < h.t), None)
+    """Return the gap in one side's traffic that spans the repair. Earlier gaps are caused by host load."""
+    resumed = (event for event in told if event.side == side and event.kind == "resumed")
+    return next((event for event in resumed if event.since < heal < event.t), None)
 
 
 def _first_after(told: list[Happening], side: int, heal: float) -> float | None:
-    """When packets came again at one side; a side that heard some all the time was never without."""
+    """Return when one side received packets again, or the repair time if they never stopped."""
     gap = _gap(told, side, heal)
     if gap is not None:
         return gap.t
-    last = max((h.t for h in told if h.side == side and h.kind == "last"), default=-1.0)
+    last = max((event.t for event in told if event.side == side and event.kind == "last"), default=-1.0)
     return heal if last > heal + 1.0 else None
 
 
 def _carried_on(told: list[Happening], cut: float, heal: float) -> float:
-    """Side 0 is still heard by side 1: until its next packet is missing, at most until the heal."""
+    """Return how long side 1 kept receiving from side 0 after the cut, at most until the repair."""
     gap = _gap(told, 1, heal)
     return heal - cut if gap is None else max(0.0, gap.since - cut)
 
 
 def _marked_down(shaken: list[float], cut: float, heal: float, phase: float, tick: float) -> float | None:
-    """When Talos' rule says `down` at a look, from the real handshakes; its endpoint was set long ago."""
-    looks = phase
-    while looks < heal:
-        made = [t for t in shaken if t <= looks]
-        if looks > cut and made and stated(float("inf"), looks - made[-1]) == "down":
-            return looks - cut
-        looks += tick
+    """Return the time from the cut until Talos would mark the peer down, assuming a long-unchanged endpoint."""
+    check_time = phase
+    while check_time < heal:
+        completed = [t for t in shaken if t <= check_time]
+        if check_time > cut and completed and stated(float("inf"), check_time - completed[-1]) == "down":
+            return check_time - cut
+        check_time += tick
     return None

@@ -1,4 +1,4 @@
-"""The program that runs pairs of real WireGuard devices: found ready-made, else built from its Go source here."""
+"""Find the program that runs WireGuard peer pairs, or build it from the bundled Go source."""
 
 from __future__ import annotations
 
@@ -24,45 +24,45 @@ MISSING = (
 
 
 def _stamp() -> str:
-    found = blake2b(digest_size=6)
+    digest = blake2b(digest_size=6)
     for name in sorted(("go.mod", "go.sum", "link.go", "pairs.go")):
-        found.update((SOURCE / name).read_bytes())
-    return found.hexdigest()
+        digest.update((SOURCE / name).read_bytes())
+    return digest.hexdigest()
 
 
 def wireguard_pairs() -> Path:
-    """Gives the program, built now if need be (half a minute, once for each version of its source).
+    """Return the program's path. Building it takes about 30 s, once per version of the source.
 
     Raises
     ------
     CannotValidate
-        There is neither the program nor Go, or it cannot be built; the message says how to get it.
+        Neither the program nor Go is installed, or the build fails.
     """
-    ready = shutil.which(NAME)
-    if ready is not None:
-        return Path(ready)
-    built = user_cache() / f"wireguard-pairs-{_stamp()}"
-    if built.is_file():
-        return built
+    installed = shutil.which(NAME)
+    if installed is not None:
+        return Path(installed)
+    cached = user_cache() / f"wireguard-pairs-{_stamp()}"
+    if cached.is_file():
+        return cached
     go = shutil.which("go")
     if go is None:
         raise CannotValidate(MISSING)
-    built.parent.mkdir(parents=True, exist_ok=True)
-    fresh = built.with_suffix(f".{os.getpid()}")
-    done = subprocess.run(
-        [go, "build", "-o", str(fresh), "."], cwd=SOURCE, capture_output=True, text=True, check=False
+    cached.parent.mkdir(parents=True, exist_ok=True)
+    temporary = cached.with_suffix(f".{os.getpid()}")
+    result = subprocess.run(
+        [go, "build", "-o", str(temporary), "."], cwd=SOURCE, capture_output=True, text=True, check=False
     )
-    if done.returncode != 0:
+    if result.returncode != 0:
         raise CannotValidate(
-            f"mesh: wireguard-go could not be built with {go}: {done.stderr.strip()[-400:]}; the build needs Go 1.23 "
+            f"mesh: wireguard-go could not be built with {go}: {result.stderr.strip()[-400:]}; the build needs Go 1.23 "
             "or later and, the first time, network access (GOPROXY)"
         )
-    fresh.replace(built)  # two that build at once end with one whole file
-    return built
+    temporary.replace(cached)  # Atomic, so concurrent builds are safe.
+    return cached
 
 
 def wireguard_version() -> str:
-    """Gives the version of wireguard-go that the source asks for."""
+    """Return the wireguard-go version in ``go.mod``."""
     for line in (SOURCE / "go.mod").read_text().splitlines():
         words = line.split()
         if MODULE in words:

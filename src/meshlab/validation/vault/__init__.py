@@ -1,1 +1,1 @@
-"""Real OpenBao processes and the simulator's Vault, the same fault on both."""
+"""Compare Vault failover on real OpenBao or Vault processes (`trials`) and in the simulator (`model`)."""

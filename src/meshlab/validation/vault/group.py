@@ -1,4 +1,4 @@
-"""A group of real OpenBao (or Vault) processes with raft storage on loopback addresses."""
+"""Run real OpenBao or Vault servers with Raft storage on loopback addresses."""
 
 from __future__ import annotations
 
@@ -56,10 +56,10 @@ _TRANSIT = """seal "transit" {{
 
 
 class VaultProcesses:
-    """The pods of one group, by number from 0; unsealed by themselves.
+    """The server processes of one Vault cluster, indexed from 0.
 
-    OpenBao has a key on disk for that (its static seal), HashiCorp Vault asks one more Vault (its transit seal).
-    `stanzas` are added to the configuration of each.
+    For auto-unseal, OpenBao uses a static seal with a key file, and HashiCorp Vault uses a transit seal backed
+    by an extra Vault. `stanzas` is appended to each server's configuration.
     """
 
     def __init__(
@@ -85,10 +85,10 @@ class VaultProcesses:
         (folder / "seal.key").write_bytes(secrets.token_bytes(32))
         (folder / "seal.key").chmod(0o600)
 
-    # --- processes
+    # Processes
 
     async def start(self, *, promoted: bool = True) -> None:
-        """Starts and initialises the group; waits until all are unsealed and, if asked, all vote."""
+        """Start and initialise the cluster. Wait until all servers are unsealed and, if `promoted`, are voters."""
         if self.auto_unseal and self.setting.server == "vault":
             await self._start_keeper()
         await asyncio.gather(*(self.start_member(i) for i in range(len(self.names))))
@@ -137,37 +137,37 @@ class VaultProcesses:
         environment = {"HOME": str(self.folder), "VAULT_DEV_ROOT_TOKEN_ID": token}
         await self.table.spawn("keeper", argv, env=environment, log=self.folder / "keeper.log")
 
-        async def mounted() -> bool:
+        async def try_mount() -> bool:
             url = f"http://{address}/v1/sys/mounts/transit"
             await self._ask("POST", url, token, {"type": "transit"}, 5)
             return (await self._ask("GET", url, token, None, 5))[0] == ACTIVE
 
-        await self._until(mounted, 60, "the Vault that provides transit auto-unseal did not start")
+        await self._until(try_mount, 60, "the Vault that provides transit auto-unseal did not start")
 
     def log(self, i: int) -> Path:
         return self.folder / f"{self.names[i]}.log"
 
     def strike(self, members: Iterable[int]) -> float:
-        """Kills members at once; gives the instant (monotonic)."""
-        wanted = {self.names[i] for i in members}
-        pids = [child.pid for child in self.table.running() if child.name in wanted]
-        at = time.monotonic()
+        """Send SIGKILL to members and return the monotonic time."""
+        names = {self.names[i] for i in members}
+        pids = [child.pid for child in self.table.running() if child.name in names]
+        killed_at = time.monotonic()
         for pid in pids:
             os.killpg(pid, signal.SIGKILL)
-        return at
+        return killed_at
 
     async def close(self) -> None:
-        """Ends every process."""
+        """Terminate all processes."""
         if self._session is not None:
             await self._session.close()
         await self.table.close(0.0)
 
-    # --- asking
+    # Queries
 
     async def call(
         self, i: int, method: str, path: str, body: Any = None, timeout_s: float = 1.0
     ) -> tuple[int, Any]:
-        """One HTTP call to a pod: status and document; status 0 when there is no answer."""
+        """Call a server's HTTP API. Return the status (0 without a response) and the JSON body."""
         return await self._ask(method, f"http://{self.hosts[i]}:{API}/v1/{path}", self.token, body, timeout_s)
 
     async def _ask(self, method: str, url: str, token: str, body: Any, timeout_s: float) -> tuple[int, Any]:
@@ -187,20 +187,20 @@ class VaultProcesses:
             return 0, None
 
     async def health(self, i: int) -> int:
-        """The status of the health call: 200 active, 429 standby, 503 sealed, 0 silent."""
+        """Return the health status: 200 active, 429 standby, 503 sealed, 0 unresponsive."""
         return (await self.call(i, "GET", "sys/health", timeout_s=0.5))[0]
 
     async def healthy(self) -> int | None:
-        """The active pod, when there is one and all others stand by."""
-        told = await asyncio.gather(*(self.health(i) for i in range(len(self.names))))
-        if sorted(told) == [ACTIVE] + [STANDBY] * (len(told) - 1):
-            return told.index(ACTIVE)
+        """Return the active server's index if all the others are standbys, otherwise None."""
+        statuses = await asyncio.gather(*(self.health(i) for i in range(len(self.names))))
+        if sorted(statuses) == [ACTIVE] + [STANDBY] * (len(statuses) - 1):
+            return statuses.index(ACTIVE)
         return None
 
     async def settled(self, deadline_s: float = 90.0) -> int:
-        """Waits until one pod is active and the others stand by; gives the active one."""
-        end = time.monotonic() + deadline_s
-        while time.monotonic() < end:
+        """Wait for one active server with all the others on standby, and return its index."""
+        deadline = time.monotonic() + deadline_s
+        while time.monotonic() < deadline:
             active = await self.healthy()
             if active is not None:
                 return active
@@ -208,50 +208,49 @@ class VaultProcesses:
         raise LiveError(f"Vault was not healthy within {deadline_s:g} s; {self._last_line(0)}")
 
     async def first_active(self, among: Iterable[int], deadline: float) -> tuple[int, float] | None:
-        """Polls pods until one answers as active: (pod, when); None at the deadline."""
+        """Poll until a server reports being active. Return (index, time), or None on timeout."""
         members = list(among)
         while time.monotonic() < deadline:
             start = time.monotonic()
-            told = await asyncio.gather(*(self.health(i) for i in members))
+            statuses = await asyncio.gather(*(self.health(i) for i in members))
             now = time.monotonic()
-            if ACTIVE in told:
-                return members[told.index(ACTIVE)], now
+            if ACTIVE in statuses:
+                return members[statuses.index(ACTIVE)], now
             await asyncio.sleep(max(0.0, start + self.setting.poll - now))
         return None
 
     def led_since(self, among: Iterable[int], wall: float) -> float | None:
-        """When the first of some pods entered raft's leader state after an instant (Unix seconds), from its log."""
-        found = []
+        """Return the first Unix time after `since` at which a candidate logged becoming the Raft leader."""
+        times = []
         for i in among:
             for line in self.log(i).read_text(errors="replace").splitlines():
                 match = _LED.match(line)
                 if match is not None:
-                    at = datetime.fromisoformat(match[1]).timestamp()
-                    if at > wall:
-                        found.append(at)
-        return min(found, default=None)
+                    timestamp = datetime.fromisoformat(match[1]).timestamp()
+                    if timestamp > wall:
+                        times.append(timestamp)
+        return min(times, default=None)
 
     async def unseal(self, i: int) -> bool:
-        """Gives the key to a pod; whether it is then unsealed."""
-        status, told = await self.call(i, "PUT", "sys/unseal", {"key": self.keys[0]}, 5)
-        return status == ACTIVE and told is not None and not told["sealed"]
+        """Submit the unseal key and return whether the server is unsealed."""
+        status, response = await self.call(i, "PUT", "sys/unseal", {"key": self.keys[0]}, 5)
+        return status == ACTIVE and response is not None and not response["sealed"]
 
     async def unsealed(self, i: int) -> None:
-        """Gives the key to a pod until it has taken it."""
         await self._until(lambda: self.unseal(i), 30, f"{self.names[i]} did not accept its unseal key")
 
-    # --- bringing up
+    # Startup
 
     async def _initialised(self) -> bool:
         if self.token:
             return True
         shares = "recovery" if self.auto_unseal else "secret"
-        status, told = await self.call(
+        status, response = await self.call(
             0, "PUT", "sys/init", {f"{shares}_shares": 1, f"{shares}_threshold": 1}, 20
         )
         if status != ACTIVE:
             return False
-        self.token, self.keys = told["root_token"], told["keys"] or told.get("recovery_keys", [])
+        self.token, self.keys = response["root_token"], response["keys"] or response.get("recovery_keys", [])
         return True
 
     async def _joined(self) -> bool:
@@ -261,16 +260,16 @@ class VaultProcesses:
         return await self.healthy() is not None and len(await self._servers()) == len(self.names)
 
     async def _servers(self) -> list[dict[str, Any]]:
-        status, told = await self.call(0, "GET", "sys/storage/raft/configuration", timeout_s=3)
-        return list(told["data"]["config"]["servers"]) if status == ACTIVE else []
+        status, response = await self.call(0, "GET", "sys/storage/raft/configuration", timeout_s=3)
+        return list(response["data"]["config"]["servers"]) if status == ACTIVE else []
 
     async def _all_vote(self) -> bool:
         servers = await self._servers()
         return len(servers) == len(self.names) and all(server["voter"] for server in servers)
 
     async def _until(self, asked: Callable[[], Awaitable[bool]], deadline_s: float, otherwise: str) -> None:
-        end = time.monotonic() + deadline_s
-        while time.monotonic() < end:
+        deadline = time.monotonic() + deadline_s
+        while time.monotonic() < deadline:
             if await asked():
                 return
             await asyncio.sleep(0.1)

@@ -1,4 +1,4 @@
-"""The same fault on a Vault group in the simulator, with what was set and measured beforehand and nothing else."""
+"""Simulate a Vault experiment, using only its settings and the host measurements."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 LEADER = "m0"
 WARM_TIMEOUTS = 8.0
 LEASE_SHARE = 0.5
-"""The leader lease is half the heartbeat time-out (hashicorp/raft's 500 ms against 1 s, times the same multiplier)."""
+"""The leader lease as a fraction of the heartbeat timeout: 500 ms to 1 s in hashicorp/raft, scaled together."""
 
 
 class VaultModel:
-    """Draws faults of one setting on one machine."""
+    """Simulates the trials of one Vault experiment, given the host's measurements."""
 
     def __init__(self, setting: Setting, machine: Machine) -> None:
         self.setting = setting
@@ -32,7 +32,7 @@ class VaultModel:
         self.parameters = Parameters.defaults()
 
     def draws(self, count: int) -> Iterator[VaultTrial]:
-        """Gives ``count`` independent faults."""
+        """Yield ``count`` independent trials."""
         import numpy as np
 
         for replicate in range(count):
@@ -40,47 +40,46 @@ class VaultModel:
 
     def _draw(self, rng: np.random.Generator) -> VaultTrial:
         if self.setting.fault == "seal-after-restart":
-            return VaultTrial(
-                None, None
-            )  # the model's rule: without auto-unseal a restarted pod waits for people
-        setting = self.setting
-        at = (WARM_TIMEOUTS + float(rng.random())) * setting.heartbeat
-        world = self._world(rng)
-        for member in self.names if setting.fault == "full-restart" else (LEADER,):
-            world.running[member].set(at, False, "killed")
-            if setting.fault == "full-restart":
-                world.running[member].set(at + 1e-3, True, "restarted")
-        if setting.fault == "kill-before-promotion":
+            # Without auto-unseal, a restarted server stays sealed until an operator acts.
+            return VaultTrial(None, None)
+        experiment = self.setting
+        fault_time = (WARM_TIMEOUTS + float(rng.random())) * experiment.heartbeat
+        environment = self._world(rng)
+        for member in self.names if experiment.fault == "full-restart" else (LEADER,):
+            environment.running[member].set(fault_time, False, "killed")
+            if experiment.fault == "full-restart":
+                environment.running[member].set(fault_time + 1e-3, True, "restarted")
+        if experiment.fault == "kill-before-promotion":
             for member in self.names[1:]:
-                world.voting[member] = Track(False)
+                environment.voting[member] = Track(False)
         group = HashicorpGroup(
-            world,
-            heartbeat=setting.heartbeat,
-            election=setting.election,
-            lease=setting.heartbeat * LEASE_SHARE,
+            environment,
+            heartbeat=experiment.heartbeat,
+            election=experiment.election,
+            lease=experiment.heartbeat * LEASE_SHARE,
             rng=rng,
             leader=LEADER,
             startup=self.parameters.value("vault.startup-multiplier"),
             reconnect=self.parameters.distribution("vault.reconnect"),
             commit_interval=self.parameters.distribution("vault.commit-interval"),
         )
-        _, log = group.run(at + LOST_AFTER_S)
-        won = next((e for e in log if e.kind == "leader" and e.time > at), None)
-        if won is None:
+        _, log = group.run(fault_time + LOST_AFTER_S)
+        elected = next((e for e in log if e.kind == "leader" and e.time > fault_time), None)
+        if elected is None:
             return VaultTrial(None, None)
         mount = float(self.parameters.distribution("vault.mount").sample(rng))
-        polled = float(rng.random()) * setting.poll
-        return VaultTrial(won.time - at, won.time - at + mount + polled)
+        poll_delay = float(rng.random()) * experiment.poll
+        return VaultTrial(elected.time - fault_time, elected.time - fault_time + mount + poll_delay)
 
     def _world(self, rng: np.random.Generator) -> World:
         names = self.names
         fsync = self.machine.fsync
-        ask = self.machine.ask
+        round_trips = self.machine.ask
         return World(
             members=names,
             running={m: Track(True) for m in names},
             frozen={m: Track(False) for m in names},
             flows={(a, b): Track(True) for a in names for b in names if a != b},
-            delay=lambda a, b, time: 0.5 * ask[int(rng.integers(len(ask)))],
+            delay=lambda a, b, time: 0.5 * round_trips[int(rng.integers(len(round_trips)))],
             fsync=lambda member: fsync[int(rng.integers(len(fsync)))],
         )

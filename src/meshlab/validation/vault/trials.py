@@ -1,6 +1,6 @@
-"""One real fault after another on groups of OpenBao pods, and what was seen of each.
+"""Inject faults into real OpenBao or Vault clusters and measure failover times.
 
-A trial takes 40 s of waiting for timers and almost no processor, so several groups are asked at the same time.
+A trial waits about 40 s for timers and uses almost no CPU, so several clusters run concurrently.
 """
 
 from __future__ import annotations
@@ -17,16 +17,16 @@ from meshlab.validation.vault.group import ACTIVE, VaultProcesses
 
 GROUPS = 4
 SETTLING_TIMEOUTS = 6.5
-"""A started pod's timer is up to six heartbeat time-outs long (three times, times two): wait until it has run out."""
+"""Wait out a new server's first timer: up to six heartbeat timeouts (tripled at startup, randomized up to double)."""
 LOST_AFTER_S = 60.0
-"""Without an active pod for so long, the group counts as lost."""
+"""A cluster without an active server after this time counts as unrecovered."""
 
 
 @dataclass(frozen=True)
 class VaultTrial:
-    """``leader_after``: until raft had a leader, from its log; ``serving_after``: until a pod answered as active.
+    """The effect of one fault, in seconds since the fault or restart. None means that the event did not occur.
 
-    Seconds from the fault (for a restart: from the start of the processes); None if it never came.
+    ``leader_after`` is when the log shows a Raft leader. ``serving_after`` is when a server reported being active.
     """
 
     leader_after: float | None
@@ -34,22 +34,22 @@ class VaultTrial:
 
 
 async def trials(setting: Setting, folder: Path) -> AsyncIterator[VaultTrial]:
-    """Gives the trials of all groups as they end, and ends every process however the loop is left."""
+    """Yield the trials of all clusters as they finish. The processes are always stopped afterwards."""
     results: asyncio.Queue[VaultTrial | BaseException] = asyncio.Queue()
     groups = min(GROUPS, setting.repeats)
-    shares = [setting.repeats // groups + (k < setting.repeats % groups) for k in range(groups)]
+    counts = [setting.repeats // groups + (k < setting.repeats % groups) for k in range(groups)]
     tasks = [
         asyncio.create_task(
-            _group(setting, folder / f"group-{k}", share, random.Random(setting.seed + k), results)
+            _group(setting, folder / f"group-{k}", count, random.Random(setting.seed + k), results)
         )
-        for k, share in enumerate(shares)
+        for k, count in enumerate(counts)
     ]
     try:
         for _ in range(setting.repeats):
-            found = await results.get()
-            if isinstance(found, BaseException):
-                raise found
-            yield found
+            result = await results.get()
+            if isinstance(result, BaseException):
+                raise result
+            yield result
     finally:
         for task in tasks:
             task.cancel()
@@ -82,58 +82,60 @@ async def _group(
 async def _trial(group: VaultProcesses, setting: Setting, rng: random.Random) -> VaultTrial:
     active = await group.settled()
     await asyncio.sleep((SETTLING_TIMEOUTS + rng.random()) * setting.heartbeat)
-    everyone = range(setting.members)
+    members = range(setting.members)
     if setting.fault == "full-restart":
-        group.strike(everyone)
+        group.strike(members)
         await asyncio.gather(*(group.table.kill(name) for name in group.names))
-        at = time.monotonic()
-        wall = time.time()
-        await asyncio.gather(*(group.start_member(i) for i in everyone))
-        return await _seen(group, list(everyone), at, wall)
+        fault_time = time.monotonic()
+        wall_time = time.time()
+        await asyncio.gather(*(group.start_member(i) for i in members))
+        return await _seen(group, list(members), fault_time, wall_time)
     if setting.fault == "seal-after-restart":
         return await _sealed(group, setting, active, rng)
-    wall = time.time()
-    at = group.strike([active])
+    wall_time = time.time()
+    fault_time = group.strike([active])
     try:
-        return await _seen(group, [i for i in everyone if i != active], at, wall)
+        return await _seen(group, [i for i in members if i != active], fault_time, wall_time)
     finally:
         await group.table.kill(group.names[active])
         await group.start_member(active)
 
 
 async def _seen(group: VaultProcesses, among: list[int], at: float, wall: float) -> VaultTrial:
-    found = await group.first_active(among, at + LOST_AFTER_S)
-    led = group.led_since(among, wall)
-    return VaultTrial(None if led is None else led - wall, None if found is None else found[1] - at)
+    active = await group.first_active(among, at + LOST_AFTER_S)
+    elected_at = group.led_since(among, wall)
+    return VaultTrial(
+        None if elected_at is None else elected_at - wall, None if active is None else active[1] - at
+    )
 
 
 async def _before_promotion(setting: Setting, folder: Path) -> VaultTrial:
-    """Kills the active pod while the two others have joined and do not vote yet."""
+    """Kill the active server after the others have joined but before they become voters."""
     group = VaultProcesses(setting, folder)
     try:
         await group.start(promoted=False)
         active = await group.settled()
-        wall = time.time()
-        at = group.strike([active])
-        return await _seen(group, [i for i in range(setting.members) if i != active], at, wall)
+        wall_time = time.time()
+        fault_time = group.strike([active])
+        return await _seen(group, [i for i in range(setting.members) if i != active], fault_time, wall_time)
     finally:
         await group.close()
 
 
 async def _sealed(group: VaultProcesses, setting: Setting, active: int, rng: random.Random) -> VaultTrial:
-    """Restarts a standby without auto-unseal: does it serve before somebody brings the key?
+    """Restart a standby without auto-unseal, and check whether it serves before it is unsealed.
 
-    ``serving_after`` is None while nobody has; the key is given after that, so that the next trial can begin.
+    ``serving_after`` is None if it does not. It is then unsealed for the next trial.
     """
     standby = rng.choice([i for i in range(setting.members) if i != active])
     group.strike([standby])
     await group.table.kill(group.names[standby])
-    at = time.monotonic()
+    fault_time = time.monotonic()
     await group.start_member(standby)
-    served = None
-    while served is None and time.monotonic() < at + 4 * setting.heartbeat:
+    serving_after = None
+    while serving_after is None and time.monotonic() < fault_time + 4 * setting.heartbeat:
         if await group.health(standby) in (ACTIVE, 429):
-            served = time.monotonic() - at
+            serving_after = time.monotonic() - fault_time
         await asyncio.sleep(setting.poll)
     await group.unsealed(standby)
-    return VaultTrial(None, served)
+    return VaultTrial(None, serving_after)

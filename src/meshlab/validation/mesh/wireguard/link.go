@@ -10,12 +10,12 @@ import (
 	"golang.zx2c4.com/wireguard/conn"
 )
 
-// link carries the UDP packets of one pair between loopback sockets: each direction delayed, or cut.
-// Side 0 sends to sockets[0] and hears from it; side 1 likewise with sockets[1].
+// link relays the UDP packets of one pair between loopback sockets. Each direction can be delayed or cut.
+// Side s sends to and receives from sockets[s].
 type link struct {
 	sockets       [2]*net.UDPConn
 	devices       [2]atomic.Pointer[net.UDPAddr] // where each side listens; nil while it is off
-	cut           [2]atomic.Bool                 // cut[s]: what side s sends does not arrive
+	cut           [2]atomic.Bool                 // cut[s] drops the packets that side s sends
 	delay, jitter time.Duration
 }
 
@@ -28,12 +28,12 @@ func newLink(delay, jitter time.Duration) (*link, error) {
 		}
 		l.sockets[s] = socket
 	}
-	go l.carry(0)
-	go l.carry(1)
+	go l.forward(0)
+	go l.forward(1)
 	return l, nil
 }
 
-func (l *link) carry(from int) {
+func (l *link) forward(from int) {
 	buffer := make([]byte, 2048)
 	for {
 		n, _, err := l.sockets[from].ReadFromUDP(buffer)

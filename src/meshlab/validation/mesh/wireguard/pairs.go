@@ -1,8 +1,8 @@
-// Pairs of real WireGuard devices (wireguard-go, the userspace implementation), without a TUN device and without
-// root: packets are made and taken here, and the pair's UDP packets cross a link that can be delayed and cut.
+// This program runs pairs of userspace WireGuard devices (wireguard-go) without a TUN device or root. It generates
+// and receives their traffic, and relays their UDP packets over a link that can be delayed or cut.
 //
-// Orders are one JSON document in the file that is named; what happens goes to standard output, one JSON line for
-// each event, times in seconds since the start. The program ends when every pair has.
+// Its argument is a JSON configuration file. It writes one JSON line per event to standard output, with times in
+// seconds since the start, and exits when all pairs have finished.
 package main
 
 import (
@@ -22,8 +22,8 @@ import (
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 )
 
-type orders struct {
-	Fault     string     `json:"fault"` // partition, partition-one-way (side 1 is not heard), restart (of side 1)
+type config struct {
+	Fault     string     `json:"fault"` // partition, partition-one-way (drops packets from side 1), restart (of side 1)
 	Interval  float64    `json:"interval_s"`
 	Delay     float64    `json:"delay_s"`
 	Jitter    float64    `json:"jitter_s"`
@@ -31,7 +31,7 @@ type orders struct {
 	Pairs     []schedule `json:"pairs"`
 }
 
-// schedule says when a pair starts, is hit, is healed, and ends.
+// schedule holds the times at which a pair starts, is cut, is healed and stops.
 type schedule struct {
 	Start float64 `json:"start"` // of side 0
 	Join  float64 `json:"join"`  // of side 1
@@ -45,31 +45,31 @@ type event struct {
 	Side int     `json:"side"`
 	Kind string  `json:"kind"`
 	T    float64 `json:"t"`
-	From float64 `json:"from,omitempty"` // of "resumed": when the packet before came
+	From float64 `json:"from,omitempty"` // for "resumed": arrival time of the previous packet
 }
 
 var (
-	began  = time.Now()
-	output sync.Mutex
-	writer = json.NewEncoder(os.Stdout)
+	startTime = time.Now()
+	output    sync.Mutex
+	writer    = json.NewEncoder(os.Stdout)
 )
 
-func now() float64 { return time.Since(began).Seconds() }
+func now() float64 { return time.Since(startTime).Seconds() }
 
-func tell(e event) {
+func emit(e event) {
 	output.Lock()
 	defer output.Unlock()
 	if writer.Encode(e) != nil {
-		os.Exit(1) // nobody reads any more
+		os.Exit(1) // the reader has exited
 	}
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-func sleepUntil(t float64) { time.Sleep(seconds(t) - time.Since(began)) }
+func sleepUntil(t float64) { time.Sleep(seconds(t) - time.Since(startTime)) }
 
-// told are the lines of wireguard-go's log that matter, by the beginning of their format.
-var told = []struct{ format, kind string }{
+// logEvents maps prefixes of wireguard-go log formats to event kinds.
+var logEvents = []struct{ format, kind string }{
 	{"%v - Sending handshake initiation", "initiation"},
 	{"%v - Received handshake response", "handshake"},
 	{"%s - Handshake did not complete after %d attempts", "gave-up"},
@@ -78,7 +78,7 @@ var told = []struct{ format, kind string }{
 	{"%s - Removing all keys", "keys-removed"},
 }
 
-// side is one end of a pair: a device that can be started again with the same key.
+// side is one peer of a pair: a device that can be restarted with the same key.
 type side struct {
 	pair, number  int
 	link          *link
@@ -92,9 +92,9 @@ type side struct {
 func (s *side) start(interval time.Duration) error {
 	logger := &device.Logger{
 		Verbosef: func(format string, _ ...any) {
-			for _, line := range told {
+			for _, line := range logEvents {
 				if strings.HasPrefix(format, line.format) {
-					tell(event{Pair: s.pair, Side: s.number, Kind: line.kind, T: now()})
+					emit(event{Pair: s.pair, Side: s.number, Kind: line.kind, T: now()})
 					return
 				}
 			}
@@ -110,7 +110,7 @@ func (s *side) start(interval time.Duration) error {
 	if err := s.device.IpcSet(settings); err != nil {
 		return err
 	}
-	tell(event{Pair: s.pair, Side: s.number, Kind: "up", T: now()})
+	emit(event{Pair: s.pair, Side: s.number, Kind: "up", T: now()})
 	if err := s.device.Up(); err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (s *side) start(interval time.Duration) error {
 	return nil
 }
 
-func (s *side) end() {
+func (s *side) shutdown() {
 	close(s.stop)
 	s.link.devices[s.number].Store(nil)
 	s.device.Close()
@@ -145,25 +145,25 @@ func (s *side) send(interval time.Duration, tun *tuntest.ChannelTUN, stop chan s
 	}
 }
 
-// receive tells when packets come again after none had come for three times as long as they are sent apart.
+// receive emits a "resumed" event when a packet arrives after a gap of more than three send intervals.
 func (s *side) receive(interval time.Duration, tun *tuntest.ChannelTUN, stop chan struct{}) {
 	last := -1.0
 	for {
 		select {
 		case <-stop:
-			tell(event{Pair: s.pair, Side: s.number, Kind: "last", T: last})
+			emit(event{Pair: s.pair, Side: s.number, Kind: "last", T: last})
 			return
 		case <-tun.Inbound:
 			t := now()
 			if last < 0 || t-last > 3*interval.Seconds() {
-				tell(event{Pair: s.pair, Side: s.number, Kind: "resumed", T: t, From: last})
+				emit(event{Pair: s.pair, Side: s.number, Kind: "resumed", T: t, From: last})
 			}
 			last = t
 		}
 	}
 }
 
-func keys() (private, public string, err error) {
+func generateKeys() (private, public string, err error) {
 	key, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
 		return "", "", err
@@ -171,7 +171,7 @@ func keys() (private, public string, err error) {
 	return hex.EncodeToString(key.Bytes()), hex.EncodeToString(key.PublicKey().Bytes()), nil
 }
 
-func run(number int, o orders) error {
+func run(number int, o config) error {
 	plan, interval := o.Pairs[number], seconds(o.Interval)
 	link, err := newLink(seconds(o.Delay), seconds(o.Jitter))
 	if err != nil {
@@ -182,7 +182,7 @@ func run(number int, o orders) error {
 	var publics [2]string
 	for s := range sides {
 		sides[s] = &side{pair: number, number: s, link: link, keepalive: o.Keepalive}
-		if sides[s].private, publics[s], err = keys(); err != nil {
+		if sides[s].private, publics[s], err = generateKeys(); err != nil {
 			return err
 		}
 	}
@@ -192,14 +192,14 @@ func run(number int, o orders) error {
 		if err := sides[number].start(interval); err != nil {
 			return err
 		}
-		defer func() { sides[number].end() }()
+		defer func() { sides[number].shutdown() }()
 	}
 	sleepUntil(plan.Cut)
-	tell(event{Pair: number, Kind: "cut", T: now()})
+	emit(event{Pair: number, Kind: "cut", T: now()})
 	if o.Fault == "restart" {
-		sides[1].end()
+		sides[1].shutdown()
 		sleepUntil(plan.Heal)
-		tell(event{Pair: number, Kind: "heal", T: now()})
+		emit(event{Pair: number, Kind: "heal", T: now()})
 		if err := sides[1].start(interval); err != nil {
 			return err
 		}
@@ -209,14 +209,14 @@ func run(number int, o orders) error {
 		sleepUntil(plan.Heal)
 		link.cut[0].Store(false)
 		link.cut[1].Store(false)
-		tell(event{Pair: number, Kind: "heal", T: now()})
+		emit(event{Pair: number, Kind: "heal", T: now()})
 	}
 	sleepUntil(plan.End)
 	return nil
 }
 
 func main() {
-	var o orders
+	var o config
 	if len(os.Args) != 2 {
 		fmt.Fprintln(os.Stderr, "usage: pairs ORDERS.json")
 		os.Exit(2)
@@ -229,7 +229,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "orders:", err)
 		os.Exit(2)
 	}
-	began = time.Now()
+	startTime = time.Now()
 	var all sync.WaitGroup
 	for number := range o.Pairs {
 		all.Add(1)
