@@ -345,7 +345,7 @@ def _rows(text: str) -> list[str]:
 def test_explore_and_report_search_the_same_designs_with_the_same_limits(
     meshlab: Callable[..., Done], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from meshlab.planning import explore as planning_explore
+    from meshlab.api.analysis import designs
 
     asked: list[dict[str, object]] = []
     ours = ("progress", "worlds")  # today's own numbers are of the plan's worlds, which --samples sets
@@ -354,7 +354,7 @@ def test_explore_and_report_search_the_same_designs_with_the_same_limits(
         asked.append({"varied": varied, **{k: v for k, v in named.items() if k not in ours}})
         raise KeyboardInterrupt  # only the arguments matter; other tests run the search
 
-    monkeypatch.setattr(planning_explore, "explore", noted)
+    monkeypatch.setattr(designs, "explore", noted)
     words = (
         *("--vary", "masters=3", "--budget", "2300", "--max-latency", "etcd-put=20ms", "--load", "50"),
         *("--min-availability", "etcd=0.99", "--service", "etcd", "--horizon", "3y", "--seed", "4"),

@@ -3,24 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Self
 
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.design import Design
+from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from datetime import date
     from pathlib import Path
 
+    from meshlab.api.analysis.advice import RecoveryOptions
     from meshlab.api.analysis.availability import Availability
     from meshlab.api.analysis.capacity import Capacity, Cost
     from meshlab.api.analysis.designs import Comparison, Sweep, WorkerSizing
     from meshlab.api.analysis.failures import Simulation, SteadyState
     from meshlab.api.analysis.latency import Latencies
     from meshlab.api.analysis.report import CapacityReport
+    from meshlab.api.analysis.review import Review
     from meshlab.api.live.binding import Observed
-    from meshlab.api.result import Result, Table
+    from meshlab.api.result import Result
     from meshlab.model import Component, Topology
     from meshlab.parameters import Parameters
     from meshlab.planning.inputs import TableSource, UsageSource
@@ -160,9 +164,7 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.availability import Availability
 
-        return Availability(
-            self._analysed(), service and arguments.name(service), arguments.integer("seed", seed, 0)
-        )
+        return Availability(self._analysed(), service and arguments.name(service), seed)
 
     def latency(
         self,
@@ -205,11 +207,9 @@ class Analyses(Design):
         from meshlab.api.analysis.latency import Latencies
 
         ends = [self[arguments.name(end)].name for end in (a, b) if end is not None]
-        down = arguments.names(self, fail)
-        load = arguments.number("load", load)
-        return Latencies(self._valid, ends, request, load, down, **arguments.sampling(samples, seed))
+        return Latencies(self._valid, ends, request, load, fail, samples=samples, seed=seed)
 
-    def review(self, *, upgrade: str | None = None) -> Table:
+    def review(self, *, upgrade: str | None = None) -> Review:
         """Check the design against known pitfalls: ``severity``, ``message`` and ``fix`` by rule.
 
         Parameters
@@ -230,9 +230,17 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.review import Review
 
-        return Review(self._analysed(), upgrade)
+        design = self._analysed()
+        try:
+            return Review(design, upgrade)
+        except InputError as error:
+            # The engine reports against the command-line option.
+            raise InputError(
+                replace(problem, file="upgrade") if problem.file.startswith("--") else problem
+                for problem in error.problems
+            ) from None
 
-    def advise(self, *down: Names) -> Table:
+    def advise(self, *down: Names) -> RecoveryOptions:
         """List the recovery options of each Raft group, safest first, and what not to do.
 
         Parameters
@@ -251,10 +259,12 @@ class Analyses(Design):
         >>> bool(meshlab.reference().advise("master-2").to_frame()["keeps_data"].all())
         True
         """
-        from meshlab.api.analysis.review import advice
+        from meshlab.api.analysis.advice import RecoveryOptions, build_condition
 
         state = self.fail(*down)
-        return advice(self._valid, state.down, state.stopped, state.notes)
+        return RecoveryOptions(
+            self._valid, build_condition(self._valid, state.down, state.stopped), state.notes
+        )
 
     def with_inputs(
         self,
@@ -356,7 +366,7 @@ class Analyses(Design):
         design = with_inputs(
             design, usage=usage, prometheus=prometheus, selector=selector, day=day if on else None
         )
-        return Capacity(design, ahead, factor, day, **arguments.sampling(samples, seed))
+        return Capacity(design, ahead, factor, day, samples=samples, seed=seed)
 
     def cost(
         self,
@@ -398,7 +408,7 @@ class Analyses(Design):
             from meshlab.live.aws.prices import pricing_session
 
             aws = pricing_session(binding.target)
-        return Cost(design, aws=aws, required=False, **arguments.sampling(samples, seed))
+        return Cost(design, aws=aws, required=False, samples=samples, seed=seed)
 
     def size_workers(self, horizon: Duration = "24mo", *, on: date | str | None = None) -> WorkerSizing:
         """Find when the cluster stops surviving the loss of a node, host or zone, and the cheapest fix.
@@ -470,9 +480,7 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.designs import compare
 
-        options = {"load": arguments.number("load", load), "service": service} | arguments.sampling(
-            samples, seed
-        )
+        options = {"load": load, "service": service, "samples": samples, "seed": seed}
         min_availability = arguments.mapping("min_availability", min_availability, "{'etcd': 0.9999}")
         max_latency = arguments.mapping("max_latency", max_latency, "{'api-write': '50ms'}")
         return compare(self._analysed(), dimensions, horizon, budget, min_availability, max_latency, options)
@@ -562,6 +570,4 @@ class Analyses(Design):
         ahead = arguments.seconds("horizon", horizon)
         found = comparison.exploration if comparison else None
         against = arguments.mapping("against", against, "{'bigger': other_cluster}")
-        return CapacityReport(
-            self._analysed(), files, ahead, against, found, **arguments.sampling(samples, seed)
-        )
+        return CapacityReport(self._analysed(), files, ahead, against, found, samples=samples, seed=seed)

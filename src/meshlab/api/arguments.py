@@ -1,4 +1,4 @@
-"""Argument checks shared by the public methods. Errors name the Python argument."""
+"""Argument checks shared by the public methods and the commands. Errors name the argument."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ Names = str | Component | Iterable[str | Component]
 """One component or several, by name or as objects."""
 
 
-def seconds(argument: str, value: Duration, *, allow_zero: bool = False) -> float:
+def seconds(argument: str, value: Duration, *, allow_zero: bool = False, hint: str = "") -> float:
     """Convert a positive duration to seconds."""
     try:
         found = value.total_seconds() if isinstance(value, timedelta) else parse(str(value), "duration")
     except UnitError as error:
-        raise InputError.single(argument, str(error)) from None
+        raise InputError.single(argument, str(error), hint) from None
     if found < 0 or (found == 0 and not allow_zero):
-        raise InputError.single(argument, f"must be a positive duration, got {value!r}")
+        raise InputError.single(argument, f"must be a positive duration, got {value}", hint)
     return found
 
 
@@ -48,9 +48,9 @@ def number(argument: str, value: Any) -> float:
     return float(value)
 
 
-def sampling(samples: int, seed: int) -> dict[str, Any]:
-    """Check a Monte Carlo sample count and seed, and return them as keyword arguments."""
-    return {"samples": integer("samples", samples, 100, 10_000_000), "seed": integer("seed", seed, 0)}
+def check_sampling(samples: int, seed: int) -> tuple[int, int]:
+    """Check and return a Monte Carlo sample count and seed."""
+    return integer("samples", samples, 100, 10_000_000), integer("seed", seed, 0)
 
 
 def path(argument: str, value: Any) -> Path:

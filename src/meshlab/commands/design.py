@@ -16,6 +16,7 @@ from meshlab.commands.output import (
     Sources,
     Spec,
     answer,
+    errors_as_options,
     hand_over,
     progress_bar,
     ready,
@@ -63,29 +64,21 @@ def review(
 
     With `--to`, list the steps of an upgrade in order and what each would break.
     """
-    from meshlab.model.scope import scope_of
-    from meshlab.review import review as review_design
-    from meshlab.review.upgrade import rehearse
+    from meshlab.api.analysis.review import Review
 
-    topology = topology_of(spec)
-    scope = scope_of(topology)
-    findings: tuple[Finding, ...]
-    if to:
-        rehearsal = rehearse(topology, to)
-        findings = rehearsal.findings
-        document = rehearsal.as_json()
+    result = Review(topology_of(spec), to)
+    findings = result.findings
+    if rehearsal := result.upgrade_path:
         lines = [f"{i}. {step}" for i, step in enumerate(rehearsal.steps, 1)]
         lines += [f"\n{_told(f, f' (step {f.step})', f.source)}".rstrip("\n") for f in rehearsal.findings]
         nothing = "the spec already has these versions"
     else:
-        findings = review_design(topology)
-        document = {"findings": [f.as_json() for f in findings]}
         lines = [_told(f) for f in findings]
         nothing = "no findings"
     if counts := Counter(f.severity for f in findings):
         totals = (f"{n} {severity}{'s' * (n > 1 and severity != 'info')}" for severity, n in counts.items())
         lines.insert(0, ", ".join(totals) + "\n")
-    answer(document | scope.json_entry(), as_json, "\n".join([*(lines or [nothing]), *scope.notes]))
+    answer(result.to_dict(), as_json, "\n".join([*(lines or [nothing]), *result.coverage.notes]))
     grave = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[fail_on]
     if any(f.severity in grave for f in findings):
         raise typer.Exit(CheckFailed.exit_code)
@@ -308,37 +301,36 @@ def simulate(
     ] = None,
 ) -> None:
     """Simulate a failure and report downtime. Example: `meshlab simulate reference --scenario lose-zone`"""
-    from meshlab.model.scope import PARTIAL_RESULT, scope_of
-    from meshlab.parameters import Parameters
-    from meshlab.parameters.measured import with_file
-    from meshlab.simulate import load_scenario
-    from meshlab.simulate import simulate as run
+    from meshlab.api.analysis.failures import Simulation, scenario_of
+    from meshlab.model.scope import PARTIAL_RESULT
     from meshlab.views.shortlist import most_affected, omitted, simulated_harm
 
     topology = topology_of(spec)
-    faults = load_scenario(scenario, topology)
+    faults = scenario_of(topology, scenario)
     if horizon is not None:
         faults = replace(faults, horizon=span("--horizon", horizon, "for example 30m, 4h"))
-    with progress_bar("replicates") as progress:
-        prediction = run(
+    with errors_as_options(), progress_bar("replicates") as progress:
+        result = Simulation(
             topology,
             faults,
+            observed=None,
             replicates=replicates,
             seed=seed,
+            parameters=measured,
             workers=workers,
             scheduler=scheduler,
-            parameters=with_file(Parameters.defaults(), measured, topology) if measured else None,
             progress=lambda done, _: progress(done, replicates, ""),
         )
+    prediction = result.prediction
     shown = most_affected(topology, simulated_harm(prediction))
     rows = [[name, *_outlook_cells(prediction.services[name])] for name in shown]
     title = f"{faults.name}: seconds down in {faults.horizon:g} s, {replicates} replicates, seed {seed}"
     columns = ["service", "mean", "p05", "p50", "p95", "availability", "degraded p50"]
     lines = [table(title, columns, rows)] if rows else []
-    if scope_of(topology).missing:
+    if result.coverage.missing:
         lines.insert(0, PARTIAL_RESULT)
     lines += omitted(len(prediction.services) - len(shown), "--json")
-    answer(prediction.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
+    answer(result.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
 
 
 def _outlook_cells(outlook: ServiceOutlook) -> list[str]:

@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from errno import EACCES, EISDIR
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
     from meshlab.planning.progress import Progress
 
 table = text_table
+
+_SHARED_ARGUMENTS = ("budget", "growth", "load", "replicates", "samples", "seed", "workers")
 
 Spec = Annotated[Path, typer.Argument(metavar="SPEC", help="a spec file, or `reference` for the example")]
 Json = Annotated[bool, typer.Option("--json", help="print the result as JSON")]
@@ -119,25 +122,27 @@ def working(on: str) -> Iterator[None]:
 
 
 def span(option: str, text: str, hint: str) -> float:
-    """Gives the seconds of a span of time that an option was given: more than none."""
-    from meshlab.model.units import UnitError, parse
+    """Parse an option's positive duration to seconds."""
+    from meshlab.api import arguments
 
+    return arguments.seconds(option, text, hint=hint)
+
+
+@contextmanager
+def errors_as_options(**options: str) -> Iterator[None]:
+    """Make errors from `meshlab.api` name the command-line option instead of the Python argument.
+
+    `options` maps the arguments whose option has a different name, such as ``fail="--without"``.
+    """
+    options = {name: f"--{name}" for name in _SHARED_ARGUMENTS} | options
     try:
-        seconds = parse(text, "duration")
-    except UnitError as error:
-        raise InputError.single(option, str(error), hint) from None
-    if seconds <= 0:
-        raise InputError.single(option, f"must be a positive duration, got {text}", hint)
-    return seconds
-
-
-def finite(option: str, value: float) -> float:
-    """Gives the number that an option was given; infinity is none."""
-    from math import isfinite
-
-    if not isfinite(value):
-        raise InputError.single(option, f"must be a finite number, got {value:g}")
-    return value
+        yield
+    except InputError as error:
+        if not any(problem.file in options for problem in error.problems):
+            raise
+        raise InputError(
+            replace(problem, file=options.get(problem.file, problem.file)) for problem in error.problems
+        ) from None
 
 
 @contextmanager

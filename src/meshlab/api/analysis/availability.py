@@ -6,6 +6,7 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from meshlab.api import arguments
 from meshlab.api.result import Result, frame_of, listed, plotted
 from meshlab.availability.exact.exact import (
     MINUTES_PER_YEAR,
@@ -15,11 +16,13 @@ from meshlab.availability.exact.exact import (
 )
 from meshlab.model import Topology
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.reachability import stranded
 from meshlab.model.scope import (
     PARTIAL_RESULT,
     scope_of,
 )
 from meshlab.planning.assumed import assumed
+from meshlab.review.interface import names
 from meshlab.views.shortlist import most_affected
 
 if TYPE_CHECKING:
@@ -36,11 +39,14 @@ _NUMBERS = (
 class Availability(Result):
     """The exact availability of each service. Returned by `Cluster.availability`."""
 
-    def __init__(self, topology: Topology, service: str | None, seed: int) -> None:
+    def __init__(
+        self, topology: Topology, service: str | None, seed: int, *, mission_s: float | None = None
+    ) -> None:
+        seed = arguments.integer("seed", seed, 0)
         require_services(topology)
         self._topology = topology
         self.coverage = scope_of(topology)
-        self.services = availability(topology, service, seed=seed)
+        self.services = availability(topology, service, mission_seconds=mission_s, seed=seed)
 
     @property
     def title(self) -> str:
@@ -55,11 +61,34 @@ class Availability(Result):
         return f"{PARTIAL_RESULT} {title}" if self.coverage.missing else title
 
     @property
-    def notes(self) -> Sequence[str]:
+    def includes_applications(self) -> bool:
+        """Whether any analysed service is an application, whose downtime depends on pod failover."""
+        return any(workload.name in self.services for workload in self._topology.applications)
+
+    @property
+    def model_notes(self) -> Sequence[str]:
+        """The notes on missing rates, failover and coverage: ``notes`` in ``meshlab availability --json``."""
         return (
             *availability_notes(self.services),
-            *failover_assumptions(self._topology),
+            *(failover_assumptions(self._topology) if self.includes_applications else self.coverage.notes),
             *self.coverage.not_ready_notes("assumed to be repaired"),
+        )
+
+    @property
+    def warnings(self) -> Sequence[str]:
+        """The notes on machines that cannot reach the control plane."""
+        isolated = [machine.name for machine in self._topology.machines if stranded(self._topology, machine)]
+        if not isolated:
+            return ()
+        return (
+            f"{names(isolated)} cannot reach the control plane, so no pod runs there: see `meshlab review`",
+        )
+
+    @property
+    def notes(self) -> Sequence[str]:
+        return (
+            *self.model_notes,
+            *self.warnings,
             *assumed(self._topology, "Failure rates", "fails"),
             "Recovery time (elections, reboots, unsealing, resync) is not included; simulate() shows it.",
         )

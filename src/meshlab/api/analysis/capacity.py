@@ -47,6 +47,7 @@ class Capacity(Result):
     def __init__(
         self, topology: Topology, horizon: float, growth: float, day: date, *, samples: int, seed: int
     ) -> None:
+        samples, seed = arguments.check_sampling(samples, seed)
         self._topology = topology
         self._horizon = horizon
         self._growth = growth
@@ -281,6 +282,7 @@ class Cost(Result):
         aws: AwsSession | None = None,
         required: bool = True,
     ) -> None:
+        samples, seed = arguments.check_sampling(samples, seed)
         live, notes = _live_prices(topology, aws, required) if aws else ({}, ())
         *self._items, self._total = monthly_cost(topology, samples=samples, seed=seed, live_prices=live)
         self._notes = (*notes, *bill_notes(topology, live))

@@ -19,12 +19,57 @@ from meshlab.planning.explore import Exploration, explore, limits, words
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
 from meshlab.planning.explore.sizing import size_workers
+from meshlab.planning.progress import Progress
+from meshlab.planning.sampling import WORLDS
 from meshlab.views.bar import Bar
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
+
+
+def search_designs(
+    topology: Topology,
+    varied: Sequence[str],
+    *,
+    horizon_s: float,
+    budget: float | None,
+    min_availability: Sequence[str],
+    max_latency: Sequence[str],
+    load: float,
+    service: str,
+    seed: int,
+    samples: int = 4_000,
+    baseline_samples: int = WORLDS,
+    day: date | None = None,
+    progress: Progress | None = None,
+) -> Comparison:
+    """Validate the arguments of a design search and run it.
+
+    `varied`, `min_availability` and `max_latency` hold ``NAME=VALUE`` strings. Each variant is evaluated with
+    `samples` samples, and the current design with `baseline_samples`.
+    """
+    load = arguments.number("load", load)
+    samples, seed = arguments.check_sampling(samples, seed)
+    arguments.check_sampling(baseline_samples, seed)
+    if budget is not None:
+        budget = arguments.number("budget", budget)
+    months = horizon_s / 86_400 / DAYS_PER_MONTH
+    constraints = limits(months, budget, min_availability, max_latency, topology.service_names)
+    exploration = explore(
+        topology,
+        varied,
+        asked=constraints,
+        load=load,
+        service=service,
+        samples=samples,
+        seed=seed,
+        worlds=baseline_samples,
+        day=day,
+        progress=progress,
+    )
+    return Comparison(exploration)
 
 
 def compare(
@@ -39,15 +84,20 @@ def compare(
     """Run the search that the arguments of `Cluster.explore` describe."""
     varied = [f"{k.replace('_', '-')}={','.join(map(str, _values(v)))}" for k, v in dimensions.items()]
     try:
-        asked = limits(
-            arguments.seconds("horizon", horizon) / 86_400 / DAYS_PER_MONTH,
-            None if budget is None else arguments.number("budget", budget),
-            [f"{name}={share}" for name, share in min_availability.items()],
-            [f"{name}={arguments.seconds('max_latency', most)}s" for name, most in max_latency.items()],
-            topology.service_names,
-        )
         with Bar("Comparing designs") as bar:
-            return Comparison(explore(topology, varied, asked=asked, progress=bar.at, **options))
+            return search_designs(
+                topology,
+                varied,
+                horizon_s=arguments.seconds("horizon", horizon),
+                budget=budget,
+                min_availability=[f"{name}={share}" for name, share in min_availability.items()],
+                max_latency=[
+                    f"{name}={arguments.seconds('max_latency', limit)}s"
+                    for name, limit in max_latency.items()
+                ],
+                progress=bar.at,
+                **options,
+            )
     except InputError as error:
         # The engine reports against command-line options.
         raise InputError(

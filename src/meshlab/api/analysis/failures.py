@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 from meshlab.api import arguments
 from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import Result, frame_of, listed, plotted
-from meshlab.availability import tolerance
 from meshlab.model import InputError, State, Topology, units
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.scope import scope_of
@@ -147,6 +146,8 @@ class SteadyState(Result):
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``state``, ``serving`` and ``tolerates`` (further machine failures survived; 0 if down)."""
+        from meshlab.availability import tolerance
+
         spare = tolerance(self._topology, self.down)
         spare |= {
             name: tolerance(self._topology, (*self.down, *more))[name] for name, more in self.stopped.items()
@@ -178,11 +179,11 @@ class SteadyState(Result):
 def scenario_of(
     topology: Topology,
     scenario: Scenario | str | Path | None,
-    fail: Names,
-    duration: Duration | None,
-    at: Duration | None,
-    horizon: Duration | None,
-    leaders: Mapping[str, str] | None,
+    fail: Names = (),
+    duration: Duration | None = None,
+    at: Duration | None = None,
+    horizon: Duration | None = None,
+    leaders: Mapping[str, str] | None = None,
 ) -> Scenario:
     """Build the scenario that the arguments of `Cluster.simulate` describe."""
     names = failable(topology, () if fail is None else fail)
@@ -233,6 +234,9 @@ class Simulation(Result):
         seed: int,
         parameters: Parameters | str | Path | None,
         workers: int,
+        *,
+        scheduler: str = "",
+        progress: Callable[[int, int], None] | None = None,
     ) -> None:
         if isinstance(parameters, str | Path):
             parameters = with_file(Parameters.defaults(), Path(parameters).expanduser(), topology)
@@ -253,7 +257,8 @@ class Simulation(Result):
                 seed=arguments.integer("seed", seed, 0),
                 parameters=parameters,
                 workers=arguments.integer("workers", workers, 1, 1024),
-                progress=bar.at,
+                scheduler=scheduler,
+                progress=progress or bar.at,
             )
 
     def _from_now(self, scenario: Scenario) -> Scenario:

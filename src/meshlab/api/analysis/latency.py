@@ -6,6 +6,8 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from meshlab.api import arguments
+from meshlab.api.arguments import Names
 from meshlab.api.result import Result, frame_of, listed, plotted
 from meshlab.model import InputError, Topology, UnknownComponent, units
 from meshlab.planning.assumed import assumed
@@ -28,11 +30,15 @@ class Latencies(Result):
         ends: Sequence[str],
         request: str | None,
         load: float,
-        down: Sequence[str],
+        fail: Names,
         *,
         samples: int,
         seed: int,
+        relayed: bool = False,
     ) -> None:
+        down = arguments.names(topology, fail)
+        load = arguments.number("load", load)
+        samples, seed = arguments.check_sampling(samples, seed)
         if ends and (len(ends) != 2 or request or load):
             raise InputError.single("latency", "pass either two machines, or request= and load=")
         if request is not None and str(request) not in REQUESTS:
@@ -40,13 +46,17 @@ class Latencies(Result):
         if ignored := [name for name in down if topology[name].kind not in _ON_THE_PATH]:
             message = f"the latency model does not cover the failure of {listed(ignored)}"
             raise InputError.single(
-                "fail", message, "use cluster.fail() to see which services stay available"
+                "fail",
+                message,
+                "use cluster.fail() or `meshlab simulate` to see which services stay available",
             )
         self._topology = topology
         self.requests = (
             (round_trip(topology, ends[0], ends[1], without=down, samples=samples, seed=seed),)
             if ends
-            else request_latencies(topology, request, load=load, without=down, samples=samples, seed=seed)
+            else request_latencies(
+                topology, request, load=load, without=down, relayed=relayed, samples=samples, seed=seed
+            )
         )
 
     @property

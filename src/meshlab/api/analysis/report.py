@@ -3,24 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from datetime import date
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from meshlab.api.result import Table, frame_of
+from meshlab.api import arguments
+from meshlab.api.result import Result, Table, frame_of
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore import Exploration
-from meshlab.planning.report import answers, capacity_plan, document
+from meshlab.planning.progress import Progress
+from meshlab.planning.report import Signed, answers, capacity_plan, document
 from meshlab.views.bar import Bar
 from meshlab.views.links import Links
-from meshlab.views.plots.plan_files import check_output, write_plans
+from meshlab.views.plots.plan_files import WrittenPlan, check_output, write_plans
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 
-class CapacityReport(Table):
+class CapacityReport(Result):
     """A verdict per capacity-planning question. Returned by `Cluster.report`.
 
     Attributes
     ----------
-    files
-        The pages that were written.
+    files, pages
+        The paths of the pages that were written, and their contents.
+    sizing
+        When N+1 capacity ends, and the changes that keep it.
     """
 
     def __init__(
@@ -33,7 +42,15 @@ class CapacityReport(Table):
         *,
         samples: int,
         seed: int,
+        growth: float = 1.0,
+        load: float = 0.0,
+        day: date | None = None,
+        spec_name: str = "",
+        signature: Signed | None = None,
+        progress: Progress | None = None,
     ) -> None:
+        samples, seed = arguments.check_sampling(samples, seed)
+        self._topology = topology
         self.files = tuple(Path(file).expanduser() for file in files)
         for path in self.files:
             try:
@@ -41,24 +58,48 @@ class CapacityReport(Table):
             except OSError as error:
                 raise InputError.single(path.parent, f"cannot be created: {error.strerror}") from None
             check_output(path)
+        self.pages: tuple[WrittenPlan, ...] = ()
         with Bar("Computing the capacity plan") as bar:
-            found = answers(
-                topology, horizon=horizon, samples=samples, seed=seed, changed=against, progress=bar.at
+            progress = progress or bar.at
+            results = answers(
+                topology,
+                horizon=horizon,
+                growth=growth,
+                load=load,
+                samples=samples,
+                seed=seed,
+                day=day,
+                changed=against,
+                progress=progress,
             )
             if self.files:
-                self._report = write_plans(found, self.files, exploration=exploration, progress=bar.at)[
-                    0
-                ].report
+                self.pages = write_plans(
+                    results,
+                    self.files,
+                    design=spec_name,
+                    exploration=exploration,
+                    signed=signature,
+                    progress=progress,
+                )
+                self._report = self.pages[0].report
             else:
-                self._report = capacity_plan(found, exploration=exploration)
-        assumed = sum(len(component.gaps) for component in topology)
-        notes = [f"{line}." for line in found.sizing.lines] if found.sizing else []
-        notes += [f"Values assumed rather than specified: {assumed}. See cluster.gaps."] if assumed else []
-        super().__init__(
-            f"Capacity plan for {topology.name}",
-            frame_of(self._rows(0), dict.fromkeys(("question", "verdict", "answer"), str)),
-            notes,
-        )
+                self._report = capacity_plan(results, exploration=exploration)
+        self.sizing = results.sizing
+
+    @property
+    def title(self) -> str:
+        return f"Capacity plan for {self._topology.name}"
+
+    @property
+    def notes(self) -> Sequence[str]:
+        notes = [f"{line}." for line in self.sizing.lines] if self.sizing else []
+        if assumed := sum(len(component.gaps) for component in self._topology):
+            notes.append(f"Values assumed rather than specified: {assumed}. See cluster.gaps.")
+        return tuple(notes)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return ``verdict`` and ``answer`` by question."""
+        return frame_of(self._rows(0), dict.fromkeys(("question", "verdict", "answer"), str))
 
     def actions(self) -> Table:
         """Return the recommended changes, most urgent first."""

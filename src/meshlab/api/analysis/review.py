@@ -1,14 +1,13 @@
-"""Design review findings and recovery advice as results."""
+"""Design review findings as a result."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
 
-from meshlab.api.result import Table, frame_of
-from meshlab.model import InputError, Topology
+from meshlab.api.result import Result, frame_of
+from meshlab.model import Topology
 from meshlab.model.scope import scope_of
 from meshlab.review import Finding, review
 from meshlab.review.interface import ORDER
@@ -18,69 +17,60 @@ if TYPE_CHECKING:
     import pandas as pd
 
 
-class Review(Table):
-    """Findings about a design or an upgrade. Returned by `Cluster.review`."""
+class Review(Result):
+    """Findings about a design or an upgrade. Returned by `Cluster.review`.
+
+    Attributes
+    ----------
+    upgrade_path
+        The steps of the upgrade and their findings; None if the design itself was reviewed.
+    """
 
     def __init__(self, topology: Topology, upgrade: str | None = None) -> None:
-        try:
-            path = rehearse(topology, str(upgrade)) if upgrade else None
-        except InputError as error:
-            raise InputError(replace(problem, file="upgrade") for problem in error.problems) from None
-        self.findings: tuple[Finding, ...] = path.findings if path else review(topology)
+        self.upgrade_path = rehearse(topology, str(upgrade)) if upgrade else None
+        self.findings: tuple[Finding, ...] = (
+            self.upgrade_path.findings if self.upgrade_path else review(topology)
+        )
+        self.coverage = scope_of(topology)
+        self._subject = f"Upgrade to {upgrade}" if upgrade else f"Review of {topology.name}"
+
+    @property
+    def title(self) -> str:
         counts = Counter(finding.severity for finding in self.findings)
-        subject = f"Upgrade to {upgrade}" if upgrade else f"Review of {topology.name}"
+        totals = []
+        for severity in ORDER:
+            plural = "s" if counts[severity] != 1 and severity != "info" else ""
+            totals.append(f"{counts[severity]} {severity}{plural}")
+        return f"{self._subject}: {', '.join(totals)}"
+
+    @property
+    def notes(self) -> Sequence[str]:
+        steps = self.upgrade_path.steps if self.upgrade_path else ()
+        return (*(f"Step {number}: {step}" for number, step in enumerate(steps, 1)), *self.coverage.notes)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return one row per finding, indexed by rule."""
         rows = (
-            (f.rule, f.severity, f.message, f.fix, f.why, f.evidence, ", ".join(names), len(names))
+            (
+                f.rule,
+                f.severity,
+                f.message,
+                f.fix,
+                f.why,
+                f.evidence,
+                ", ".join(f.components),
+                len(f.components),
+            )
             for f in self.findings
-            for names in (f.components,)
         )
         text = dict.fromkeys(("rule", "severity", "message", "fix", "why", "evidence", "components"), str)
-        self.coverage = scope_of(topology)
-        steps = (f"Step {number}: {step}" for number, step in enumerate(path.steps if path else (), 1))
-        super().__init__(
-            f"{subject}: "
-            + ", ".join(f"{counts[s]} {s}{'s' * (counts[s] != 1 and s != 'info')}" for s in ORDER),
-            frame_of(rows, {**text, "component_count": int}),
-            (*steps, *self.coverage.notes),
-        )
+        return frame_of(rows, {**text, "component_count": int})
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the document of ``meshlab review --json``."""
+        if self.upgrade_path:
+            return {**self.upgrade_path.as_json(), **self.coverage.json_entry()}
+        return {"findings": [finding.as_json() for finding in self.findings], **self.coverage.json_entry()}
 
     def _display_frame(self) -> pd.DataFrame:
         return self.to_frame()[["severity", "message", "fix"]]
-
-
-def advice(
-    topology: Topology, down: Sequence[str], stopped: Mapping[str, Sequence[str]], notes: Sequence[str]
-) -> Table:
-    """List the recovery options of each Raft group."""
-    from meshlab.planning.advise import advise
-    from meshlab.planning.advise.workloads import advise_workloads
-
-    groups = [
-        one
-        for group in topology.raft_groups
-        for one in advise(topology, {*down, *stopped.get(group.name, ())})
-        if one.group == group.name
-    ]
-    rows = (
-        (
-            *(group.group, action.what, action.keeps_data),
-            action.exposure.seconds.mid if action.exposure else None,
-            action.exposure.risk.mid if action.exposure and group.now.serving else None,
-        )
-        for group in groups
-        for action in group.actions
-    )
-    columns = {
-        "group": str,
-        "action": str,
-        "keeps_data": bool,
-        "duration_p50_s": float,
-        "quorum_loss_probability": float,
-    }
-    warnings = (
-        f"{group.group}: do not {rule.what}: {rule.why}." for group in groups for rule in group.prohibitions
-    )
-    title = ". ".join(group.verdict for group in groups) or "The spec has no Raft group"
-    return Table(
-        title, frame_of(rows, columns), (*notes, *warnings, *map(str, advise_workloads(topology, down)))
-    )

@@ -65,6 +65,11 @@ class Assessment:
             readings[name] = self._pod_set(group, desired_pods(group))
         return readings
 
+    @property
+    def all_readings(self) -> dict[str, Reading]:
+        """The rows of a status report: the spec's components, then the other running applications."""
+        return self.readings | self.other_applications
+
     def _service(self, service: Service) -> Reading:
         if service.role == "api":
             return self._api(service)

@@ -71,7 +71,7 @@ class Status(Table):
 def status(topology: Topology, snapshot: Snapshot) -> Status:
     """Return the state of every machine, Raft group, service, workload and running application."""
     states = Assessment(topology, snapshot)
-    readings = states.readings | states.other_applications
+    readings = states.all_readings
     counts = Counter(one.state for one in readings.values())
     summary = ", ".join(f"{count} {state}" for state, count in counts.most_common())
     if not snapshot.covers("Pod"):

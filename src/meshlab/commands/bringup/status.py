@@ -248,13 +248,13 @@ def _show_components(assessment: Assessment, as_json: bool) -> None:
 
 
 def _component_document(assessment: Assessment) -> dict[str, object]:
-    readings = assessment.readings | assessment.other_applications
+    readings = assessment.all_readings
     return {"components": {name: one._asdict() for name, one in readings.items()}, "notes": assessment.notes}
 
 
 def _component_lines(assessment: Assessment) -> list[str]:
     """Count the components and applications that are up, and list the others."""
-    readings = assessment.readings | assessment.other_applications
+    readings = assessment.all_readings
     rows = [[name, one.state, one.detail] for name, one in readings.items() if one.state != "up"]
     rows.sort(key=lambda row: row[1] == "unknown")
     title = f"{len(readings) - len(rows)} of {len(readings)} components and applications are up"

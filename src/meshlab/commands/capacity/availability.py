@@ -17,6 +17,7 @@ from meshlab.commands.output import (
     Json,
     Seed,
     answer,
+    errors_as_options,
     hand_over,
     ready,
     say,
@@ -124,33 +125,24 @@ def _services(
     crews: AskedCrews,
     as_json: bool,
 ) -> None:
-    from meshlab.availability import availability as exact
-    from meshlab.availability import availability_notes
-    from meshlab.availability.exact.exact import require_services
-    from meshlab.model.failover import failover_assumptions
-    from meshlab.model.reachability import stranded
-    from meshlab.model.scope import PARTIAL_RESULT, scope_of
+    from meshlab.api.analysis.availability import Availability
+    from meshlab.model.scope import PARTIAL_RESULT
     from meshlab.planning.assumed import assumed
-    from meshlab.review.interface import names
     from meshlab.views.shortlist import most_affected, omitted
 
     topology = topology_of(spec)
-    require_services(topology)
-    for note in assumed(topology, "the failure rates", "fails"):
-        say(note)
-    if apart := [machine.name for machine in topology.machines if stranded(topology, machine)]:
-        say(f"{names(apart)} cannot reach the control plane, so no pod runs there: see `meshlab review`")
     of_topology = crews.of(topology)
     seconds = span("--mission", mission, "for example 30d, 12h") if mission is not None else None
     start = time.perf_counter()
-    with working("solving the fault trees"):
-        answers = exact(topology, service, mission_seconds=seconds)
+    with errors_as_options(), working("solving the fault trees"):
+        result = Availability(topology, service, asked.seed, mission_s=seconds)
+    for note in (*assumed(topology, "the failure rates", "fails"), *result.warnings):
+        say(note)
+    answers = result.services
     services = {name: a.to_dict() for name, a in answers.items()}
-    scope = scope_of(topology)
-    ordinary = answers.keys() & {workload.name for workload in topology.applications}
-    notes = [*availability_notes(answers), *(failover_assumptions(topology) if ordinary else scope.notes)]
-    notes += scope.not_ready_notes("assumed to be repaired")
-    if ordinary and (of_topology.count or (asked and seconds is not None)):
+    scope = result.coverage
+    notes = list(result.model_notes)
+    if result.includes_applications and (of_topology.count or (asked and seconds is not None)):
         notes.append("Figures for repair crews and sampled missions exclude the eviction delay.")
     if not as_json:
         shown = most_affected(topology, {name: a.unavailability for name, a in answers.items()})

@@ -15,6 +15,7 @@ from meshlab.commands.output import (
     Sources,
     Spec,
     answer,
+    errors_as_options,
     say,
     table,
     topology_of,
@@ -50,7 +51,7 @@ def cost(
         if not topology.aws_region:
             raise InputError.single("--live-prices", "the spec has no AWS region", "omit this option")
         session = AwsSession(PRICING_REGION, profile=profile or None)
-    with working("estimating costs"):
+    with errors_as_options(), working("estimating costs"):
         bill = Cost(topology, samples=samples, seed=seed, aws=session).to_dict()
     rows = [
         [

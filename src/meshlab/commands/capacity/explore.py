@@ -23,7 +23,7 @@ def explore(
     load: search.Load = 0,
     service: search.Service = "",
     on: search.On = "",
-    samples: Annotated[int, typer.Option(min=200, help="number of Monte Carlo samples per design")] = 4_000,
+    samples: Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples per design")] = 4_000,
     seed: Seed = 0,
     as_json: Json = False,
     prices: inputs.Prices = None,
@@ -51,10 +51,19 @@ def explore(
         prometheus=inputs.server(prometheus, headers),
         selector=selector,
     )
-    limits = search.asked(topology, search.ahead(horizon), budget, least, most)
     start = time.perf_counter()
     found = search.search(
-        topology, vary, limits, load=load, service=service, samples=samples, seed=seed, on=on
+        topology,
+        vary,
+        on,
+        horizon_s=search.ahead(horizon),
+        budget=budget,
+        min_availability=least or [],
+        max_latency=most or [],
+        load=load,
+        service=service,
+        seed=seed,
+        samples=samples,
     )
     document = (
         {**found.to_dict(), "seed": seed, "elapsed_s": time.perf_counter() - start} if as_json else None

@@ -26,6 +26,7 @@ from meshlab.commands.output import (
     Seed,
     Spec,
     answer,
+    errors_as_options,
     progress_bar,
     ready,
     span,
@@ -94,7 +95,7 @@ def capacity(
                 day=day,
                 progress=progress,
             )
-    with working("forecasting"):
+    with errors_as_options(), working("forecasting"):
         result = Capacity(topology, seconds, 1.0, day or today(), samples=samples, seed=seed)
         document = result.to_dict() | {"elapsed_s": time.perf_counter() - start}
     if plot:

@@ -13,7 +13,7 @@ from meshlab.commands.output import (
     Seed,
     Spec,
     answer,
-    finite,
+    errors_as_options,
     say,
     span,
     table,
@@ -49,11 +49,11 @@ def latency(
     as_json: Json = False,
 ) -> None:
     """Estimate request latency. Example: `meshlab latency cluster.yaml --request api-write`"""
+    from meshlab.api.analysis.latency import Latencies
     from meshlab.planning.assumed import assumed
-    from meshlab.planning.latency import choices, request_latencies, stretched, tunnel_cost
+    from meshlab.planning.latency import choices, stretched, tunnel_cost
 
     spec_says = topology_of(spec)
-    load = finite("--load", load)
     for note in assumed(spec_says, "the latency", "latency"):
         say(note)
     far = {
@@ -64,10 +64,13 @@ def latency(
     down = [name.strip() for name in without.split(",") if name.strip()]
     changed = bool(down) or any(far.values())
     start = time.perf_counter()
-    options = {"load": load, "samples": samples, "seed": seed}
-    with working("estimating latency"):
-        found = request_latencies(topology, request, without=down, relayed=relay, **options)
-        before = request_latencies(spec_says, request, **options) if changed else ()
+    with errors_as_options(fail="--without"), working("estimating latency"):
+        found = Latencies(
+            topology, (), request or None, load, down, samples=samples, seed=seed, relayed=relay
+        ).requests
+        before: tuple[Latency, ...] = ()
+        if changed:
+            before = Latencies(spec_says, (), request or None, load, (), samples=samples, seed=seed).requests
         tunnels = [tunnel_cost(topology, one.request, samples=samples, seed=seed) for one in found]
         timed = []
         for group in topology.raft_groups:

@@ -14,7 +14,7 @@ from meshlab.commands.output import (
     Seed,
     Spec,
     answer,
-    finite,
+    errors_as_options,
     progress_bar,
     ready,
     topology_of,
@@ -61,16 +61,18 @@ def report(
     """
     from datetime import date
 
+    from meshlab.api import arguments
+    from meshlab.api.analysis.report import CapacityReport
     from meshlab.planning.reference_date import day_of
-    from meshlab.planning.report import Signed, answers
-    from meshlab.views.plots.plan_files import check_output, write_plan
+    from meshlab.planning.report import Signed
+    from meshlab.views.plots.plan_files import check_output
 
     check_output(output)
     ready(output)
     topology = topology_of(spec)
     seconds = search.ahead(horizon)
-    growth = finite("--growth", growth)
-    load = finite("--load", load)
+    growth = arguments.number("--growth", growth)
+    load = arguments.number("--load", load)
     _need_a_search(
         vary, {"--budget": budget, "--min-availability": least, "--max-latency": most, "--service": service}
     )
@@ -86,39 +88,44 @@ def report(
     others = {path.stem: search.with_options(topology_of(path), on, **given) for path in against or []}
     found = None
     if vary:
-        limits = search.asked(topology, seconds, budget, least, most)
         found = search.search(
-            topology, vary, limits, load=load, service=service, seed=seed, worlds=samples, on=on
-        )
-    with progress_bar("planning") as progress:
-        answered = answers(
             topology,
-            horizon=seconds,
-            growth=growth,
+            vary,
+            on,
+            horizon_s=seconds,
+            budget=budget,
+            min_availability=least or [],
+            max_latency=most or [],
             load=load,
+            service=service,
+            seed=seed,
+            baseline_samples=samples,
+        )
+    with errors_as_options(), progress_bar("planning") as progress:
+        result = CapacityReport(
+            topology,
+            [output],
+            seconds,
+            others,
+            found,
             samples=samples,
             seed=seed,
+            growth=growth,
+            load=load,
             day=day_of("--on", on),
-            changed=others,
+            spec_name=spec.name,
+            signature=Signed(date.today(), author),
             progress=progress,
         )
-    with progress_bar("writing") as progress:
-        written = write_plan(
-            answered,
-            output,
-            design=spec.name,
-            exploration=found,
-            signed=Signed(date.today(), author),
-            progress=progress,
-        )
+    [written] = result.pages
     document = {
         "files": [str(path) for path in written.files],
         "numbers": written.numbers,
         "sources": len(written.report.sources),
         "answer": written.answer,
-        "n_plus_one": answered.sizing and answered.sizing.to_dict(),
+        "n_plus_one": result.sizing and result.sizing.to_dict(),
     }
-    told = [*answered.sizing.lines, ""] if answered.sizing else []
+    told = [*result.sizing.lines, ""] if result.sizing else []
     told += [f"{question} {verdict}: {line}" for question, verdict, line in written.answer]
     answer(document, as_json, "\n".join([*told, "", *(f"wrote {path}" for path in written.files)]))
 

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.commands.output import progress_bar, say, span
+from meshlab.commands.output import errors_as_options, progress_bar, say, span
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
-    from meshlab.planning.explore import Exploration, Limits
+    from meshlab.planning.explore import Exploration
 
 ALL = "all"
 """As the only word of ``--vary``: everything that applies."""
@@ -67,43 +67,11 @@ def with_options(topology: Topology, on: str, **given: Any) -> Topology:
         return with_inputs(topology, day=day_of("--on", on), progress=progress, **given)
 
 
-def asked(
-    topology: Topology,
-    seconds: float,
-    budget: float | None,
-    least: Sequence[str] | None,
-    most: Sequence[str] | None,
-) -> Limits:
-    """Gives what every design has to keep to; `seconds` is the horizon.
-
-    Raises
-    ------
-    InputError
-        An unknown service or kind of request, or what is not a share or a duration; all such words at once.
-    """
-    from meshlab.planning.explore import limits
-    from meshlab.planning.explore.measures import DAYS_PER_MONTH
-
-    months = seconds / 86_400 / DAYS_PER_MONTH
-    return limits(months, budget, least or [], most or [], topology.service_names)
-
-
-def search(
-    topology: Topology,
-    vary: Sequence[str] | None,
-    limits: Limits,
-    *,
-    load: float = 0.0,
-    service: str = "",
-    samples: int = 4_000,
-    seed: int = 0,
-    worlds: int | None = None,
-    on: str = "",
-) -> Exploration:
-    """Measures and compares designs, and says on stderr how far it is, at most once a second."""
+def search(topology: Topology, vary: Sequence[str] | None, on: str, **options: Any) -> Exploration:
+    """Call `search_designs` with `options`, reporting progress on stderr at most once per second."""
     import time
 
-    from meshlab.planning.explore import explore
+    from meshlab.api.analysis.designs import search_designs
     from meshlab.planning.reference_date import day_of
 
     last = -1.0
@@ -116,15 +84,7 @@ def search(
             say(f"design {done + 1} of {count}: {name}")
 
     varied = [] if not vary or list(vary) == [ALL] else vary
-    return explore(
-        topology,
-        varied,
-        asked=limits,
-        load=load,
-        service=service,
-        samples=samples,
-        seed=seed,
-        day=day_of("--on", on),
-        progress=progress,
-        **({} if worlds is None else {"worlds": worlds}),
-    )
+    with errors_as_options():
+        return search_designs(
+            topology, varied, day=day_of("--on", on), progress=progress, **options
+        ).exploration

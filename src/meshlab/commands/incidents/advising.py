@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.output import Json, Spec, answer, span, target_of, topology_of
+from meshlab.commands.output import Json, Spec, answer, errors_as_options, span, target_of, topology_of
 from meshlab.model import InputError, Topology
 from meshlab.model.suggestions import near_names
 
@@ -56,15 +55,19 @@ def advise(
     as_json: Json = False,
 ) -> None:
     """Recommend recovery steps and actions to avoid. Example: `meshlab advise reference --down master-2`"""
-    from meshlab.incident.advise.condition import Condition, advised, to_wake
-    from meshlab.planning.advise.workloads import advise_workloads
+    from meshlab.api import arguments
+    from meshlab.api.analysis.advice import RecoveryOptions
+    from meshlab.api.analysis.failures import failable
+    from meshlab.incident.advise.condition import Condition
 
     if incident and target:
         raise InputError.single("--target", "cannot be combined with --incident", "use only one of them")
     topology = topology_of(spec)
     told = Condition.of(filter(None, map(str.strip, down.split(","))), _states(state, topology))
-    for name in (*told.down, *told.states):
-        topology[name]
+    # Check the names before probing, which takes seconds.
+    with errors_as_options(fail="--down"):
+        failable(topology, told.down)
+    arguments.names(topology, told.states)
     doubts: tuple[str, ...] = ()
     if not incident and not target:
         told = told.joined(Condition.of(topology.not_ready, {}))
@@ -76,28 +79,14 @@ def advise(
     if target:
         seen, doubts = _look(topology, target, span("--for", seconds, "for example 6s"))
         told = told.joined(seen)
-    for name in (*told.down, *told.states):
-        topology[name]
-    first, groups = advised(told, topology)
-    people = to_wake(told, topology, groups)
-    pods = advise_workloads(topology, told.down)
-    document = {
-        "down": list(told.down),
-        "states": dict(told.states),
-        "more_states": [{"name": name, "state": what} for name, what in told.more],
-        "doubts": list(doubts),
-        "wake": [asdict(one) for one in people],
-        "advice": list(first),
-        "groups": [one.to_dict() for one in groups],
-        "workloads": [asdict(one) for one in pods],
-    }
-    words = [f"{one['do']}\n  {one['why']}" + f"\n  {one['never']}" * bool(one["never"]) for one in first]
-    read = "\n".join([_read(told), *doubts]) if incident or target else ""
-    answer(
-        document,
-        as_json,
-        "\n\n".join(filter(None, [read, _people(people), *words, *map(_told, groups), *map(str, pods)])),
-    )
+    result = RecoveryOptions(topology, told, doubts)
+    sections = ["\n".join([_read(told), *doubts])] if incident or target else []
+    sections.append(_people(result.contacts))
+    for fix in result.fixes:
+        warning = f"\n  {fix['never']}" if fix["never"] else ""
+        sections.append(f"{fix['do']}\n  {fix['why']}{warning}")
+    sections += [*map(_told, result.groups), *map(str, result.workloads)]
+    answer(result.to_dict(), as_json, "\n\n".join(filter(None, sections)))
 
 
 def _look(topology: Topology, target: str, seconds: float) -> tuple[Condition, tuple[str, ...]]:

@@ -1,0 +1,90 @@
+"""Recovery advice as a result."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Any
+
+from meshlab.api.result import Result, frame_of
+from meshlab.incident.advise.condition import Condition, advised, to_wake
+from meshlab.model import Topology
+from meshlab.planning.advise.workloads import advise_workloads
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+
+def build_condition(
+    topology: Topology, down: Sequence[str], stopped: Mapping[str, Sequence[str]]
+) -> Condition:
+    """Combine the failed components with `stopped`: by Raft group, the running machines that have lost their vote."""
+    states = []
+    for group in topology.raft_groups:
+        state = "idle-etcd" if group.engine == "etcd" else "no-vault"
+        states += [(machine, state) for machine in stopped.get(group.name, ())]
+    return Condition.of(down, states)
+
+
+class RecoveryOptions(Result):
+    """What to do, and what not to do, while components are down or unhealthy. Returned by `Cluster.advise`.
+
+    Attributes
+    ----------
+    fixes
+        Advice for each component that is running but unhealthy.
+    groups, workloads
+        Advice for each Raft group and for each affected workload.
+    contacts
+        Who to page or notify.
+    """
+
+    def __init__(self, topology: Topology, condition: Condition, caveats: Sequence[str]) -> None:
+        for name in (*condition.down, *condition.states):
+            topology[name]  # raises UnknownComponent
+        self._condition = condition
+        self._caveats = caveats
+        self.fixes, self.groups = advised(condition, topology)
+        self.contacts = to_wake(condition, topology, self.groups)
+        self.workloads = advise_workloads(topology, condition.down)
+
+    @property
+    def title(self) -> str:
+        return ". ".join(group.verdict for group in self.groups) or "The spec has no Raft group"
+
+    @property
+    def notes(self) -> Sequence[str]:
+        notes = [*self._caveats, *(fix["do"] for fix in self.fixes)]
+        for group in self.groups:
+            notes += [f"{group.group}: do not {rule.what}: {rule.why}." for rule in group.prohibitions]
+        return (*notes, *map(str, self.workloads))
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return the recovery actions of each Raft group, safest first."""
+        rows = []
+        for group in self.groups:
+            for action in group.actions:
+                duration_s = action.exposure.seconds.mid if action.exposure else None
+                risk = action.exposure.risk.mid if action.exposure and group.now.serving else None
+                rows.append((group.group, action.what, action.keeps_data, duration_s, risk))
+        columns = {
+            "group": str,
+            "action": str,
+            "keeps_data": bool,
+            "duration_p50_s": float,
+            "quorum_loss_probability": float,
+        }
+        return frame_of(rows, columns)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the document of ``meshlab advise --json``."""
+        return {
+            "down": list(self._condition.down),
+            "states": dict(self._condition.states),
+            "more_states": [{"name": name, "state": state} for name, state in self._condition.more],
+            "doubts": list(self._caveats),
+            "wake": [asdict(contact) for contact in self.contacts],
+            "advice": list(self.fixes),
+            "groups": [group.to_dict() for group in self.groups],
+            "workloads": [asdict(workload) for workload in self.workloads],
+        }
