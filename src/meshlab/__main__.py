@@ -1,4 +1,4 @@
-"""The way in: Ctrl-C ends with a word from the first moment, also while the command line is being imported."""
+"""The entry point. It handles Ctrl-C without a traceback, even while the CLI is still being imported."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from meshlab.gc_tuning import look_seldom
 
 
 def main() -> None:
-    """Runs the command line."""
+    """Run the command line."""
     look_seldom()
     try:
         from meshlab.cli import main as run

@@ -1,6 +1,6 @@
-"""The command line: names, jobs and order of the commands, and what a person sees when one fails.
+"""The command-line application: command registration and top-level error handling.
 
-Exit codes: 0 done; 1 a check did not hold; 2 bad input; 3 the live side failed and the run can be resumed.
+Exit codes: 0 success; 1 a check failed; 2 invalid input; 3 a live system failed and the run can be resumed.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from meshlab.commands import emulate as emulation
 from meshlab.commands.bringup import credentials as secrets
 from meshlab.commands.bringup import doctor, drift, export, holding, journals, media
 from meshlab.commands.bringup import plans as bringup
-from meshlab.commands.bringup import status as standing
+from meshlab.commands.bringup import status as cluster_status
 from meshlab.commands.capacity import availability, cost, explore, forecast, planning, report, site
 from meshlab.commands.failures import meant_for_a_person
 from meshlab.commands.helptext import Command, Group
 from meshlab.commands.incidents import advising, injecting, watching
-from meshlab.commands.incidents import evidence as saved
+from meshlab.commands.incidents import evidence as saved_logs
 from meshlab.commands.incidents import group as incidents
 from meshlab.commands.output import complain, say
 from meshlab.commands.validation import calibration, validation
@@ -65,7 +65,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "plan": bringup.plan,
         "apply": bringup.apply,
         "destroy": bringup.destroy,
-        "status": standing.status,
+        "status": cluster_status.status,
         "pause": holding.hold,
         "drift": drift.drift,
         "media": media.media,
@@ -75,21 +75,21 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "restore": secrets.restore,
         "journal": journals.journal,
     },
-    "Incident": {"triage": saved.triage, "observe": watching.observe, "advise": advising.advise},
+    "Incident": {"triage": saved_logs.triage, "observe": watching.observe, "advise": advising.advise},
     "Emulate": {"demo": road.demo, "lab": road.lab},
     "Accuracy": {"validate": validation.validate, "calibrate": calibration.calibrate},
 }
-"""The commands by the job that they belong to, in the order in which `--help` lists them."""
+"""The commands by help section, in the order in which `--help` lists them."""
 GROUPS = {"Incident": {"incident": incidents.app}, "Emulate": {"emulate": emulation.app}}
-"""The commands that have commands of their own, listed last in their jobs."""
+"""The command groups, which are listed last in their help sections."""
 PASSED_ON = {"allow_extra_args": True, "ignore_unknown_options": True}
-"""How `lab` takes what it does not know: it is JupyterLab's."""
-for job, commands in COMMANDS.items():
-    for name, group in GROUPS.get(job, {}).items():
-        app.add_typer(group, name=name, rich_help_panel=job)
+"""Click settings with which `lab` forwards unknown options to JupyterLab."""
+for section, commands in COMMANDS.items():
+    for name, group in GROUPS.get(section, {}).items():
+        app.add_typer(group, name=name, rich_help_panel=section)
     for name, command in commands.items():
         settings = PASSED_ON if name == "lab" else None
-        app.command(name, rich_help_panel=job, context_settings=settings)(command)
+        app.command(name, rich_help_panel=section, context_settings=settings)(command)
 emulation.app.command()(injecting.inject)
 app.command("hold", hidden=True)(holding.hold)
 for group in (app, incidents.app, emulation.app):
@@ -127,45 +127,48 @@ def meshlab(
     """
     Limits().with_text(limits)
     if limits:
-        os.environ[VARIABLE] = limits  # a runner, and whatever else is started from here, has them too
+        os.environ[VARIABLE] = limits  # inherited by runners and other child processes
 
 
 @cache
 def _command() -> Callable[..., Any]:
-    """Gives all commands, made ready once for each process."""
     return typer.main.get_command(app)
 
 
 def main() -> None:
-    """Runs the command line; a user's mistake ends in a message and exit code 2, never in a traceback."""
+    """Run the command line. Invalid input produces a message and exit code 2, never a traceback."""
     ctrl_c.install()
     try:
         status = _command()(standalone_mode=False)
-        if status == 130:  # typer makes this of a Ctrl-C
+        if status == 130:  # Typer's exit status after Ctrl-C
             say("interrupted")
         sys.exit(status if isinstance(status, int) else 0)
     except MeshlabError as error:
         complain(error)
         sys.exit(error.exit_code)
     except ModuleNotFoundError as error:
-        word = missing(error)
-        complain(word)
-        sys.exit(word.exit_code)
+        missing_extra = missing(error)
+        complain(missing_extra)
+        sys.exit(missing_extra.exit_code)
     except (KeyboardInterrupt, typer.Abort):
         say("interrupted")
         sys.exit(130)
     except Exception as error:
         code, show = getattr(error, "exit_code", None), getattr(error, "show", None)
-        meant = meant_for_a_person(error)
-        if meant is not None:
-            complain(meant)
-            sys.exit(meant.exit_code)
+        user_error = meant_for_a_person(error)
+        if user_error is not None:
+            complain(user_error)
+            sys.exit(user_error.exit_code)
         if code is None or show is None:
             raise
         show()
         if "--json" in sys.argv:
-            said = getattr(error, "format_message", None)
-            print(json.dumps({"error": said() if said else str(error), "exit_code": code}, indent=2))
+            format_message = getattr(error, "format_message", None)
+            print(
+                json.dumps(
+                    {"error": format_message() if format_message else str(error), "exit_code": code}, indent=2
+                )
+            )
         sys.exit(code)
 
 

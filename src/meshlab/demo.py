@@ -1,6 +1,6 @@
-"""The whole road once: model, simulate, bring up, break, explain - on one machine, in a few minutes.
+"""The end-to-end demo: review, bring up, break and diagnose an emulated cluster, in a few minutes on one host.
 
-It holds when the bring-up verified itself and the machine that was killed is named as the most likely cause.
+The demo passes if the bring-up is verified and the powered-off machine is ranked as the most likely cause.
 """
 
 from __future__ import annotations
@@ -25,15 +25,16 @@ if TYPE_CHECKING:
     from meshlab.model import Topology
 
 VICTIM = "master-1"
-CALM_S, WATCHED_S = 10.0, 60.0
-"""Seconds watched before the fault, and in all."""
+CALM_S = 10.0
+"""The time recorded before the fault is injected."""
+WATCHED_S = 60.0
 
 Say = Callable[[str], None]
 
 
 @dataclass
 class Result:
-    """What the demo found: whether it holds, a table for people, a document for programs."""
+    """Whether the demo passed, with its report as text and as JSON."""
 
     holds: bool = False
     text: str = ""
@@ -41,7 +42,7 @@ class Result:
 
 
 class _Clock:
-    """Says what is being done, and remembers how long each part took."""
+    """Logs the start of each phase and records its duration."""
 
     def __init__(self, say: Say) -> None:
         self.say = say
@@ -50,10 +51,10 @@ class _Clock:
 
     @contextmanager
     def part(self, name: str, text: str) -> Iterator[None]:
-        begun = time.monotonic()
-        self.say(f"[{begun - self._start:5.1f} s] {text}")
+        start = time.monotonic()
+        self.say(f"[{start - self._start:5.1f} s] {text}")
         yield
-        self.seconds[name] = round(time.monotonic() - begun, 1)
+        self.seconds[name] = round(time.monotonic() - start, 1)
 
     @property
     def total(self) -> float:
@@ -61,9 +62,9 @@ class _Clock:
 
 
 def run(output: Path, say: Say, status: Say | None = None) -> Result:
-    """Walks the whole road on the reference cluster and writes report, pictures and summary to a folder.
+    """Run the demo on the reference cluster, and write its report, figures and summary to `output`.
 
-    What an earlier demo left, killed or not, is cleaned up first; afterwards nothing is left but the folder.
+    Leftovers from an earlier demo are removed first, even if it was killed. Only `output` remains afterwards.
     With `status`, which redraws a progress line, the bring-up reports phases instead of steps.
     """
     from meshlab.emulate import lifecycle
@@ -73,35 +74,35 @@ def run(output: Path, say: Say, status: Say | None = None) -> Result:
     from meshlab.provision.run.drive import drive
     from meshlab.provision.systems import verify
 
-    def detail(text: str) -> None:
+    def log_detail(text: str) -> None:
         if status is None or not text.startswith(("starting ", "powering on ")):
             say(f"  {text}")
 
-    clock = _Clock(say)
+    timer = _Clock(say)
     spec = data_file("reference.yaml")
     output.mkdir(parents=True, exist_ok=True)
-    state = state_root() / "demo"
-    lifecycle.down(state)
-    with clock.part("model", "Reviewing the reference cluster's design"):
+    state_dir = state_root() / "demo"
+    lifecycle.down(state_dir)
+    with timer.part("model", "Reviewing the reference cluster's design"):
         topology = load(spec)
         findings = _review(topology, output)
     try:
-        with clock.part("up", "Starting the emulator: AWS, Omni and three bare-metal machines"):
-            target = lifecycle.up(spec, state=state, progress=detail)
-        with clock.part("bring-up", "Bringing up the cluster"):
+        with timer.part("up", "Starting the emulator: AWS, Omni and three bare-metal machines"):
+            target = lifecycle.up(spec, state=state_dir, progress=log_detail)
+        with timer.part("bring-up", "Bringing up the cluster"):
             plan = plan_bringup(topology, target)
-            attached = drive(plan, topology, target, lambda words: words, detail, status=status)
-            verification = attached.results().get(verify.STEP, {})
-        with clock.part("incident", f"Recording the cluster for {WATCHED_S:.0f} s and powering off {VICTIM}"):
-            incident, killed_at = _break(topology, target, state, output, say)
-        with clock.part("predict", "Simulating the same fault for comparison"):
+            run_handle = drive(plan, topology, target, lambda phrase: phrase, log_detail, status=status)
+            verification = run_handle.results().get(verify.STEP, {})
+        with timer.part("incident", f"Recording the cluster for {WATCHED_S:.0f} s and powering off {VICTIM}"):
+            incident, killed_at = _break(topology, target, state_dir, output, say)
+        with timer.part("predict", "Simulating the same fault for comparison"):
             predicted = _predict(topology, incident, killed_at)
-        with clock.part("explain", "Diagnosing the cause from the recording alone"):
+        with timer.part("explain", "Diagnosing the cause from the recording alone"):
             result = post_mortem(incident, seed=0)
     finally:
-        with clock.part("down", "Removing the emulated cluster"):
-            lifecycle.down(state)
-    return _result(output, clock, findings, verification, predicted, result)
+        with timer.part("down", "Removing the emulated cluster"):
+            lifecycle.down(state_dir)
+    return _result(output, timer, findings, verification, predicted, result)
 
 
 def _review(topology: Topology, output: Path) -> dict[str, int]:
@@ -116,7 +117,7 @@ def _review(topology: Topology, output: Path) -> dict[str, int]:
 
 
 def _break(topology: Topology, target: Target, state: Path, output: Path, say: Say) -> tuple[Incident, float]:
-    """Watches the live cluster while the victim loses its power; gives the incident and the second it was."""
+    """Record the cluster while a machine loses power. Return the incident and the fault's offset in seconds."""
     from meshlab.emulate.control import Control
     from meshlab.incident.watch import watch
     from meshlab.live.omni.reach import management_call
@@ -147,7 +148,7 @@ def _break(topology: Topology, target: Target, state: Path, output: Path, say: S
 
 
 def _predict(topology: Topology, incident: Incident, killed_at: float) -> Replay:
-    """What the model says of the fault that was injected, on the same zero as what was observed."""
+    """Simulate the injected fault on the same time axis as the recording."""
     from meshlab.incident.rank.simulation.replay import replay
     from meshlab.parameters import Parameters
     from meshlab.simulate import Fault, Scenario
@@ -177,16 +178,16 @@ def _result(
     not_run = [check["claim"] for check in verification.get("skipped", ())]
     caveat = f" ({len(not_run)} checks not run)" if not_run else ""
     best = result.explanation.best
-    named = result.explanation.known and best.fault is not None and VICTIM in best.components
+    identified = result.explanation.known and best.fault is not None and VICTIM in best.components
     write_report(result.report, output)
-    seen = result.incident
-    panel = IncidentPanel(seen.topology, result.report.observed, result.replay.predicted)
-    said = f"Recorded on the demo's emulated cluster; {answer_line(result.explanation)}."
-    write_page(panel, output / "incident.html", f"{VICTIM} loses power", said)
+    incident = result.incident
+    panel = IncidentPanel(incident.topology, result.report.observed, result.replay.predicted)
+    caption = f"Recorded on the demo's emulated cluster; {answer_line(result.explanation)}."
+    write_page(panel, output / "incident.html", f"{VICTIM} loses power", caption)
     names = ("report.html", "incident.html", "topology.png", "timeline.png", "summary.json")
     files = [output / name for name in names]
     summary = {
-        "holds": verified and named,
+        "holds": verified and identified,
         "verified": verified,
         "not_run": not_run,
         "killed": VICTIM,
@@ -198,7 +199,7 @@ def _result(
     }
     files[-1].write_text(json.dumps(summary, indent=2), encoding="utf-8")
     lines = [
-        f"bring-up verified: {_yes(verified)}{caveat}; {VICTIM} identified as the cause: {_yes(named)};"
+        f"bring-up verified: {_yes(verified)}{caveat}; {VICTIM} identified as the cause: {_yes(identified)};"
         f" {clock.total:.0f} s in total",
         answer_line(result.explanation),
         "",
@@ -206,7 +207,7 @@ def _result(
         "This table simulates the injected fault; the report and outages.png simulate the diagnosed cause.",
         f"wrote {', '.join(map(str, files))}",
     ]
-    return Result(verified and named, "\n".join(lines), summary)
+    return Result(verified and identified, "\n".join(lines), summary)
 
 
 def _table(predicted: Replay) -> str:
@@ -214,13 +215,13 @@ def _table(predicted: Replay) -> str:
 
     rows = []
     for outage in predicted.outages:
-        seen = "not seen"
+        observed = "not seen"
         if outage.measured_range:
             shortest, longest = outage.measured_range
-            seen = f"{outage.measured:.2f} ({shortest:.2f} to {longest:.2f})"
+            observed = f"{outage.measured:.2f} ({shortest:.2f} to {longest:.2f})"
         expected = f"{outage.expected.mid:.2f} ({outage.expected.low:.2f} to {outage.expected.high:.2f})"
-        inside = "" if outage.inside is None else _yes(outage.inside)
-        rows.append([outage.service, expected, seen, inside, outage.note])
+        overlap = "" if outage.inside is None else _yes(outage.inside)
+        rows.append([outage.service, expected, observed, overlap, outage.note])
     columns = ["service", "predicted (90 % interval)", "observed (possible range)", "overlap", "note"]
     return table(f"{VICTIM} without power: seconds down or stalled", columns, rows)
 

@@ -65,7 +65,7 @@ class Server(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests: list[tuple[str, Any]] = []
         self.nodes = [node(machine, CLUSTER) for machine in CLUSTER.machines]
-        self.pods = [vault_pod(*one) for one in enumerate(CLUSTER.control_plane)]
+        self.pods = [vault_pod(*entry) for entry in enumerate(CLUSTER.control_plane)]
         self.voters = {
             f"id-{n}": {"address": f"secrets-{n}.internal:8201", "healthy": True} for n in range(3)
         }
@@ -104,10 +104,10 @@ class Handler(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def server(state: Path) -> Iterator[Server]:
-    with Server() as made:
-        threading.Thread(target=made.serve_forever, args=(0.01,), daemon=True).start()
-        yield made
-        made.shutdown()
+    with Server() as fake_server:
+        threading.Thread(target=fake_server.serve_forever, args=(0.01,), daemon=True).start()
+        yield fake_server
+        fake_server.shutdown()
 
 
 def read(**clients: Any) -> Any:
@@ -117,10 +117,10 @@ def read(**clients: Any) -> Any:
 def test_bind_makes_no_call_and_reads_create_no_state(server: Server, state: Path) -> None:
     live = CLUSTER.bind(**server.clients)
     machine = live.machine("master-2")
-    shown = [repr(live), repr(live.binding), repr(live.binding.target), repr(machine)]
+    reprs = [repr(live), repr(live.binding), repr(live.binding.target), repr(machine)]
     assert server.requests == []
-    found = live.status()
-    frame = found.to_frame()
+    report = live.status()
+    frame = report.to_frame()
     assert (frame.index.name, list(frame)) == ("component", ["state", "source", "detail"])
     assert list(frame.state[["worker-1", "vault", "etcd", "management"]]) == [
         "up",
@@ -130,8 +130,8 @@ def test_bind_makes_no_call_and_reads_create_no_state(server: Server, state: Pat
     ]
     assert [machine.status()[row].state for row in ("ec2", "node", "vault")] == ["unknown", "up", "up"]
     assert live.drift().differences == ()
-    assert len(found.plot().axes[0].patches) == len(frame)
-    assert TOKEN not in "".join([*shown, repr(found), found._repr_html_()])
+    assert len(report.plot().axes[0].patches) == len(frame)
+    assert TOKEN not in "".join([*reprs, repr(report), report._repr_html_()])
     assert not state.exists()
 
 
@@ -179,12 +179,12 @@ def test_the_vault_client_supplies_hooks_namespace_and_its_current_token(
     server: Server, adapter: Any
 ) -> None:
     client = hvac.Client(server.url, token="old", namespace="team", adapter=adapter)
-    seen = []
-    client.session.hooks["response"].append(lambda response, **_: seen.append(response.request.method))
+    methods = []
+    client.session.hooks["response"].append(lambda response, **_: methods.append(response.request.method))
     live = CLUSTER.bind(vault=client)
     client.token = TOKEN
     assert live.status()["vault"].state == "up"
-    assert seen == ["GET"] * 3
+    assert methods == ["GET"] * 3
     assert {(sent["X-Vault-Token"], sent["X-Vault-Namespace"]) for _, sent in server.requests} == {
         (TOKEN, "team")
     }
@@ -192,11 +192,11 @@ def test_the_vault_client_supplies_hooks_namespace_and_its_current_token(
 
 def test_a_denied_read_is_unknown_and_the_rest_still_reports(server: Server) -> None:
     del server.replies["/api/v1/nodes"], server.replies[AUTOPILOT]
-    found = read(**server.clients)
-    assert {found[name].state for name in ("master-1", "kubernetes-api", "vault")} == {"unknown"}
-    assert "secrets-1" in found["vault"].detail, "the leader is still reported"
-    assert "forbidden" in found["master-1"].detail
-    assert "permission denied" in found["vault"].detail
+    report = read(**server.clients)
+    assert {report[name].state for name in ("master-1", "kubernetes-api", "vault")} == {"unknown"}
+    assert "secrets-1" in report["vault"].detail, "the leader is still reported"
+    assert "forbidden" in report["master-1"].detail
+    assert "permission denied" in report["vault"].detail
     drift = CLUSTER.bind(**server.clients).drift()
     assert (drift.differences, bool(drift)) == ((), True)
 
@@ -204,34 +204,36 @@ def test_a_denied_read_is_unknown_and_the_rest_still_reports(server: Server) -> 
 def test_a_client_that_hangs_is_abandoned_at_the_deadline(server: Server) -> None:
     release = threading.Event()
     server.clients["vault"].adapter.request = lambda *_, **__: release.wait()
-    found = bind(CLUSTER, vault=server.clients["vault"]).status(CLUSTER, timeout=0.05)
+    report = bind(CLUSTER, vault=server.clients["vault"]).status(CLUSTER, timeout=0.05)
     release.set()
-    assert found["vault"].state == "unknown"
-    assert "0.05 s" in found["vault"].detail
+    assert report["vault"].state == "unknown"
+    assert "0.05 s" in report["vault"].detail
 
 
 def test_a_missing_extra_is_named(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     binding = bind(CLUSTER, **server.clients, omni=(server.url, ServiceAccount.generate("viewer")))
     monkeypatch.setitem(sys.modules, "grpc", None)
-    found = binding.status(CLUSTER, timeout=PATIENCE_S)
-    assert "meshlab[live]" in found["management"].detail
-    assert found["vault"].state == "up"
+    report = binding.status(CLUSTER, timeout=PATIENCE_S)
+    assert "meshlab[live]" in report["management"].detail
+    assert report["vault"].state == "up"
 
 
 def test_a_token_that_the_http_library_rejects_is_not_quoted(server: Server) -> None:
-    found = read(
+    report = read(
         kubernetes=api_client(server.url, api_key={"authorization": f"Bearer {TOKEN}\n"}),
         vault=hvac.Client(server.url.replace("//", f"//me:{TOKEN}@"), token=f"{TOKEN}\n"),
     )
-    assert set(found.to_frame().state) == {"unknown"}
-    assert TOKEN not in found.to_frame().to_csv() + "".join(found.notes)
+    assert set(report.to_frame().state) == {"unknown"}
+    assert TOKEN not in report.to_frame().to_csv() + "".join(report.notes)
 
 
 def test_drift_lists_missing_and_extra_nodes_versions_and_voters(server: Server) -> None:
     server.nodes[5] = node(replace(CLUSTER.machine("worker-3"), address="10.40.0.99"), CLUSTER)
     server.nodes[0]["status"]["nodeInfo"]["kubeletVersion"] = "v1.35.0"
     server.replies[AUTOPILOT]["data"]["voters"].pop()
-    assert {(one.component, one.actual) for one in CLUSTER.bind(**server.clients).drift().differences} == {
+    assert {
+        (entry.component, entry.actual) for entry in CLUSTER.bind(**server.clients).drift().differences
+    } == {
         ("worker-3", "missing"),
         ("ip-10-40-0-99.ec2.internal", "present"),
         ("master-1", "v1.35.0"),
@@ -243,20 +245,20 @@ def test_a_simulation_starts_from_the_observed_leaders_and_failures(server: Serv
     server.nodes[3] = node(CLUSTER.machine("worker-1"), CLUSTER, "Unknown")
     server.pods[2]["metadata"]["labels"]["vault-sealed"] = "true"
     live = CLUSTER.bind(**server.clients)
-    seen = live.binding.observe(CLUSTER, timeout=PATIENCE_S)
-    assert (seen.down, seen.members_down) == (("worker-1",), (("vault", "master-3"),))
-    scenario = seen.apply_to(Scenario("again", 600, (Fault.fail("worker-1", 60, 60),)))
+    observed = live.binding.observe(CLUSTER, timeout=PATIENCE_S)
+    assert (observed.down, observed.members_down) == (("worker-1",), (("vault", "master-3"),))
+    scenario = observed.apply_to(Scenario("again", 600, (Fault.fail("worker-1", 60, 60),)))
     check_scenario(scenario, CLUSTER)
     assert scenario.initial == {"vault": "master-2"}
     downtime = live.simulate(fail="master-2", duration="10m", replicates=2).to_frame().downtime_p50_s
     assert downtime["vault"] > 590 > downtime["etcd"]
 
 
-@pytest.mark.parametrize(("silent", "expected"), [(1, "unreachable"), (3, "unknown")])
-def test_silence_counts_only_where_comparable_machines_respond(silent: int, expected: str) -> None:
+@pytest.mark.parametrize(("unresponsive", "expected"), [(1, "unreachable"), (3, "unknown")])
+def test_silence_counts_only_where_comparable_machines_respond(unresponsive: int, expected: str) -> None:
     records = [
         system_record("TalosMachine", m.name, Health("unknown"), "Talos", no_response="timeout")
-        if n < silent
+        if n < unresponsive
         else system_record("TalosMachine", m.name, Health("up"), "Talos", stage="running")
         for n, m in enumerate(CLUSTER.machines)
     ]
@@ -404,12 +406,12 @@ def test_a_bound_cluster_supplies_its_workloads_without_environment_values(serve
     spec = {"nodeName": server.nodes[-1]["metadata"]["name"], "containers": [container]}
     server.pods[:] = [{"metadata": {"name": "web", "namespace": "shop"}, "spec": spec}]
     live = CLUSTER.bind(kubernetes=server.clients["kubernetes"])
-    found = live.import_workloads()
+    imported = live.import_workloads()
 
-    assert (found["web"].machines, found["web"].memory) == (("worker-3",), 3 * 2**30)
-    assert found.workloads == CLUSTER.workloads
-    assert TOKEN not in str(found.to_dict())
-    assert any("PodDisruptionBudget" in note for note in found.left_out)
+    assert (imported["web"].machines, imported["web"].memory) == (("worker-3",), 3 * 2**30)
+    assert imported.workloads == CLUSTER.workloads
+    assert TOKEN not in str(imported.to_dict())
+    assert any("PodDisruptionBudget" in note for note in imported.left_out)
     assert not any("secrets" in path or "configmaps" in path for path, _ in server.requests)
     assert "web" in live.availability().to_frame().index
 
@@ -435,6 +437,6 @@ def test_current_use_reaches_a_connected_cluster_and_a_new_project(server: Serve
     from_snapshot = meshlab.load_snapshot(tmp_path / "snapshot.zip").cluster()
 
     for cluster in (meshlab.connect(client), from_files, from_snapshot):
-        levels = {(one.subject, one.resource): one.trend.level for one in cluster.inputs.measurements}
+        levels = {(entry.subject, entry.resource): entry.trend.level for entry in cluster.inputs.measurements}
         assert levels == {(name, "cores"): pytest.approx(1.5), (name, "memory"): 3 * 2**30}
     assert "../usage.json" in next(tmp_path.glob("notebooks/01*")).read_text()

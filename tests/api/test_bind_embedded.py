@@ -1,4 +1,4 @@
-"""A bound embedded cluster in both modes: read through its target, then read and operated through user clients."""
+"""A bound emulated cluster in both modes: read through its target, then read and operated through user clients."""
 
 from __future__ import annotations
 

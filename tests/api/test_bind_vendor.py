@@ -37,15 +37,15 @@ Start = Callable[..., subprocess.Popen[bytes]]
 
 @pytest.fixture
 def start(tmp_path: Path, state: Path) -> Iterator[Start]:
-    """Starts servers in a folder that has a CA and a serving certificate."""
+    """A function that starts servers in a folder with a CA and a serving certificate."""
     for program, name in (("vault", "HashiCorp Vault"), ("kube-apiserver", "kube-apiserver")):
         try:
             find(program)
         except MissingBinary:
             needs.skip(name)
-    authority = pki.authority()
-    pair = authority.issue("server", hosts=(HOST,))
-    for name, data in {"ca": authority.certificate, "crt": pair.certificate, "key": pair.key}.items():
+    ca = pki.authority()
+    pair = ca.issue("server", hosts=(HOST,))
+    for name, data in {"ca": ca.certificate, "crt": pair.certificate, "key": pair.key}.items():
         (tmp_path / name).write_bytes(data)
     processes = []
     env = {"HOME": str(tmp_path), "AWS_EC2_METADATA_DISABLED": "true", "MOTO_EC2_LOAD_DEFAULT_AMIS": "false"}
@@ -62,12 +62,12 @@ def start(tmp_path: Path, state: Path) -> Iterator[Start]:
 
 
 def eventually(holds: Callable[[], object], what: str) -> None:
-    def tried() -> object:
+    def attempt() -> object:
         with suppress(requests.ConnectionError, hvac.exceptions.VaultError):
             return holds()
         return False
 
-    until(tried, what, 120, pause_s=0.5)
+    until(attempt, what, 120, pause_s=0.5)
 
 
 def kubernetes_clients(start: Start, folder: Path) -> tuple[dict[str, Any], subprocess.Popen[bytes]]:
@@ -191,31 +191,32 @@ def test_reads_need_only_read_rights_and_change_nothing(start: Start, tmp_path: 
     standby = hvac.Client(vaults[1][0].url, token=token, verify=str(tmp_path / "ca"))
 
     live = CLUSTER.bind(aws=session, kubernetes=kubernetes["viewer"], vault=standby)
-    found = live.status()
-    assert found["master-1"][:2] == ("up", "aws, kubernetes")
-    assert [found[n].state for n in ("worker-3", "vault", "kubernetes-api", "etcd")] == [
+    status = live.status()
+    assert status["master-1"][:2] == ("up", "aws, kubernetes")
+    assert [status[n].state for n in ("worker-3", "vault", "kubernetes-api", "etcd")] == [
         "down",
         "up",
         "up",
         "unknown",
     ]
-    assert not [note for note in found.notes if "cannot read" in note and "Deployment" not in note]
+    assert not [note for note in status.notes if "cannot read" in note and "Deployment" not in note]
     assert live.snapshot().covers("Lease", "kube-system"), "`get` on Leases is enough"
     assert live.machine("master-1").status()["vault"].detail == "leader"
     assert live.drift().differences == (("master-2", "instance type", "m6i.xlarge", "t3.large", "aws"),)
     vaults[2][1].kill()
     eventually(lambda: live.status()["vault"].state == "degraded", "autopilot to notice the lost server")
-    seen = live.binding.observe(CLUSTER)
-    assert (seen.down, seen.members_down) == (("worker-3",), (("vault", "master-3"),))
-    assert seen.leaders == {"vault": "master-1"}
+    observed = live.binding.observe(CLUSTER)
+    assert (observed.down, observed.members_down) == (("worker-3",), (("vault", "master-3"),))
+    assert observed.leaders == {"vault": "master-1"}
 
     events = entries((tmp_path / "kubernetes.audit").read_text())
-    assert {one["verb"] for one in events if one["user"].get("username") == "viewer"} == {"get", "list"}
+    assert {event["verb"] for event in events if event["user"].get("username") == "viewer"} == {"get", "list"}
     events = entries((tmp_path / "vault.audit").read_text())[setup:]
-    assert {one["request"]["operation"] for one in events} == {"read"}
+    assert {event["request"]["operation"] for event in events} == {"read"}
     events = entries(requests.get(f"{moto}/moto-api/recorder/download-recording", timeout=60).text)
     bodies = (
-        base64.b64decode(one["body"]).decode() if one["body_encoded"] else one["body"] for one in events
+        base64.b64decode(event["body"]).decode() if event["body_encoded"] else event["body"]
+        for event in events
     )
     assert {body.partition("&")[0] for body in bodies} == {"Action=DescribeInstances"}
 
@@ -227,8 +228,8 @@ def test_reads_need_only_read_rights_and_change_nothing(start: Start, tmp_path: 
     api_server.kill()
     api_server.wait()
     root.sys.seal()
-    found = CLUSTER.bind(aws=session, kubernetes=kubernetes["viewer"], vault=root).status()
-    assert [found[name].state for name in ("master-1", "kubernetes-api", "vault")] == [
+    status = CLUSTER.bind(aws=session, kubernetes=kubernetes["viewer"], vault=root).status()
+    assert [status[name].state for name in ("master-1", "kubernetes-api", "vault")] == [
         "unknown",
         "unknown",
         "sealed",

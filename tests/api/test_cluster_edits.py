@@ -64,7 +64,7 @@ def test_addresses_skip_the_endpoint_wrap_around_and_run_out():
 
 
 @pytest.mark.parametrize(
-    ("edit", "named"),
+    ("edit", "pattern"),
     [
         (lambda c: c.add_machine("w", like="worker-3", address="10.40.0.13"), "worker-3"),
         (lambda c: c.add_machine("w", like="worker-3", role="wroker"), "'worker'"),
@@ -85,8 +85,8 @@ def test_addresses_skip_the_endpoint_wrap_around_and_run_out():
         (lambda c: c.with_component(replace(c["worker-3"], role="wroker")).plan(), "'worker'"),
     ],
 )
-def test_an_invalid_edit_names_the_cause(edit, named):
-    with pytest.raises(meshlab.MeshlabError, match=named):
+def test_an_invalid_edit_names_the_cause(edit, pattern):
+    with pytest.raises(meshlab.MeshlabError, match=pattern):
         edit(CLUSTER)
 
 
@@ -168,7 +168,9 @@ def test_a_machine_can_be_looked_up_by_its_object():
 
 def test_a_new_role_leaves_the_firewall_of_the_old_one():
     def firewalls(cluster):
-        return [one["name"] for one in cluster.to_dict()["firewalls"] if "extra" in one["machines"]]
+        return [
+            firewall["name"] for firewall in cluster.to_dict()["firewalls"] if "extra" in firewall["machines"]
+        ]
 
     cluster = meshlab.reference().add_machine("extra", like="master-1")
     assert firewalls(cluster)

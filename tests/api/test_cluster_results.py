@@ -95,7 +95,7 @@ def test_an_outage_cut_off_by_the_horizon_is_flagged():
     short, long = (
         CLUSTER.simulate(fail="worker-1", duration="20m", horizon=h, replicates=2) for h in ("10m", None)
     )
-    assert [one.to_frame().loc["solana", "recovered"] for one in (short, long)] == [False, True]
+    assert [result.to_frame().loc["solana", "recovered"] for result in (short, long)] == [False, True]
 
 
 def test_a_sealed_member_counts_against_its_own_quorum_only():
@@ -120,7 +120,7 @@ def test_unknown_inputs_give_nan_rather_than_perfection():
 
 
 @pytest.mark.parametrize(
-    ("call", "named"),
+    ("call", "pattern"),
     [
         (lambda c: c.simulte, "'simulate'"),
         (lambda c: meshlab.laod, "'load'"),
@@ -146,8 +146,8 @@ def test_unknown_inputs_give_nan_rather_than_perfection():
         (lambda c: c.sweep("worker-1", "capacity", cores=[1]), "function"),
     ],
 )
-def test_a_wrong_call_suggests_the_right_one(call, named):
-    with pytest.raises((meshlab.MeshlabError, AttributeError), match=named):
+def test_a_wrong_call_suggests_the_right_one(call, pattern):
+    with pytest.raises((meshlab.MeshlabError, AttributeError), match=pattern):
         call(CLUSTER)
 
 

@@ -26,11 +26,11 @@ pytestmark = [pytest.mark.long, pytest.mark.usefixtures("state")]
 
 
 def run(*arguments, code=0):
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "meshlab", *map(str, arguments)], capture_output=True, text=True
     )
-    assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout
+    assert result.returncode == code, result.stdout + result.stderr
+    return result.stdout
 
 
 @pytest.fixture(scope="module")
@@ -38,16 +38,16 @@ def plane(tmp_path_factory):
     if not servers.find("kube-apiserver"):
         needs.skip("kube-apiserver")
     audit_log = tmp_path_factory.mktemp("audit") / "log"
-    with servers.control_plane(scheduler=False, audit_log=audit_log) as made:
-        made.audit_log = audit_log
-        made.reader = made.kubeconfigs["reader"]
-        made.grant(yaml.safe_load(run("snapshot", "--print-role")))
+    with servers.control_plane(scheduler=False, audit_log=audit_log) as control_plane:
+        control_plane.audit_log = audit_log
+        control_plane.reader = control_plane.kubeconfigs["reader"]
+        control_plane.grant(yaml.safe_load(run("snapshot", "--print-role")))
         for item in [{"kind": "Namespace", "metadata": {"name": "shop"}}, *shop()]:
-            made.create(item)
+            control_plane.create(item)
         # The server accepts requests before its post-start hooks finish. One of them creates the PriorityClasses.
-        api = BoundKubernetesApi(load_context(made.reader), kubernetes.Timeouts(60, 60))
+        api = BoundKubernetesApi(load_context(control_plane.reader), kubernetes.Timeouts(60, 60))
         until(api.ready, "the API server to be ready")
-        yield made
+        yield control_plane
 
 
 def with_user(source, path, change):
@@ -59,16 +59,20 @@ def with_user(source, path, change):
 
 def test_live_saved_and_dumped_give_the_same_records_and_answers(plane, tmp_path):
     live = meshlab.connect(plane.reader)
-    taken = live.snapshot()
+    captured = live.snapshot()
     kinds = ",".join(resource.plural for resource in WORKLOAD_KINDS.values())
     kubectl = [servers.find("kubectl"), f"--kubeconfig={plane.reader}", f"--cache-dir={tmp_path}/cache"]
-    files = [taken.save(tmp_path / "saved.zip")]
+    files = [captured.save(tmp_path / "saved.zip")]
     for form in ("json", "yaml"):
         files.append(tmp_path / f"dump.{form}")
         files[-1].write_bytes(subprocess.check_output([*kubectl, "get", kinds, "-A", "-o", form]))
 
     def records(snapshot):
-        return {one.key: (one.data, snapshot.health(one)) for one in snapshot if one.kind in WORKLOAD_KINDS}
+        return {
+            record.key: (record.data, snapshot.health(record))
+            for record in snapshot
+            if record.kind in WORKLOAD_KINDS
+        }
 
     def answers(cluster):
         return (
@@ -83,7 +87,7 @@ def test_live_saved_and_dumped_give_the_same_records_and_answers(plane, tmp_path
     assert (expected[0]["web"], expected[1]) == ("up", ())
     for file in files:
         loaded = meshlab.load_snapshot(file)
-        assert records(loaded) == records(taken)
+        assert records(loaded) == records(captured)
         assert answers(loaded.cluster()) == expected
 
 

@@ -142,7 +142,7 @@ def test_empty_input_is_an_error(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("call", "named"),
+    ("call", "pattern"),
     [
         (lambda _: meshlab.load_incident("slow-dsk"), "'slow-disk'"),
         (lambda _: meshlab.load_incident([EXAMPLE, EXAMPLE / "cp-11"]), "cp-11"),
@@ -161,8 +161,8 @@ def test_empty_input_is_an_error(tmp_path):
         (lambda _: meshlab.load_incident(EXAMPLE, rules=[]), "^rules"),
     ],
 )
-def test_errors_name_the_argument_or_the_nearest_value(example, call, named):
-    with pytest.raises(MeshlabError, match=named):
+def test_errors_name_the_argument_or_the_nearest_value(example, call, pattern):
+    with pytest.raises(MeshlabError, match=pattern):
         call(example)
 
 
@@ -232,10 +232,10 @@ def test_a_drill_rejects_other_targets_and_bad_options(tmp_path):
     for target in (None, Target(name="live", directory=tmp_path)):
         with pytest.raises(MeshlabError, match="emulate"):
             drill(cluster, target)
-    for options, named in [
+    for options, pattern in [
         ({"machine": "wroker"}, "'worker'"),
         ({"fault": "restrat"}, "'restart'"),
         ({"duration": "5s"}, "baseline"),
     ]:
-        with pytest.raises(MeshlabError, match=named):
+        with pytest.raises(MeshlabError, match=pattern):
             drill(cluster, quick_target(tmp_path / "state"), **options)

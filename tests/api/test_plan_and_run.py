@@ -55,19 +55,19 @@ def world(tmp_path: Path) -> World:
 def target(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Target]:
     """A target with user-supplied clients, so that runs execute in a thread of the test."""
     monkeypatch.setattr(executor, "HOLD_POLL_S", 0.02)
-    found = replace(quick_target(tmp_path / "state"), clients=Clients())
-    yield found
-    for run in open_runs(found, "hybrid"):
-        attach(found, "hybrid", run).end()
+    client_target = replace(quick_target(tmp_path / "state"), clients=Clients())
+    yield client_target
+    for run in open_runs(client_target, "hybrid"):
+        attach(client_target, "hybrid", run).end()
 
 
 @pytest.fixture
 def planned(world: World, target: Target) -> Planner:
-    """Build a plan. Steps given by name are independent, so only a stop point holds them back."""
+    """A function that builds a plan. Steps given by name are independent, so only a stop point delays them."""
 
     def build(*steps: str | Step, **more: object) -> ClusterPlan:
-        made = (step(world.path, one, "named") if isinstance(one, str) else one for one in steps)
-        return ClusterPlan(plan_of(*made, **more), CLUSTER, target)
+        built_steps = (step(world.path, item, "named") if isinstance(item, str) else item for item in steps)
+        return ClusterPlan(plan_of(*built_steps, **more), CLUSTER, target)
 
     return build
 
@@ -144,9 +144,9 @@ def test_each_irreversible_step_is_confirmed_separately(
         run = plan.apply(plan.approval, pause_before_irreversible=True)
         assert created(world) == ["a"]
     assert run.resume().wait().next_step == "d"
-    attached = Attached(plan.plan, CLUSTER, target)
-    assert attached.standing().pause_reason == "irreversible"
-    attached.pause_before_irreversible = False
+    handle = Attached(plan.plan, CLUSTER, target)
+    assert handle.standing().pause_reason == "irreversible"
+    handle.pause_before_irreversible = False
     assert run.wait().state == "paused"
     assert run.step().state == "done"
 
@@ -334,7 +334,7 @@ def test_the_display_names_target_mode_and_phrase_and_escapes_text(planned: Plan
 
 
 @pytest.mark.parametrize(
-    ("options", "named"),
+    ("options", "pattern"),
     [
         ({"rebot": "master-1"}, "'reboot'"),
         ({"reboot": "mastr-1"}, "'master-1'"),
@@ -345,15 +345,15 @@ def test_the_display_names_target_mode_and_phrase_and_escapes_text(planned: Plan
         ({"save": "etcd"}, "bind"),
     ],
 )
-def test_invalid_options_are_named(options: dict[str, Any], named: str) -> None:
-    with pytest.raises(meshlab.MeshlabError, match=named):
+def test_invalid_options_are_named(options: dict[str, Any], pattern: str) -> None:
+    with pytest.raises(meshlab.MeshlabError, match=pattern):
         meshlab.reference().plan(**options)
 
 
 def test_progress_shows_checks_as_passed_and_titles_once(world: World) -> None:
     lines: list[str] = []
-    telling = Telling(plan_of(step(world.path, "a", "named", operation="aws.preflight")), (), lines.append)
-    telling.tell(Progress(1, 0.0, "a", Kind.ADOPTED, "it is there already"))
-    telling.flush()
+    reporter = Telling(plan_of(step(world.path, "a", "named", operation="aws.preflight")), (), lines.append)
+    reporter.tell(Progress(1, 0.0, "a", Kind.ADOPTED, "it is there already"))
+    reporter.flush()
     assert lines[0].endswith(": passed")
     assert (titled("Fetch", "Fetch"), titled("Fetch", "Fetch: denied")) == ("Fetch", "Fetch: denied")

@@ -24,17 +24,17 @@ def observed(items):
 
 
 def select(items, app, *kinds):
-    return [one for one in items if one["metadata"]["labels"].get("app") == app and one["kind"] in kinds]
+    return [item for item in items if item["metadata"]["labels"].get("app") == app and item["kind"] in kinds]
 
 
 def differences(cluster):
-    return {(one.component, one.field, one.actual) for one in cluster.drift().differences}
+    return {(item.component, item.field, item.actual) for item in cluster.drift().differences}
 
 
 @pytest.mark.parametrize("app", ["web", "web-2"])
 def test_a_deleted_deployment_is_down_and_missing(app):
     deleted = select(shop(), app, "Deployment", "ReplicaSet", "Pod")
-    cluster = observed([one for one in shop() if one not in deleted])
+    cluster = observed([item for item in shop() if item not in deleted])
     assert cluster.status()[app].state == "down"
     assert differences(cluster) == {(app, "application", "missing")}
     assert cluster.fail().to_frame().state[app] == "down"
@@ -42,7 +42,7 @@ def test_a_deleted_deployment_is_down_and_missing(app):
 
 
 def test_pods_that_outlive_their_deployment_do_not_hide_its_deletion():
-    cluster = observed([one for one in shop() if one not in select(shop(), "web", "Deployment")])
+    cluster = observed([item for item in shop() if item not in select(shop(), "web", "Deployment")])
     assert differences(cluster) == {("web", "application", "missing")}
 
 
@@ -79,7 +79,7 @@ def test_pods_of_different_sizes_are_compared_as_one_deployment():
 
 
 def with_random_faults(random):
-    items = [one for one in shop() if random.random() > 0.05]
+    items = [item for item in shop() if random.random() > 0.05]
     for item in random.sample(items, 4):
         if item["kind"] in ("Node", "Pod"):
             item["status"]["conditions"][0]["status"] = "False"
@@ -92,7 +92,7 @@ def without_random_parts(whole, random):
     parts = [("Node", "")]
     parts += [(kind, scope) for kind in ("Pod", "Deployment", "ReplicaSet") for scope in ("", *NAMESPACES)]
     removed = random.sample(parts, random.randint(1, 3))
-    records = [one for one in whole if not {(one.kind, ""), (one.kind, one.namespace)} & set(removed)]
+    records = [item for item in whole if not {(item.kind, ""), (item.kind, item.namespace)} & set(removed)]
     outcome = random.choice([Outcome.DENIED, Outcome.FAILED, Outcome.ABSENT])
     reads = [read for read in whole.reads if (read.kind, "") not in removed]
     return meshlab.Snapshot(records, [*reads, *(Coverage(kind, outcome, scope) for kind, scope in removed)])
@@ -101,15 +101,15 @@ def without_random_parts(whole, random):
 @pytest.mark.parametrize("seed", range(60))
 def test_removing_parts_of_a_snapshot_never_improves_status_or_drift(seed):
     random = Random(seed)
-    whole = observed(with_random_faults(random))
-    partial = replace(whole, captured=without_random_parts(whole.captured, random))
+    complete = observed(with_random_faults(random))
+    partial = replace(complete, captured=without_random_parts(complete.captured, random))
 
     def up(cluster):
         return set(cluster.status().to_frame().query("state == 'up'").index)
 
-    assert up(partial) <= up(whole)
-    assert differences(partial) <= differences(whole)
+    assert up(partial) <= up(complete)
+    assert differences(partial) <= differences(complete)
     report = partial.drift()
-    mentioned = {one.component for one in (*report.differences, *report.unchecked)}
-    for component, _, actual in differences(whole):
-        assert component in mentioned or (actual == "present" and whole.name in mentioned)
+    mentioned = {item.component for item in (*report.differences, *report.unchecked)}
+    for component, _, actual in differences(complete):
+        assert component in mentioned or (actual == "present" and complete.name in mentioned)

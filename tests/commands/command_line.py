@@ -1,4 +1,4 @@
-"""What one run of the command line gave."""
+"""The exit code and output of one CLI invocation."""
 
 from __future__ import annotations
 

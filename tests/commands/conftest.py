@@ -1,4 +1,4 @@
-"""The command line, run in this process."""
+"""A fixture that runs the CLI in the test process."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ ROOT = Path(__file__).parents[2]
 def meshlab(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> Callable[..., Done]:
-    """Runs the command line from the project's folder, with a state directory of its own."""
+    """A function that runs the CLI from the project root, with a temporary state directory."""
     monkeypatch.chdir(ROOT)
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
 
     def run(*arguments: str) -> Done:
         monkeypatch.setattr(sys, "argv", ["meshlab", *arguments])
         capfd.readouterr()
-        with pytest.raises(SystemExit) as left:
+        with pytest.raises(SystemExit) as exit_info:
             cli.main()
         out, err = capfd.readouterr()
-        return Done(int(left.value.code or 0), out, err)
+        return Done(int(exit_info.value.code or 0), out, err)
 
     return run

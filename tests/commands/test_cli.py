@@ -1,4 +1,4 @@
-"""The command line as others script against it: names, exit codes, one JSON document on stdout."""
+"""The CLI contract that scripts rely on: command names, exit codes, and one JSON document on stdout."""
 
 from __future__ import annotations
 
@@ -24,37 +24,37 @@ FAULTS = ("up", "status", "down", "kill", "restart", "lose-disk", "no-capacity",
 
 def test_the_program_is_installed_under_its_name() -> None:
     program = Path(sys.executable).parent / "meshlab"
-    done = subprocess.run([program, "nosuch"], capture_output=True, text=True, check=False)
-    assert done.returncode == 2
-    assert "No such command" in done.stderr
+    result = subprocess.run([program, "nosuch"], capture_output=True, text=True, check=False)
+    assert result.returncode == 2
+    assert "No such command" in result.stderr
 
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_command_has_help_with_an_example_and_json(meshlab: Callable[..., Done], command: str) -> None:
-    done = meshlab(command, "--help")
-    assert done.returncode == 0
-    if command not in ("emulate", "incident"):  # which have commands of their own
-        assert "Example: meshlab" in " ".join(done.stdout.split())
-        assert "--json" in done.stdout
+    result = meshlab(command, "--help")
+    assert result.returncode == 0
+    if command not in ("emulate", "incident"):  # these are command groups
+        assert "Example: meshlab" in " ".join(result.stdout.split())
+        assert "--json" in result.stdout
 
 
 @pytest.mark.parametrize("command", [*FAULTS, "etcd", "kubeconfig"])
 def test_every_emulate_command_has_help_with_an_example_and_json(
     meshlab: Callable[..., Done], command: str
 ) -> None:
-    done = meshlab("emulate", command, "--help")
-    assert done.returncode == 0
-    assert "Example: meshlab emulate" in " ".join(done.stdout.split())
-    assert "--json" in done.stdout
+    result = meshlab("emulate", command, "--help")
+    assert result.returncode == 0
+    assert "Example: meshlab emulate" in " ".join(result.stdout.split())
+    assert "--json" in result.stdout
 
 
 def test_simulate_gives_the_document_that_others_read(meshlab: Callable[..., Done]) -> None:
     scenario = "data/scenarios/lose-master.yaml"
-    done = meshlab(
+    result = meshlab(
         "simulate", REFERENCE, "--scenario", scenario, "--replicates", "5", "--seed", "7", "--json"
     )
-    document = json.loads(done.stdout)
-    assert done.returncode == 0
+    document = json.loads(result.stdout)
+    assert result.returncode == 0
     assert set(document) == {"horizon_s", "seed", "replicates", "intervals", "services"}
     assert (document["seed"], document["replicates"]) == (7, 5)
     assert set(document["intervals"][0]) == {"replicate", "component", "state", "start_s", "end_s", "cause"}
@@ -106,8 +106,8 @@ def test_review_gives_findings_with_rule_severity_components_message_and_fix(
 def test_a_review_ends_with_1_where_it_finds_what_is_grave_enough(
     meshlab: Callable[..., Done], spec: str, options: tuple[str, ...], code: int
 ) -> None:
-    done = meshlab("review", spec, *options)
-    assert (done.returncode, done.stderr) == (code, "")
+    result = meshlab("review", spec, *options)
+    assert (result.returncode, result.stderr) == (code, "")
 
 
 def test_availability_gives_every_service(meshlab: Callable[..., Done]) -> None:
@@ -124,15 +124,15 @@ def test_a_bad_spec_exits_with_2_and_every_problem_at_its_line(
     spec.write_text(
         "meshlab: v1\nname: x\nsitess: []\nmachines:\n  - {name: a, role: worker, site: nowhere, memory: 4s}\n"
     )
-    done = meshlab("review", str(spec), "--json")
-    assert done.returncode == 2
-    assert "Traceback" not in done.stderr
-    problems = json.loads(done.stdout)["problems"]
+    result = meshlab("review", str(spec), "--json")
+    assert result.returncode == 2
+    assert "Traceback" not in result.stderr
+    problems = json.loads(result.stdout)["problems"]
     assert {p["line"] for p in problems} >= {3, 5}
 
 
 @pytest.mark.parametrize(
-    ("arguments", "says"),
+    ("arguments", "message"),
     [
         (("simulate", REFERENCE, "--scenario", "data/scenarios/nope.yaml"), "no such file"),
         (("availability", REFERENCE, "--service", "valt"), "did you mean 'vault'"),
@@ -146,73 +146,77 @@ def test_a_bad_spec_exits_with_2_and_every_problem_at_its_line(
     ],
 )
 def test_a_users_mistake_exits_with_2_and_a_message(
-    meshlab: Callable[..., Done], arguments: tuple[str, ...], says: str, tmp_path: Path
+    meshlab: Callable[..., Done], arguments: tuple[str, ...], message: str, tmp_path: Path
 ) -> None:
-    done = meshlab(*arguments)
-    assert done.returncode == 2, done.stderr
-    assert says in done.stderr
-    assert "Traceback" not in done.stderr
+    result = meshlab(*arguments)
+    assert result.returncode == 2, result.stderr
+    assert message in result.stderr
+    assert "Traceback" not in result.stderr
 
 
 def test_which_etcd_is_run_is_said_with_its_version_and_why(meshlab: Callable[..., Done]) -> None:
     document = json.loads(meshlab("emulate", "etcd", "--json").stdout)
     assert set(document) == {"name", "version", "path", "why", "concern"}
-    said = meshlab("emulate", "etcd").stdout
-    assert f"etcd {document['version']}, {document['why']}" in " ".join(said.split())
+    output = meshlab("emulate", "etcd").stdout
+    assert f"etcd {document['version']}, {document['why']}" in " ".join(output.split())
 
 
 def test_down_with_nothing_up_is_fine(meshlab: Callable[..., Done]) -> None:
-    done = meshlab("emulate", "down")
-    assert (done.returncode, done.stdout.strip()) == (0, "no emulator was running")
+    result = meshlab("emulate", "down")
+    assert (result.returncode, result.stdout.strip()) == (0, "no emulator was running")
 
 
 def test_import_writes_a_spec_that_review_reads(meshlab: Callable[..., Done], tmp_path: Path) -> None:
     design = tmp_path / "design.md"
     design.write_text((ROOT / "tests" / "data" / "design.md").read_text())
     written = tmp_path / "cluster.yaml"
-    done = meshlab("import", str(design), "-o", str(written), "--json")
-    assert done.returncode == 0, done.stderr
-    assert json.loads(done.stdout)["gaps"]
+    result = meshlab("import", str(design), "-o", str(written), "--json")
+    assert result.returncode == 0, result.stderr
+    assert json.loads(result.stdout)["gaps"]
     assert meshlab("review", str(written), "--fail-on", "never").returncode == 0
 
 
 @pytest.mark.parametrize("form", ["table", "mermaid", "graphml", "node-link", "yaml"])
 def test_show_prints_each_form(meshlab: Callable[..., Done], form: str) -> None:
-    done = meshlab("show", REFERENCE, "--format", form)
-    assert done.returncode == 0
-    assert "master-1" in done.stdout
+    result = meshlab("show", REFERENCE, "--format", form)
+    assert result.returncode == 0
+    assert "master-1" in result.stdout
 
 
 def test_show_draws_a_picture(meshlab: Callable[..., Done], tmp_path: Path) -> None:
-    done = meshlab("show", REFERENCE, "--format", "png", "-o", str(tmp_path / "t.png"))
-    assert done.returncode == 0
+    result = meshlab("show", REFERENCE, "--format", "png", "-o", str(tmp_path / "t.png"))
+    assert result.returncode == 0
     assert (tmp_path / "t.png").read_bytes().startswith(b"\x89PNG")
 
 
 def test_explore_gives_one_document_with_every_design(meshlab: Callable[..., Done]) -> None:
-    done = meshlab(
+    result = meshlab(
         *("explore", REFERENCE, "--vary", "chain-replicas=1,2", "--vary", "zones=1,3"),
         *("--min-availability", "etcd=0.99998", "--horizon", "12mo", "--samples", "300", "--json"),
     )
-    assert done.returncode == 0
-    document = json.loads(done.stdout)
-    by_name = {one["name"]: one for one in document["designs"]}
+    assert result.returncode == 0
+    document = json.loads(result.stdout)
+    by_name = {design["name"]: design for design in document["designs"]}
     assert set(by_name) == {"today", "zones=1", "chain-replicas=2", "zones=1, chain-replicas=2"}
-    for one in by_name.values():
-        assert {"choices", "availability", "latency_p99_s", "exhausted_after_months"} <= set(one)
-        assert one["cost_per_month"]["p05"] < one["cost_per_month"]["p50"] < one["cost_per_month"]["p95"]
+    for design in by_name.values():
+        assert {"choices", "availability", "latency_p99_s", "exhausted_after_months"} <= set(design)
+        assert (
+            design["cost_per_month"]["p05"]
+            < design["cost_per_month"]["p50"]
+            < design["cost_per_month"]["p95"]
+        )
     assert by_name["zones=1"]["rejected"]["constraint"] == "min-availability etcd"
     assert by_name["zones=1"]["front"] is False
     assert by_name["today"]["rejected"] is None
     assert document["recommendation"]["design"] in by_name
-    assert "design 1 of 4" in done.stderr
+    assert "design 1 of 4" in result.stderr
 
 
 def test_explore_says_what_a_wrong_word_should_have_been(meshlab: Callable[..., Done]) -> None:
-    done = meshlab("explore", REFERENCE, "--vary", "zone=3", "--json")
-    assert done.returncode == 2
-    assert "did you mean 'zones'" in done.stderr
-    assert json.loads(done.stdout)["exit_code"] == 2
+    result = meshlab("explore", REFERENCE, "--vary", "zone=3", "--json")
+    assert result.returncode == 2
+    assert "did you mean 'zones'" in result.stderr
+    assert json.loads(result.stdout)["exit_code"] == 2
 
 
 def test_an_interrupted_exploration_ends_without_an_answer(
@@ -220,14 +224,14 @@ def test_an_interrupted_exploration_ends_without_an_answer(
 ) -> None:
     from meshlab.planning.explore import measures
 
-    def stopped(*_: object) -> None:
+    def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(measures.Measurer, "__call__", stopped)
-    done = meshlab("explore", REFERENCE, "--vary", "zones=1,3")
-    assert done.returncode == 130
-    assert done.stdout == ""
-    assert "interrupted" in done.stderr
+    monkeypatch.setattr(measures.Measurer, "__call__", interrupt)
+    result = meshlab("explore", REFERENCE, "--vary", "zones=1,3")
+    assert result.returncode == 130
+    assert result.stdout == ""
+    assert "interrupted" in result.stderr
 
 
 def test_a_capacity_plan_is_written_and_its_answer_is_told(
@@ -235,12 +239,12 @@ def test_a_capacity_plan_is_written_and_its_answer_is_told(
 ) -> None:
     page = tmp_path / "plan.html"
     text = tmp_path / "plan.md"
-    done = meshlab("report", REFERENCE, "-o", str(page), "--samples", "200", "--horizon", "3y")
-    assert done.returncode == 0
-    assert "Until when?" in done.stdout and f"wrote {page}" in done.stdout
+    result = meshlab("report", REFERENCE, "-o", str(page), "--samples", "200", "--horizon", "3y")
+    assert result.returncode == 0
+    assert "Until when?" in result.stdout and f"wrote {page}" in result.stdout
     assert "36 months" in page.read_text(encoding="utf-8")
-    done = meshlab("report", REFERENCE, "-o", str(text), "--samples", "200", "--growth", "2", "--json")
-    document = json.loads(done.stdout)
+    result = meshlab("report", REFERENCE, "-o", str(text), "--samples", "200", "--growth", "2", "--json")
+    document = json.loads(result.stdout)
     assert [Path(name).name for name in document["files"]][:2] == ["plan.md", "plan-design.png"]
     assert document["numbers"] > 200 and document["sources"] > 50
     assert all(Path(name).stat().st_size for name in document["files"])
@@ -254,8 +258,8 @@ def test_a_design_is_held_beside_another(meshlab: Callable[..., Done], tmp_path:
         .replace("instance-type: m6i.xlarge", "instance-type: m6i.large")
     )
     page = tmp_path / "plan.md"
-    done = meshlab("report", REFERENCE, "-o", str(page), "--samples", "200", "--against", str(other))
-    assert done.returncode == 0
+    result = meshlab("report", REFERENCE, "-o", str(page), "--samples", "200", "--against", str(other))
+    assert result.returncode == 0
     (row,) = [
         line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("| USD per month")
     ]
@@ -267,21 +271,21 @@ def test_a_design_is_held_beside_another(meshlab: Callable[..., Done], tmp_path:
 
 
 def test_a_plan_that_cannot_be_written_is_bad_input(meshlab: Callable[..., Done], tmp_path: Path) -> None:
-    for output, what in (("plan.pdf", ".html or .md"), ("none/plan.md", "does not exist")):
-        done = meshlab("report", REFERENCE, "-o", str(tmp_path / output))
-        assert done.returncode == 2 and what in done.stderr
-    done = meshlab("report", REFERENCE, "-o", str(tmp_path / "plan.md"), "--horizon", "soon")
-    assert done.returncode == 2 and "24mo, 3y, 90d" in done.stderr
+    for output, message in (("plan.pdf", ".html or .md"), ("none/plan.md", "does not exist")):
+        result = meshlab("report", REFERENCE, "-o", str(tmp_path / output))
+        assert result.returncode == 2 and message in result.stderr
+    result = meshlab("report", REFERENCE, "-o", str(tmp_path / "plan.md"), "--horizon", "soon")
+    assert result.returncode == 2 and "24mo, 3y, 90d" in result.stderr
 
 
 def test_latency_of_a_stretched_control_plane_names_the_timers_to_choose(
     meshlab: Callable[..., Done],
 ) -> None:
-    done = meshlab(
+    result = meshlab(
         *("latency", REFERENCE, "--stretch", "90ms", "--request", "etcd-put", "--samples", "500", "--json")
     )
-    assert done.returncode == 0
-    document = json.loads(done.stdout)
+    assert result.returncode == 0
+    document = json.loads(result.stdout)
     assert document["requests"][0]["p50"]["value"] > 0.09 > document["before"][0]["p50"]["value"]
     assert document["requests"][0]["tunnel"]["mtu"] == 1420
     [group] = document["timers"]
@@ -289,21 +293,21 @@ def test_latency_of_a_stretched_control_plane_names_the_timers_to_choose(
 
 
 def test_latency_refuses_a_round_trip_without_a_unit(meshlab: Callable[..., Done]) -> None:
-    done = meshlab("latency", REFERENCE, "--stretch", "90")
-    assert done.returncode == 2
-    assert "--control-plane-rtt 90ms" in done.stderr
+    result = meshlab("latency", REFERENCE, "--stretch", "90")
+    assert result.returncode == 2
+    assert "--control-plane-rtt 90ms" in result.stderr
 
 
 def test_explore_tells_a_person_what_to_do_and_what_was_not_chosen(meshlab: Callable[..., Done]) -> None:
-    done = meshlab(
+    result = meshlab(
         *("explore", REFERENCE, "--vary", "spare-workers=0,1", "--vary", "zones=1,3"),
         *("--max-latency", "etcd-put=10ms", "--budget", "3000", "--horizon", "12mo", "--samples", "300"),
     )
-    assert done.returncode == 0
-    assert "recommended: spare-workers=1" in done.stdout
-    assert "for each extra USD per month" in done.stdout
-    assert "alternative zones=1: " in done.stdout
-    assert "selection rule: " in done.stdout
+    assert result.returncode == 0
+    assert "recommended: spare-workers=1" in result.stdout
+    assert "for each extra USD per month" in result.stdout
+    assert "alternative zones=1: " in result.stdout
+    assert "selection rule: " in result.stdout
 
 
 @pytest.mark.long
@@ -311,14 +315,14 @@ def test_report_limits_its_search_and_names_what_rejected_each_design(
     meshlab: Callable[..., Done], tmp_path: Path
 ) -> None:
     page = tmp_path / "plan.md"
-    done = meshlab(
+    result = meshlab(
         *("report", REFERENCE, "-o", str(page), "--samples", "200", "--load", "1550"),
         *("--vary", "vault=masters,workers", "--vary", "zones=3,regions", "--vary", "masters=3,5"),
         *("--budget", "2300", "--max-latency", "etcd-put=20ms", "--min-availability", "etcd=0.99"),
         *("--horizon", "12mo"),
     )
-    assert done.returncode == 0
-    assert "design 1 of 8" in done.stderr
+    assert result.returncode == 0
+    assert "design 1 of 8" in result.stderr
     text = page.read_text(encoding="utf-8")
     plain = re.sub(r"\[([^\]]*)\]\(#[^)]*\)", r"\1", text)
     limits = plain.split("Limits applied to every design")[1].split("designs are rejected")[0]
@@ -329,15 +333,17 @@ def test_report_limits_its_search_and_names_what_rejected_each_design(
         "budget",
     }
     assert verdicts["min-availability etcd"] == verdicts["load etcd-put"] == "met by all designs"
-    out = {row.split("|")[1].strip(): row.split("|")[2].strip() for row in _rows(plain.split(limits)[1])}
-    assert out["today"] == "load vault-write"
-    assert out["masters=5, vault=workers"] == "budget"
-    assert out["zones=regions, vault=workers"] == "max-latency etcd-put"
-    assert "vault=workers" not in out
+    rejections = {
+        row.split("|")[1].strip(): row.split("|")[2].strip() for row in _rows(plain.split(limits)[1])
+    }
+    assert rejections["today"] == "load vault-write"
+    assert rejections["masters=5, vault=workers"] == "budget"
+    assert rejections["zones=regions, vault=workers"] == "max-latency etcd-put"
+    assert "vault=workers" not in rejections
 
 
 def _rows(text: str) -> list[str]:
-    """The rows of a Markdown table, its heading left out."""
+    """Return the rows of a Markdown table, without its header."""
     rows = [line for line in text.splitlines() if line.startswith("|")]
     return [row for row in rows[2:] if not row.startswith("|-")]
 
@@ -347,24 +353,24 @@ def test_explore_and_report_search_the_same_designs_with_the_same_limits(
 ) -> None:
     from meshlab.api.analysis import designs
 
-    asked: list[dict[str, object]] = []
-    ours = ("progress", "worlds")  # today's own numbers are of the plan's worlds, which --samples sets
+    calls: list[dict[str, object]] = []
+    ignored = ("progress", "worlds")  # `report --samples` sets the sample count of the current design
 
-    def noted(topology: object, varied: object, **named: object) -> object:
-        asked.append({"varied": varied, **{k: v for k, v in named.items() if k not in ours}})
+    def record_call(topology: object, varied: object, **named: object) -> object:
+        calls.append({"varied": varied, **{k: v for k, v in named.items() if k not in ignored}})
         raise KeyboardInterrupt  # only the arguments matter; other tests run the search
 
-    monkeypatch.setattr(designs, "explore", noted)
-    words = (
+    monkeypatch.setattr(designs, "explore", record_call)
+    args = (
         *("--vary", "masters=3", "--budget", "2300", "--max-latency", "etcd-put=20ms", "--load", "50"),
         *("--min-availability", "etcd=0.99", "--service", "etcd", "--horizon", "3y", "--seed", "4"),
     )
-    assert meshlab("explore", REFERENCE, *words).returncode == 130
+    assert meshlab("explore", REFERENCE, *args).returncode == 130
     assert (
-        meshlab("report", REFERENCE, "-o", str(tmp_path / "p.md"), "--samples", "100", *words).returncode
+        meshlab("report", REFERENCE, "-o", str(tmp_path / "p.md"), "--samples", "100", *args).returncode
         == 130
     )
-    first, second = asked
+    first, second = calls
     assert first == second
     assert first["service"] == "etcd" and first["load"] == 50.0
 
@@ -373,32 +379,32 @@ def test_limits_without_a_search_are_refused_before_anything_is_computed(
     meshlab: Callable[..., Done], tmp_path: Path
 ) -> None:
     page = tmp_path / "plan.html"
-    done = meshlab("report", REFERENCE, "-o", str(page), "--budget", "2000", "--service", "etcd", "--json")
-    assert done.returncode == 2
-    assert "--budget" in done.stderr and "--service" in done.stderr and "--vary all" in done.stderr
+    result = meshlab("report", REFERENCE, "-o", str(page), "--budget", "2000", "--service", "etcd", "--json")
+    assert result.returncode == 2
+    assert "--budget" in result.stderr and "--service" in result.stderr and "--vary all" in result.stderr
     assert not page.exists()
-    for words, hint in (
+    for args, hint in (
         (("--max-latency", "etcd-putt=5ms"), "did you mean 'etcd-put'"),
         (("--min-availability", "etcd=2"), "between 0 and 1"),
         (("--service", "etdc"), "did you mean 'etcd'"),
     ):
-        done = meshlab("report", REFERENCE, "-o", str(page), "--vary", "masters=3", *words)
-        assert done.returncode == 2 and hint in done.stderr
-        assert "design 1 of" not in done.stderr
+        result = meshlab("report", REFERENCE, "-o", str(page), "--vary", "masters=3", *args)
+        assert result.returncode == 2 and hint in result.stderr
+        assert "design 1 of" not in result.stderr
 
 
 def test_explore_under_load_rejects_what_cannot_carry_it(meshlab: Callable[..., Done]) -> None:
-    words = (
+    args = (
         *("explore", REFERENCE, "--vary", "vault=masters,workers", "--samples", "300", "--load", "1550"),
         *("--horizon", "12mo"),
     )
-    done = meshlab(*words, "--json")
-    assert done.returncode == 0
-    document = json.loads(done.stdout, parse_constant=lambda word: pytest.fail(f"no JSON: {word}"))
+    result = meshlab(*args, "--json")
+    assert result.returncode == 0
+    document = json.loads(result.stdout, parse_constant=lambda word: pytest.fail(f"no JSON: {word}"))
     today, moved = document["designs"]
     assert (document["load_per_s"], today["rejected"]["constraint"]) == (1550.0, "load vault-write")
     assert today["missed"] == ["load vault-write"] and moved["rejected"] is None
     assert today["latency_p99_s"]["vault-write"]["value"] is None
-    told = meshlab(*words).stdout
-    assert "p99 latency at 1550 requests per second" in told
-    assert "recommended: vault=workers" in told
+    output = meshlab(*args).stdout
+    assert "p99 latency at 1550 requests per second" in output
+    assert "recommended: vault=workers" in output

@@ -1,4 +1,4 @@
-"""Ctrl-C is put off while a lock of the interpreter's own may be half taken, and never for good."""
+"""Ctrl-C is deferred while `threading` may be acquiring a lock, but is never lost."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ from support.clock import until
 
 
 def frame_of(thread: threading.Thread) -> FrameType:
-    """Where a thread is now, once it waits inside of `threading`."""
+    """Return a thread's current frame, once it is blocked inside `threading`."""
     frames: list[FrameType] = []
 
-    def waits() -> bool:
+    def is_waiting() -> bool:
         frames.append(sys._current_frames()[thread.ident or 0])
         return frames[-1].f_code.co_filename == threading.__file__ and frames[-1].f_code.co_name == "wait"
 
-    until(waits, "the thread waits")
+    until(is_waiting, "the thread waits")
     return frames[-1]
 
 
 def test_who_is_inside_of_threading_is_interrupted_only_where_it_waits() -> None:
     gate = threading.Event()
-    later = list[Interrupt]()
+    retries = list[Interrupt]()
     thread = threading.Thread(target=gate.wait, daemon=True)
     thread.start()
-    heard = Interrupt(later.append)
+    handler = Interrupt(retries.append)
     try:
-        heard(signal.SIGINT, frame_of(thread))
-        assert later == [heard]
+        handler(signal.SIGINT, frame_of(thread))
+        assert retries == [handler]
         with pytest.raises(KeyboardInterrupt):
-            heard(signal.SIGALRM, frame_of(thread))  # it has not moved
+            handler(signal.SIGALRM, frame_of(thread))  # still at the same instruction
     finally:
         gate.set()
         thread.join()
@@ -48,26 +48,26 @@ def test_anywhere_else_ctrl_c_strikes_at_once() -> None:
 
 
 def test_ctrl_c_never_strikes_in_the_middle_of_an_event_loop() -> None:
-    """It tore an answer out of gRPC's hands: `validate etcd` then waited for ever to end."""
-    done: list[str] = []
+    """An interrupt inside a callback can lose a gRPC response, which makes `validate etcd` hang."""
+    completed: list[str] = []
 
     def step() -> None:
         signal.raise_signal(signal.SIGINT)
-        done.append("the step")
+        completed.append("the step")
 
     async def work() -> None:
         asyncio.get_running_loop().call_soon(step)
         try:
             await asyncio.Event().wait()
         finally:
-            done.append("the clearing up")
+            completed.append("the clearing up")
 
-    ours = Interrupt()
-    before = signal.signal(signal.SIGINT, ours)
+    handler = Interrupt()
+    previous_handler = signal.signal(signal.SIGINT, handler)
     try:
         with pytest.raises(KeyboardInterrupt):
             run(work())
-        assert done == ["the step", "the clearing up"]
-        assert signal.getsignal(signal.SIGINT) is ours
+        assert completed == ["the step", "the clearing up"]
+        assert signal.getsignal(signal.SIGINT) is handler
     finally:
-        signal.signal(signal.SIGINT, before)
+        signal.signal(signal.SIGINT, previous_handler)

@@ -1,4 +1,4 @@
-"""Help without Python types, former flag names, and what the quiet progress display must still show."""
+"""Help text, former flag names, and the concise progress display."""
 
 from __future__ import annotations
 
@@ -51,11 +51,11 @@ def test_both_names_select_the_same_operation(
     monkeypatch.setattr(Asked, "plan", record)
     monkeypatch.setattr("meshlab.commands.bringup.plans.target_of", lambda _, topology: topology)
     for name in (old, new):
-        words = ["apply", "reference", "--" + name.replace("_", "-"), *([] if value is True else [value])]
-        meshlab(*words)
+        args = ["apply", "reference", "--" + name.replace("_", "-"), *([] if value is True else [value])]
+        meshlab(*args)
         requests.append(request_from(reference(), {name: value}))
     assert requests == [Asked(**{old: value})] * 4
-    assert requests[0].command("reference").split() == ["meshlab", *words]
+    assert requests[0].command("reference").split() == ["meshlab", *args]
 
 
 def test_snapshot_names_a_file_only_in_a_recovery() -> None:
@@ -65,9 +65,9 @@ def test_snapshot_names_a_file_only_in_a_recovery() -> None:
 
 
 def test_capacity_hides_distant_limits(meshlab: Callable[..., Done]) -> None:
-    words = ("capacity", "reference", "--samples", "100")
-    brief = meshlab(*words).stdout
-    full = meshlab(*words, "--verbose").stdout
+    args = ("capacity", "reference", "--samples", "100")
+    brief = meshlab(*args).stdout
+    full = meshlab(*args, "--verbose").stdout
     hidden = int(re.findall(r"(\d+) .*--verbose", brief)[0])
     assert len(re.findall(r"\d%", full)) - len(re.findall(r"\d%", brief)) == hidden > 0
 
@@ -81,30 +81,30 @@ def quiet(operation: str = "aws.vpc") -> tuple[PhaseTelling, list[str], list[str
 
 
 def test_a_healthy_run_prints_one_line_per_phase() -> None:
-    telling, lines, status = quiet()
-    telling.tell(Progress(1, 0.0, "a", Kind.PROGRESS, "polling"))
-    telling.refresh(0.0)
+    reporter, lines, status = quiet()
+    reporter.tell(Progress(1, 0.0, "a", Kind.PROGRESS, "polling"))
+    reporter.refresh(0.0)
     assert "Step a" in status[-1]
-    telling.tell(Progress(2, 0.0, "a", Kind.RESULT, ""))
-    telling.tell(Progress(3, 0.0, "b", Kind.ADOPTED, "exists"))
-    telling.refresh(float("inf"))
-    telling.flush()
+    reporter.tell(Progress(2, 0.0, "a", Kind.RESULT, ""))
+    reporter.tell(Progress(3, 0.0, "b", Kind.ADOPTED, "exists"))
+    reporter.refresh(float("inf"))
+    reporter.flush()
     assert lines == ["2 of 2 steps  Network: done"]
 
 
 def test_retries_are_reported_once_per_step() -> None:
-    telling, lines, _ = quiet()
+    reporter, lines, _ = quiet()
     for number, step in enumerate("aab"):
-        telling.tell(Progress(number, 0.0, step, Kind.FAILED, f"timeout {number}"))
+        reporter.tell(Progress(number, 0.0, step, Kind.FAILED, f"timeout {number}"))
     assert [line[-1] for line in lines] == ["0", "2"]
 
 
 def test_a_slow_step_reports_its_latest_reason_once() -> None:
-    telling, lines, _ = quiet()
+    reporter, lines, _ = quiet()
     for reason in ("first", "latest"):
-        telling.tell(Progress(1, 0.0, "a", Kind.PROGRESS, reason))
+        reporter.tell(Progress(1, 0.0, "a", Kind.PROGRESS, reason))
     for now in [time.monotonic() + SLOW_S[1]] * 2:
-        telling.refresh(now)
+        reporter.refresh(now)
     assert len(lines) == 1 and lines[0].endswith("Step a: latest")
 
 
@@ -117,6 +117,6 @@ def test_a_slow_step_reports_its_latest_reason_once() -> None:
     ],
 )
 def test_problems_results_and_manual_steps_always_show(operation: str, kind: Kind, text: str) -> None:
-    telling, lines, _ = quiet(operation)
-    telling.tell(Progress(1, 0.0, "a", kind, text))
+    reporter, lines, _ = quiet(operation)
+    reporter.tell(Progress(1, 0.0, "a", kind, text))
     assert len(lines) == 1 and lines[0].endswith(text)

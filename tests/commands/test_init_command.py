@@ -79,13 +79,13 @@ def test_an_import_is_short_and_keeps_its_values_and_assumptions(meshlab: Run) -
 
 
 @pytest.mark.parametrize(
-    "words", [". --from a.yaml b.yaml", "--from a.yaml b.yaml", "--from a.yaml --from b.yaml ."]
+    "args", [". --from a.yaml b.yaml", "--from a.yaml b.yaml", "--from a.yaml --from b.yaml ."]
 )
-def test_several_files_are_merged(meshlab: Run, words: str) -> None:
+def test_several_files_are_merged(meshlab: Run, args: str) -> None:
     for name, control_plane in (("a", "true"), ("b", "false")):
         node = f"  - hostname: {name}\n    controlPlane: {control_plane}\n"
         Path(f"{name}.yaml").write_text(f"clusterName: home\nnodes:\n{node}")
-    assert meshlab("init", *words.split()).returncode == 0
+    assert meshlab("init", *args.split()).returncode == 0
     assert [machine.name for machine in load("cluster.yaml").machines] == ["a", "b"]
 
 
@@ -101,7 +101,7 @@ def test_a_spec_is_copied_and_a_second_run_only_restores_missing_files(meshlab: 
 
 
 @pytest.mark.parametrize(
-    ("words", "culprit"),
+    ("args", "culprit"),
     [
         ("new --from missing.yaml", "missing.yaml"),
         ("new --from invalid.yaml", "invalid.yaml"),
@@ -111,12 +111,12 @@ def test_a_spec_is_copied_and_a_second_run_only_restores_missing_files(meshlab: 
         (".", "notebooks"),
     ],
 )
-def test_an_error_leaves_nothing_behind(meshlab: Run, words: str, culprit: str) -> None:
+def test_an_error_leaves_nothing_behind(meshlab: Run, args: str, culprit: str) -> None:
     Path("invalid.yaml").write_text("meshlab: v1\n")
     Path("notebooks").write_text("a file, found only after the spec and the scenarios are written")
     before = contents()
-    done = meshlab("init", *words.split(), "--json")
-    assert done.returncode == 2 and Path(done.document["problems"][0]["file"]).name == culprit
+    result = meshlab("init", *args.split(), "--json")
+    assert result.returncode == 2 and Path(result.document["problems"][0]["file"]).name == culprit
     assert contents() == before
 
 
@@ -135,12 +135,12 @@ def test_lab_offers_to_create_a_project(
 ) -> None:
     started = []
     monkeypatch.setattr(
-        road.subprocess, "run", lambda words, **_: started.append(words) or SimpleNamespace(returncode=0)
+        road.subprocess, "run", lambda args, **_: started.append(args) or SimpleNamespace(returncode=0)
     )
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr(sys, "stdin", io.StringIO(f"{reply}\n"))
     for stream in (sys.stdin, sys.stderr):
         monkeypatch.setattr(stream, "isatty", lambda: terminal)
-    done = meshlab("lab")
-    assert (done.returncode, bool(started), bool(contents())) == (0 if starts else 2, starts, starts)
-    assert "meshlab init" in " ".join(done.stderr.split())
+    result = meshlab("lab")
+    assert (result.returncode, bool(started), bool(contents())) == (0 if starts else 2, starts, starts)
+    assert "meshlab init" in " ".join(result.stderr.split())

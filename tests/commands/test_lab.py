@@ -1,4 +1,4 @@
-"""`meshlab lab`: what is served, and how."""
+"""The JupyterLab command and environment that `meshlab lab` builds."""
 
 from __future__ import annotations
 

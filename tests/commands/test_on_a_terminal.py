@@ -1,4 +1,4 @@
-"""The command line as a person meets it: what is asked, what is shown, how wide, and how it ends."""
+"""Interactive use of the CLI: escaping, line width, progress display and Ctrl-C."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def harmless(text: str) -> bool:
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ("show", "--sources"),
         ("show", "--format", "mermaid"),
@@ -50,27 +50,27 @@ def harmless(text: str) -> bool:
     ],
 )
 def test_markup_and_escapes_in_a_design_are_text(
-    meshlab: Callable[..., Done], hostile: str, words: tuple[str, ...]
+    meshlab: Callable[..., Done], hostile: str, args: tuple[str, ...]
 ) -> None:
-    """`[/x]` in a source ended in a MarkupError; an escape coloured the terminal and set its title."""
-    done = meshlab(words[0], hostile, *words[1:])
-    assert "Traceback" not in done.stderr
-    assert harmless(done.stdout) and harmless(done.stderr)
-    if words == ("show", "--sources"):
-        assert "[/x] [bold]b[/bold] [link=http://evil]l[/link]" in " ".join(done.stdout.split())
+    """Otherwise `[/x]` raises a MarkupError, and escapes change the terminal's colour and title."""
+    result = meshlab(args[0], hostile, *args[1:])
+    assert "Traceback" not in result.stderr
+    assert harmless(result.stdout) and harmless(result.stderr)
+    if args == ("show", "--sources"):
+        assert "[/x] [bold]b[/bold] [link=http://evil]l[/link]" in " ".join(result.stdout.split())
 
 
-@pytest.mark.parametrize("wide", [50, 80, 120])
+@pytest.mark.parametrize("width", [50, 80, 120])
 @pytest.mark.parametrize("command", ["review", "show", "cost", "advise"])
 def test_answers_keep_to_the_width_that_columns_says(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, command: str, wide: int
+    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, command: str, width: int
 ) -> None:
-    monkeypatch.setenv("COLUMNS", str(wide))
-    done = meshlab(command, REFERENCE)
-    assert done.returncode == (1 if command == "review" else 0)  # it has an error on purpose
-    long = [line for line in done.stdout.splitlines() if len(line) > wide]
-    # What has no space in it (an address) is not broken.
-    assert all(" " not in line.strip() for line in long)
+    monkeypatch.setenv("COLUMNS", str(width))
+    result = meshlab(command, REFERENCE)
+    assert result.returncode == (1 if command == "review" else 0)  # it has an error on purpose
+    long_lines = [line for line in result.stdout.splitlines() if len(line) > width]
+    # Text without spaces, such as a URL, is not wrapped.
+    assert all(" " not in line.strip() for line in long_lines)
 
 
 def test_sources_are_told_to_those_who_ask(meshlab: Callable[..., Done]) -> None:
@@ -79,42 +79,42 @@ def test_sources_are_told_to_those_who_ask(meshlab: Callable[..., Done]) -> None
 
 
 def test_services_are_listed_where_one_is_not_known(meshlab: Callable[..., Done]) -> None:
-    done = meshlab("availability", REFERENCE, "--service", "foo")
-    assert done.returncode == 2
-    assert "unknown service 'foo'; available: etcd, kubernetes-api, vault, solana" in done.stderr
+    result = meshlab("availability", REFERENCE, "--service", "foo")
+    assert result.returncode == 2
+    assert "unknown service 'foo'; available: etcd, kubernetes-api, vault, solana" in result.stderr
 
 
 def test_a_document_of_its_own_is_not_asked_for_as_json(meshlab: Callable[..., Done]) -> None:
-    done = meshlab("show", REFERENCE, "--format", "yaml", "--json")
-    assert done.returncode == 2
-    assert "--format yaml" in done.document["error"]
+    result = meshlab("show", REFERENCE, "--format", "yaml", "--json")
+    assert result.returncode == 2
+    assert "--format yaml" in result.document["error"]
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [("nosuch",), ("simulate", REFERENCE), ("simulate", REFERENCE, "--replicates", "none"), ("lab", "-x")],
 )
 def test_a_usage_error_is_a_document_too(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, words: tuple[str, ...]
+    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, args: tuple[str, ...]
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    done = meshlab(*words, "--json")
-    assert done.returncode == 2
-    assert done.document["exit_code"] == 2 and done.document["error"]
+    result = meshlab(*args, "--json")
+    assert result.returncode == 2
+    assert result.document["exit_code"] == 2 and result.document["error"]
 
 
 def test_nothing_up_is_an_answer(meshlab: Callable[..., Done]) -> None:
-    done = meshlab("emulate", "status")
-    assert (done.returncode, done.stderr) == (0, "")
-    assert "no emulator" in done.stdout and "meshlab emulate up" in done.stdout
+    result = meshlab("emulate", "status")
+    assert (result.returncode, result.stderr) == (0, "")
+    assert "no emulator" in result.stdout and "meshlab emulate up" in result.stdout
     assert meshlab("emulate", "status", "--json").document == {"up": False}
 
 
 def test_a_design_that_is_not_there_is_said_in_words(meshlab: Callable[..., Done]) -> None:
-    done = meshlab("import", "nosuch.md")
-    assert done.returncode == 2
-    assert "nosuch.md: no such file" in done.stderr
-    assert "Errno" not in done.stderr
+    result = meshlab("import", "nosuch.md")
+    assert result.returncode == 2
+    assert "nosuch.md: no such file" in result.stderr
+    assert "Errno" not in result.stderr
 
 
 @pytest.fixture
@@ -122,13 +122,15 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[list[str]]:
     """The programs that `lab` would start."""
     from meshlab.commands import road
 
-    ran: list[list[str]] = []
+    commands: list[list[str]] = []
 
-    class Ran:
+    class FakeProcess:
         returncode = 0
 
-    monkeypatch.setattr(road.subprocess, "run", lambda command, **_: ran.append(command) or Ran())
-    return ran
+    monkeypatch.setattr(
+        road.subprocess, "run", lambda command, **_: commands.append(command) or FakeProcess()
+    )
+    return commands
 
 
 def test_lab_passes_on_what_is_jupyters(
@@ -146,21 +148,21 @@ def test_lab_says_to_root_what_to_do(
     meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, started: list[list[str]]
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    done = meshlab("lab")
-    assert done.returncode == 2 and "meshlab lab --allow-root" in done.stderr and not started
+    result = meshlab("lab")
+    assert result.returncode == 2 and "meshlab lab --allow-root" in result.stderr and not started
     assert meshlab("lab", "--allow-root").returncode == 0
     assert "--allow-root" in started[0]
 
 
 def test_a_watch_without_an_end_or_of_no_length_is_told_so(meshlab: Callable[..., Done]) -> None:
-    for words in (("--for", "0s"), ("--for", "-5s"), ("--interval", "0ms")):
-        done = meshlab("observe", REFERENCE, *words, "--target", "live")
-        assert done.returncode == 2
-        assert "positive duration" in done.stderr or "is not a duration" in done.stderr
+    for args in (("--for", "0s"), ("--for", "-5s"), ("--interval", "0ms")):
+        result = meshlab("observe", REFERENCE, *args, "--target", "live")
+        assert result.returncode == 2
+        assert "positive duration" in result.stderr or "is not a duration" in result.stderr
 
 
 class Terminal:
-    """A stderr that is a terminal, and what was written to it."""
+    """A stream that reports being a terminal and records its output."""
 
     def __init__(self) -> None:
         self.text = ""
@@ -177,11 +179,11 @@ class Terminal:
 
 
 def on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> Terminal:
-    """Makes stderr a terminal of 40 columns for the rest of a test."""
-    shown = Terminal()
-    monkeypatch.setattr(sys, "stderr", shown)
+    """Replace stderr with a 40-column terminal for the rest of the test."""
+    terminal = Terminal()
+    monkeypatch.setattr(sys, "stderr", terminal)
     monkeypatch.setenv("COLUMNS", "40")
-    return shown
+    return terminal
 
 
 def test_progress_is_one_line_of_the_terminals_width_and_goes_away(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -216,7 +218,7 @@ def test_long_work_gives_a_sign_of_life_on_a_terminal_alone(monkeypatch: pytest.
 
 @pytest.fixture(scope="module")
 def night(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with the samples alone of a watch in which master-1 died."""
+    """A folder with only the probe samples of a recording in which master-1 failed."""
     return raw_folder(tmp_path_factory.mktemp("night"))
 
 
@@ -224,23 +226,26 @@ def night(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_an_incident_is_answered_in_its_first_lines(
     meshlab: Callable[..., Done], night: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It was 187 lines of progress and a table of 35 causes, 34 of them 0.0%."""
     monkeypatch.setenv("COLUMNS", "100")
     monkeypatch.setattr("meshlab.commands.incidents.recording.SAY_EVERY_S", float("inf"))
     refused = meshlab("incident", str(night))
     assert refused.returncode == 2 and "--spec SPEC" in refused.stderr
-    done = meshlab("incident", str(night), "--spec", REFERENCE)
-    assert done.returncode == 0, done.stderr
-    assert done.stderr == ""
-    first, *rest = done.stdout.splitlines()
+    result = meshlab("incident", str(night), "--spec", REFERENCE)
+    assert result.returncode == 0, result.stderr
+    assert result.stderr == ""
+    first, *rest = result.stdout.splitlines()
     assert re.match(r"most likely cause: master-1 lost \((more than )?9\d %; indistinguishable from: ", first)
     text = "\n".join(rest)
     assert "vault: unavailable for 8 s" in text and "; expected " in text
     assert "now: bring back or replace master-1" in text
     assert "100.0%" not in text and "ruled out: --all" in text
     assert len(rest) < 30
-    every = meshlab("incident", str(night), "--all").stdout
-    assert "ruled out: --all" not in every and "less than 1 %" in every and "\nruled out\n" in every
+    full_output = meshlab("incident", str(night), "--all").stdout
+    assert (
+        "ruled out: --all" not in full_output
+        and "less than 1 %" in full_output
+        and "\nruled out\n" in full_output
+    )
 
 
 def test_observe_without_for_watches_until_it_is_stopped(
@@ -249,25 +254,25 @@ def test_observe_without_for_watches_until_it_is_stopped(
     import meshlab.incident.watch as watching
     from meshlab.incident.collect.observe.connections import Connections
 
-    asked: list[float] = []
+    durations: list[float] = []
 
     def watch(topology, target, folder, *, seconds, progress, **_):  # type: ignore[no-untyped-def]
-        asked.append(seconds)
+        durations.append(seconds)
 
-        def stopped(*told: object) -> None:
+        def interrupt(*told: object) -> None:
             raise KeyboardInterrupt
 
         return watching.watch_through(
-            Connections(reference()), folder, seconds, gather=False, progress=stopped
+            Connections(reference()), folder, seconds, gather=False, progress=interrupt
         )
 
     monkeypatch.setattr(watching, "watch", watch)
     monkeypatch.setattr("meshlab.commands.incidents.watching.target_of", lambda *_: None)
     monkeypatch.setattr("meshlab.live.omni.reach.management_call", lambda _: None)
-    done = meshlab("observe", REFERENCE, "-o", str(tmp_path / "i"))
-    assert done.returncode == 0, done.stderr
-    assert asked == [float("inf")]
-    assert "everything was up" in done.stdout and f"meshlab incident {tmp_path / 'i'}" in done.stdout
+    result = meshlab("observe", REFERENCE, "-o", str(tmp_path / "i"))
+    assert result.returncode == 0, result.stderr
+    assert durations == [float("inf")]
+    assert "everything was up" in result.stdout and f"meshlab incident {tmp_path / 'i'}" in result.stdout
     assert (tmp_path / "i" / "incident.json").exists()
 
 
@@ -281,37 +286,39 @@ def test_an_incident_that_is_watched_is_kept_at_ctrl_c(
     def watch(topology, target, folder, *, seconds, progress, anyway, **_):  # type: ignore[no-untyped-def]
         assert anyway, "an incident is watched also where nothing answers yet"
 
-        def stopped(*told: object) -> None:
+        def interrupt(*told: object) -> None:
             progress(*told)
             raise KeyboardInterrupt
 
         return watching.watch_through(
-            Connections(reference()), folder, seconds, gather=False, progress=stopped
+            Connections(reference()), folder, seconds, gather=False, progress=interrupt
         )
 
     monkeypatch.setattr(watching, "watch", watch)
     monkeypatch.setattr("meshlab.commands.incidents.watching.target_of", lambda *_: None)
     monkeypatch.setattr("meshlab.live.omni.reach.management_call", lambda _: None)
-    place = tmp_path / "i"
-    done = meshlab("incident", "watch", REFERENCE, "-o", str(place), *["--json"] * as_json)
-    assert done.returncode == 0, done.stderr
-    assert f"the incident is in {place}: meshlab incident {place}" in done.stdout
-    assert (place / "incident.json").exists()
-    assert not as_json or json.loads(done.stdout.splitlines()[-1])["incident"] == str(place)
+    output = tmp_path / "i"
+    result = meshlab("incident", "watch", REFERENCE, "-o", str(output), *["--json"] * as_json)
+    assert result.returncode == 0, result.stderr
+    assert f"the incident is in {output}: meshlab incident {output}" in result.stdout
+    assert (output / "incident.json").exists()
+    assert not as_json or json.loads(result.stdout.splitlines()[-1])["incident"] == str(output)
 
 
-@pytest.mark.parametrize("begun", [True, False], ids=["while logs are collected", "before the watch began"])
+@pytest.mark.parametrize(
+    "has_samples", [True, False], ids=["while logs are collected", "before the watch began"]
+)
 def test_a_ctrl_c_that_ends_everything_says_where_the_incident_is_if_there_is_one(
-    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, begun: bool
+    meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, has_samples: bool
 ) -> None:
-    def interrupted(topology: object, target: object, folder: Path, **_: object) -> None:
-        if begun:
+    def interrupt_watch(topology: object, target: object, folder: Path, **_: object) -> None:
+        if has_samples:
             (folder / SAMPLES).write_text("")
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("meshlab.incident.watch.watch", interrupted)
+    monkeypatch.setattr("meshlab.incident.watch.watch", interrupt_watch)
     monkeypatch.setattr("meshlab.commands.incidents.watching.target_of", lambda *_: None)
     monkeypatch.setattr("meshlab.live.omni.reach.management_call", lambda _: None)
-    done = meshlab("incident", "watch", REFERENCE, "-o", str(tmp_path / "i"))
-    assert done.returncode == 130
-    assert (f"the incident is in {tmp_path / 'i'}" in done.stderr) == begun
+    result = meshlab("incident", "watch", REFERENCE, "-o", str(tmp_path / "i"))
+    assert result.returncode == 130
+    assert (f"the incident is in {tmp_path / 'i'}" in result.stderr) == has_samples

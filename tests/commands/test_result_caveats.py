@@ -25,20 +25,20 @@ def row(text: str, service: str) -> list[str]:
 
 
 def test_a_spec_without_services_is_refused(meshlab, tmp_path: Path) -> None:
-    done = meshlab("availability", spec(tmp_path, ""), "--samples", "10", "--mission", "1d")
-    assert done.returncode == 2 and "raft-groups" in done.stderr and not done.stdout
+    result = meshlab("availability", spec(tmp_path, ""), "--samples", "10", "--mission", "1d")
+    assert result.returncode == 2 and "raft-groups" in result.stderr and not result.stdout
 
 
 @pytest.mark.parametrize(
-    ("machine", "site", "unrated", "shown"),
+    ("machine", "site", "unrated", "expected"),
     [("", "", ["node", "hall"], "unknown"), (RATE, "", ["hall"], "≤99.989"), (RATE, RATE, [], "99.977")],
 )
-def test_missing_failure_rates_are_flagged(meshlab, tmp_path: Path, machine, site, unrated, shown) -> None:
+def test_missing_failure_rates_are_flagged(meshlab, tmp_path: Path, machine, site, unrated, expected) -> None:
     file = spec(tmp_path, ETCD, machine, site)
     document = json.loads(meshlab("availability", file, "--json").stdout)
     assert document["services"]["etcd"]["unrated"] == unrated
     text = meshlab("availability", file).stdout
-    assert row(text, "etcd")[1] == shown and "inf" not in row(text, "etcd")
+    assert row(text, "etcd")[1] == expected and "inf" not in row(text, "etcd")
     assert ("`fails`" in text) == ("notes" in document) == bool(unrated)
 
 

@@ -1,4 +1,4 @@
-"""`meshlab incident ingest` and `events`: what others script against, and what a wrong word is answered with."""
+"""The JSON output and error messages of `meshlab incident ingest` and `incident events`."""
 
 from __future__ import annotations
 
@@ -24,13 +24,16 @@ def saved(tmp_path: Path) -> str:
 def test_what_is_read_is_counted_line_by_line(
     meshlab: Callable[..., Done], saved: str, tmp_path: Path
 ) -> None:
-    done = meshlab("incident", "ingest", saved, "-o", str(tmp_path / "out"), "--json")
-    told = json.loads(done.stdout)
-    assert (done.returncode, {"files", "unread", "clocks", "components", "from", "to"} <= set(told)) == (
+    result = meshlab("incident", "ingest", saved, "-o", str(tmp_path / "out"), "--json")
+    document = json.loads(result.stdout)
+    assert (
+        result.returncode,
+        {"files", "unread", "clocks", "components", "from", "to"} <= set(document),
+    ) == (
         0,
         True,
     )
-    (log,) = told["files"]
+    (log,) = document["files"]
     assert log == {
         "path": "etcd-cp-2.log",
         "formats": ["etcd"],
@@ -39,7 +42,7 @@ def test_what_is_read_is_counted_line_by_line(
         "blank": 1,
         "not_understood": 1,
     }
-    assert [one["path"] for one in told["unread"]] == ["photo.png"]
+    assert [file["path"] for file in document["unread"]] == ["photo.png"]
 
 
 def test_events_are_one_object_a_line(meshlab: Callable[..., Done], saved: str, tmp_path: Path) -> None:
@@ -54,14 +57,14 @@ def test_events_are_one_object_a_line(meshlab: Callable[..., Done], saved: str, 
 def test_a_map_that_names_no_two_things_is_refused(
     meshlab: Callable[..., Done], saved: str, tmp_path: Path
 ) -> None:
-    done = meshlab("incident", "ingest", saved, "-o", str(tmp_path / "out"), "--map", "i-0a1b")
-    assert (done.returncode, "NAME=MACHINE" in done.stderr) == (2, True)
+    result = meshlab("incident", "ingest", saved, "-o", str(tmp_path / "out"), "--map", "i-0a1b")
+    assert (result.returncode, "NAME=MACHINE" in result.stderr) == (2, True)
 
 
-@pytest.mark.parametrize("words", [("ingest", "nofile", "-o", "out"), ("events", "nofolder")])
+@pytest.mark.parametrize("args", [("ingest", "nofile", "-o", "out"), ("events", "nofolder")])
 def test_what_is_not_there_is_told(
-    meshlab: Callable[..., Done], words: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    meshlab: Callable[..., Done], args: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    done = meshlab("incident", *words)
-    assert (done.returncode, words[1] in done.stderr, "Traceback" in done.stderr) == (2, True, False)
+    result = meshlab("incident", *args)
+    assert (result.returncode, args[1] in result.stderr, "Traceback" in result.stderr) == (2, True, False)

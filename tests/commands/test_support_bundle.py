@@ -129,23 +129,23 @@ def test_a_narrow_screen_keeps_the_line_and_the_commands_whole(
 ):
     monkeypatch.setenv("COLUMNS", "50")
     document = meshlab("triage", store, *options, "--json").document
-    done = meshlab("triage", store, *options)
-    screen = [line.strip() for line in done.stdout.splitlines()]
-    assert document["causes"][0]["kind"] == kind and done.stderr == ""
-    assert any(line in shown for line in lines for shown in screen[:40])
+    result = meshlab("triage", store, *options)
+    screen = [line.strip() for line in result.stdout.splitlines()]
+    assert document["causes"][0]["kind"] == kind and result.stderr == ""
+    assert any(line in screen_line for line in lines for screen_line in screen[:40])
     assert document["advice"][0]["commands"][0] in screen
 
 
 @pytest.mark.parametrize("options", [("--episode", "3"), ("--at", "noon"), ("--episode", "1", "--at", "1h")])
 def test_a_bad_selection_names_its_option(meshlab, store, options):
-    done = meshlab("triage", store, *options)
-    assert done.returncode == 2 and options[0] in done.stderr
+    result = meshlab("triage", store, *options)
+    assert result.returncode == 2 and options[0] in result.stderr
 
 
 def test_a_bad_rule_is_reported_by_file_and_line(meshlab, store, tmp_path):
     (tmp_path / "own.yaml").write_text("a: b\nc: d: e\n")
-    done = meshlab("triage", store, "--rules", str(tmp_path))
-    assert done.returncode == 2 and "own.yaml:2" in done.stderr
+    result = meshlab("triage", store, "--rules", str(tmp_path))
+    assert result.returncode == 2 and "own.yaml:2" in result.stderr
 
 
 def test_reports_quote_the_line_as_text(meshlab, store, tmp_path):

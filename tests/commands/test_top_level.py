@@ -1,4 +1,4 @@
-"""What the program says of itself: its version, its help by job, and the words that a shell completes."""
+"""Top-level CLI behaviour: version, help sections, shell completion and start-up imports."""
 
 from __future__ import annotations
 
@@ -19,20 +19,25 @@ PROGRAM = Path(sys.executable).parent / "meshlab"
 
 
 def run_program(*arguments: str, **environment: str) -> str:
-    known: Mapping[str, str] = {**os.environ, **environment}
-    return subprocess.run([PROGRAM, *arguments], check=True, capture_output=True, text=True, env=known).stdout
+    env: Mapping[str, str] = {**os.environ, **environment}
+    return subprocess.run([PROGRAM, *arguments], check=True, capture_output=True, text=True, env=env).stdout
 
 
 def test_version_says_its_own_and_pythons(meshlab: Callable[..., Done]) -> None:
-    done = meshlab("--version")
-    assert done.returncode == 0
-    assert done.stdout.split() == ["meshlab", f"{package.__version__},", "Python", platform.python_version()]
+    result = meshlab("--version")
+    assert result.returncode == 0
+    assert result.stdout.split() == [
+        "meshlab",
+        f"{package.__version__},",
+        "Python",
+        platform.python_version(),
+    ]
 
 
-@pytest.mark.parametrize("words", [(), ("review",), ("emulate",), ("emulate", "up")])
-def test_h_is_help(meshlab: Callable[..., Done], words: tuple[str, ...]) -> None:
-    short = meshlab(*words, "-h")
-    long = meshlab(*words, "--help")
+@pytest.mark.parametrize("command", [(), ("review",), ("emulate",), ("emulate", "up")])
+def test_h_is_help(meshlab: Callable[..., Done], command: tuple[str, ...]) -> None:
+    short = meshlab(*command, "-h")
+    long = meshlab(*command, "--help")
     assert (short.returncode, short.stdout) == (0, long.stdout)
     assert "Usage:" in short.stdout
 
@@ -41,22 +46,24 @@ def test_help_lists_every_command_below_its_job(meshlab: Callable[..., Done]) ->
     lines = meshlab("--help").stdout.splitlines()
     headings = {line.split()[1]: number for number, line in enumerate(lines) if line.startswith("╭─")}
     assert [*headings] == ["Options", *COMMANDS]
-    for job, commands in COMMANDS.items():
-        below = lines[headings[job] :]
+    for section, commands in COMMANDS.items():
+        below = lines[headings[section] :]
         panel = below[: next(i for i, line in enumerate(below) if line.startswith("╰"))]
         listed = [line.split()[1] for line in panel[1:] if line[2:3].strip()]
-        assert listed == [*commands, *GROUPS.get(job, ())]
+        assert listed == [*commands, *GROUPS.get(section, ())]
 
 
 def test_a_shell_can_be_taught_to_complete_commands() -> None:
     script = run_program("--show-completion", "bash", _TYPER_COMPLETE_TEST_DISABLE_SHELL_DETECTION="1")
     assert "complete -o default -F _meshlab_completion meshlab" in script
-    words = run_program(_MESHLAB_COMPLETE="complete_bash", COMP_WORDS="meshlab emulate k", COMP_CWORD="2")
-    assert words.split() == ["kill", "kubeconfig"]
+    completions = run_program(
+        _MESHLAB_COMPLETE="complete_bash", COMP_WORDS="meshlab emulate k", COMP_CWORD="2"
+    )
+    assert completions.split() == ["kill", "kubeconfig"]
 
 
 def test_a_command_does_not_wait_for_the_rooms_of_the_others() -> None:
     heavy = {"meshlab.incident.parse", "meshlab.importers", "meshlab.simulate", "asyncio", "numpy"}
     code = f"import sys, meshlab.cli; print(sorted({heavy!r} & sys.modules.keys()))"
-    done = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)
-    assert done.stdout == "[]\n"
+    result = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)
+    assert result.stdout == "[]\n"

@@ -1,4 +1,4 @@
-"""`triage`, and `incident` on what was read from files: facts and causes at once, and never that nothing failed."""
+"""The `triage`, `incident` and `advise` commands on saved logs."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ def folder(night: Path, tmp_path: Path) -> Path:
 
 
 def test_triage_says_what_is_known_and_what_is_not(meshlab: Callable[..., Done], night: Path) -> None:
-    said = meshlab("triage", str(night)).stdout
-    lines = {line[:12].strip(): line[12:] for line in said.splitlines() if line[:1].strip()}
+    output = meshlab("triage", str(night)).stdout
+    lines = {line[:12].strip(): line[12:] for line in output.splitlines() if line[:1].strip()}
     assert list(lines)[1:4] == ["state", "episode", "causes"]
     assert "10:00:02" in lines["episode"] and "cp-2" in lines["causes"]
     assert "cp-1, cp-2" in lines["members"] and "leader: cp-2" in lines["members"]
-    assert any("vault-1 sealed" in line and "10:01:03" in line for line in said.splitlines())
+    assert any("vault-1 sealed" in line and "10:01:03" in line for line in output.splitlines())
     assert lines["no logs for"] == "cp-1"
     assert lines["missing"].startswith("riddle.txt: 1 of 1 ")
 
@@ -53,40 +53,42 @@ def test_triage_leaves_nothing_behind(
 
 
 def test_triage_leaves_nothing_behind_when_it_is_ended(tmp_path: Path) -> None:
-    passing = tmp_path / "passing"
-    passing.mkdir()
+    temp_dir = tmp_path / "passing"
+    temp_dir.mkdir()
     command = [sys.executable, "-m", "meshlab", "triage", "-"]
     with subprocess.Popen(
-        command, stdin=subprocess.PIPE, env={**os.environ, "TMPDIR": str(passing)}
-    ) as running:
-        until(lambda: list(passing.glob("meshlab-*/incident/*")), "the folder that is made in passing")
-        running.terminate()
-        assert running.wait(PATIENCE_S) == 128 + signal.SIGTERM
-    assert list(passing.iterdir()) == []
+        command, stdin=subprocess.PIPE, env={**os.environ, "TMPDIR": str(temp_dir)}
+    ) as process:
+        until(lambda: list(temp_dir.glob("meshlab-*/incident/*")), "the folder that is made in passing")
+        process.terminate()
+        assert process.wait(PATIENCE_S) == 128 + signal.SIGTERM
+    assert list(temp_dir.iterdir()) == []
 
 
 def test_triage_of_an_incidents_folder_is_its_screen(meshlab: Callable[..., Done], folder: Path) -> None:
-    done = meshlab("triage", str(folder))
-    assert done.stdout == meshlab("incident", str(folder)).stdout
-    assert done.stderr == ""  # nothing was read again
+    result = meshlab("triage", str(folder))
+    assert result.stdout == meshlab("incident", str(folder)).stdout
+    assert result.stderr == ""  # nothing was read again
 
 
 def test_the_cause_is_what_lines_name_and_silence_is_no_evidence(
     meshlab: Callable[..., Done], folder: Path
 ) -> None:
-    done = meshlab("incident", str(folder), "--json").document
-    assert done["causes"][0]["kind"] == "slow-disk"
-    assert done["causes"][0]["for"][0]["file"] == "etcd-cp-2.log"
-    every = [
-        *(cause["probability"] for cause in done["causes"]),
-        done["none_of_these"],
-        done["nothing_failed"],
+    result = meshlab("incident", str(folder), "--json").document
+    assert result["causes"][0]["kind"] == "slow-disk"
+    assert result["causes"][0]["for"][0]["file"] == "etcd-cp-2.log"
+    probabilities = [
+        *(cause["probability"] for cause in result["causes"]),
+        result["none_of_these"],
+        result["nothing_failed"],
     ]
-    assert sum(every) == pytest.approx(1.0)
-    assert done["impact"]["etcd"]["away"] is None and done["simulation"]["assumed"]
-    said = " ".join(meshlab("incident", str(folder)).stdout.split())
-    assert done["causes"][0]["name"] in said and f"{done['causes'][0]['confidence']} confidence" in said
-    assert "nothing failed" not in said
+    assert sum(probabilities) == pytest.approx(1.0)
+    assert result["impact"]["etcd"]["away"] is None and result["simulation"]["assumed"]
+    output = " ".join(meshlab("incident", str(folder)).stdout.split())
+    assert (
+        result["causes"][0]["name"] in output and f"{result['causes'][0]['confidence']} confidence" in output
+    )
+    assert "nothing failed" not in output
 
 
 def test_the_report_of_files_is_a_page_and_markdown_beside_it(
@@ -102,28 +104,28 @@ def test_files_that_cannot_be_read_are_no_quiet_night(
     meshlab: Callable[..., Done], command: tuple[str, ...], tmp_path: Path
 ) -> None:
     (tmp_path / "core").write_bytes(bytes(range(256)) * 20)
-    more = ("-o", str(tmp_path / "made")) if "ingest" in command else ()
-    done = meshlab(*command, str(tmp_path / "core"), str(tmp_path / "gone.log"), *more)
-    assert done.returncode == 2
-    assert "core: is a binary" in done.stderr and "gone.log: does not exist" in done.stderr
+    options = ("-o", str(tmp_path / "made")) if "ingest" in command else ()
+    result = meshlab(*command, str(tmp_path / "core"), str(tmp_path / "gone.log"), *options)
+    assert result.returncode == 2
+    assert "core: is a binary" in result.stderr and "gone.log: does not exist" in result.stderr
 
 
 def test_nothing_is_learnt_from_times_of_which_nothing_is_known(
     meshlab: Callable[..., Done], folder: Path, tmp_path: Path
 ) -> None:
-    """A machine of which nobody saved a log counted as one that did not fail, for as long as there was evidence."""
+    """A machine without saved logs would otherwise count as healthy for the whole period."""
     out = str(tmp_path / "learnt.yaml")
-    done = meshlab("calibrate", "data/reference.yaml", "--from", str(folder), "-o", out)
-    assert (done.returncode, "imported from logs" in done.stderr) == (2, True)
+    result = meshlab("calibrate", "data/reference.yaml", "--from", str(folder), "-o", out)
+    assert (result.returncode, "imported from logs" in result.stderr) == (2, True)
 
 
 def test_an_incident_is_served_in_place_of_no_file_and_no_server(
     meshlab: Callable[..., Done], folder: Path, tmp_path: Path
 ) -> None:
-    own = tmp_path / "config"
-    own.write_text("my clusters")
-    refused = meshlab("incident", "serve", str(folder), "-o", str(own))
-    assert (refused.returncode, own.read_text()) == (2, "my clusters")
+    kubeconfig = tmp_path / "config"
+    kubeconfig.write_text("my clusters")
+    refused = meshlab("incident", "serve", str(folder), "-o", str(kubeconfig))
+    assert (refused.returncode, kubeconfig.read_text()) == (2, "my clusters")
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         taken = meshlab("incident", "serve", str(folder), "-o", str(tmp_path / "new"), "--port", str(port))
@@ -167,11 +169,15 @@ def test_advice_for_an_incident_knows_what_was_wrong_when_it_ended(
 
 
 @pytest.mark.parametrize(
-    ("refusing", "states", "doubt"),
+    ("refusing", "states", "expected_caveat"),
     [(["vault-1"], {"master-2": "no-vault"}, "ordinal"), (["vault-1", "vault-2"], {}, "not counted")],
 )
 def test_advice_counts_a_pod_of_vault_whose_machine_no_line_names_or_says_that_it_does_not(
-    meshlab: Callable[..., Done], tmp_path: Path, refusing: list[str], states: dict[str, str], doubt: str
+    meshlab: Callable[..., Done],
+    tmp_path: Path,
+    refusing: list[str],
+    states: dict[str, str],
+    expected_caveat: str,
 ) -> None:
     (tmp_path / "vault-0.log").write_text(
         "".join(
@@ -183,16 +189,19 @@ def test_advice_counts_a_pod_of_vault_whose_machine_no_line_names_or_says_that_i
     )
     folder = str(tmp_path / "incident")
     meshlab("incident", "ingest", str(tmp_path), "-o", folder, "--spec", "data/reference.yaml")
-    told = advised(meshlab, "--incident", folder)
-    (said,) = told["doubts"]
-    assert (told["states"], told["groups"][1]["margin"]) == (states, 1 - len(states)) and doubt in said
+    document = advised(meshlab, "--incident", folder)
+    (caveat,) = document["doubts"]
+    assert (document["states"], document["groups"][1]["margin"]) == (
+        states,
+        1 - len(states),
+    ) and expected_caveat in caveat
 
 
 def test_advice_is_told_of_several_dead_voters_and_says_whom_to_wake(meshlab: Callable[..., Done]) -> None:
-    told = advised(meshlab, "--state", "etcd=dead-voter:2,vault=sealed")
-    etcd, vault = told["groups"]
+    document = advised(meshlab, "--state", "etcd=dead-voter:2,vault=sealed")
+    etcd, vault = document["groups"]
     assert (len(etcd["voters"]), etcd["margin"], vault["up"]) == (5, 0, [])
-    assert any("unseal keys" in one["who"] and one["at_once"] for one in told["wake"])
+    assert any("unseal keys" in entry["who"] and entry["at_once"] for entry in document["wake"])
     refused = meshlab("advise", "data/reference.yaml", "--state", "master-2=dead-voter")
     assert refused.returncode == 2 and "etcd=dead-voter" in refused.stderr
 
@@ -203,22 +212,22 @@ def test_advice_is_told_of_several_dead_voters_and_says_whom_to_wake(meshlab: Ca
 def test_only_lines_of_the_time_that_is_asked_for_are_judged(
     meshlab: Callable[..., Done], night: Path, option: str, kinds: set[str]
 ) -> None:
-    asked = ("triage", str(night), option, "2026-05-01T12:00:30+02:00")
-    told = meshlab(*asked, "--json").document
-    assert {one["kind"] for one in told["causes"]} & {"sealed", "slow-disk"} == kinds
-    assert told["cut"] and "requested period" in " ".join(meshlab(*asked).stdout.split())
+    args = ("triage", str(night), option, "2026-05-01T12:00:30+02:00")
+    document = meshlab(*args, "--json").document
+    assert {entry["kind"] for entry in document["causes"]} & {"sealed", "slow-disk"} == kinds
+    assert document["cut"] and "requested period" in " ".join(meshlab(*args).stdout.split())
 
 
 def test_a_time_of_which_no_line_tells_is_refused_and_not_called_quiet(
     meshlab: Callable[..., Done], night: Path
 ) -> None:
-    done = meshlab("triage", str(night), "--since", "2026-05-02T00:00:00Z")
-    assert done.returncode == 2 and "2026-05-01T10:00" in done.stderr
+    result = meshlab("triage", str(night), "--since", "2026-05-02T00:00:00Z")
+    assert result.returncode == 2 and "2026-05-01T10:00" in result.stderr
 
 
 def test_a_time_that_is_refused_leaves_no_facts_of_the_incident_before(
     meshlab: Callable[..., Done], night: Path, folder: Path
 ) -> None:
-    done = meshlab("incident", "ingest", str(night), "-o", str(folder), "--since", "2026-05-02T00:00:00Z")
-    told = meshlab("triage", str(folder), "--json").document
-    assert (done.returncode, told["cut"], told["causes"]) == (2, True, [])
+    result = meshlab("incident", "ingest", str(night), "-o", str(folder), "--since", "2026-05-02T00:00:00Z")
+    document = meshlab("triage", str(folder), "--json").document
+    assert (result.returncode, document["cut"], document["causes"]) == (2, True, [])

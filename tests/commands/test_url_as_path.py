@@ -22,9 +22,9 @@ URL = "https://me:hunter2@127.0.0.1:1/input.yaml?token=hunter2"
     ],
 )
 def test_a_command_hides_the_credentials(meshlab, command):
-    done = meshlab(*command.split(), URL)
-    assert done.returncode == 2 and "Usage:" not in done.stderr
-    assert "hunter2" not in done.stdout + done.stderr
+    result = meshlab(*command.split(), URL)
+    assert result.returncode == 2 and "Usage:" not in result.stderr
+    assert "hunter2" not in result.stdout + result.stderr
 
 
 @pytest.mark.parametrize("reader", ["load", "load_incident"])

@@ -138,8 +138,8 @@ class Analyses(Design):
         from meshlab.api.analysis.failures import Simulation, scenario_of
 
         design = self._analysed()
-        chosen = scenario_of(design, scenario, fail, duration, at, horizon, leaders)
-        return Simulation(design, chosen, self._observed(design), replicates, seed, parameters, workers)
+        resolved = scenario_of(design, scenario, fail, duration, at, horizon, leaders)
+        return Simulation(design, resolved, self._observed(design), replicates, seed, parameters, workers)
 
     def availability(self, service: str | None = None, *, seed: int = 0) -> Availability:
         """Compute the exact long-run availability of each service from the failure and repair rates.
@@ -206,8 +206,8 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.latency import Latencies
 
-        ends = [self[arguments.name(end)].name for end in (a, b) if end is not None]
-        return Latencies(self._valid, ends, request, load, fail, samples=samples, seed=seed)
+        endpoints = [self[arguments.name(endpoint)].name for endpoint in (a, b) if endpoint is not None]
+        return Latencies(self._valid, endpoints, request, load, fail, samples=samples, seed=seed)
 
     def review(self, *, upgrade: str | None = None) -> Review:
         """Check the design against known pitfalls: ``severity``, ``message`` and ``fix`` by rule.
@@ -241,7 +241,7 @@ class Analyses(Design):
             ) from None
 
     def advise(self, *down: Names) -> RecoveryOptions:
-        """List the recovery options of each Raft group, safest first, and what not to do.
+        """List the recovery options of each Raft group, safest first, and the actions to avoid.
 
         Parameters
         ----------
@@ -308,9 +308,11 @@ class Analyses(Design):
         """
         from meshlab.planning.inputs import with_inputs
 
-        past = arguments.seconds("history", history)
-        given = with_inputs(self, prices=prices, growth=growth, requirements=requirements)
-        return with_inputs(given, usage=usage, prometheus=prometheus, selector=selector, history=past)
+        history_s = arguments.seconds("history", history)
+        with_tables = with_inputs(self, prices=prices, growth=growth, requirements=requirements)
+        return with_inputs(
+            with_tables, usage=usage, prometheus=prometheus, selector=selector, history=history_s
+        )
 
     def capacity(
         self,
@@ -358,7 +360,7 @@ class Analyses(Design):
         from meshlab.api.analysis.capacity import Capacity
         from meshlab.planning.inputs import with_inputs
 
-        ahead = arguments.seconds("horizon", horizon)
+        horizon_s = arguments.seconds("horizon", horizon)
         day = arguments.day(on)
         table: Any = None if isinstance(growth, Real) else growth
         factor = arguments.number("growth", growth) if table is None else 1.0
@@ -366,7 +368,7 @@ class Analyses(Design):
         design = with_inputs(
             design, usage=usage, prometheus=prometheus, selector=selector, day=day if on else None
         )
-        return Capacity(design, ahead, factor, day, samples=samples, seed=seed)
+        return Capacity(design, horizon_s, factor, day, samples=samples, seed=seed)
 
     def cost(
         self,
@@ -486,7 +488,7 @@ class Analyses(Design):
         return compare(self._analysed(), dimensions, horizon, budget, min_availability, max_latency, options)
 
     def dimensions(self) -> dict[str, tuple[str, ...]]:
-        """Return what `explore` can vary in this cluster, with the possible values.
+        """Return the dimensions that `explore` can vary in this cluster, with their possible values.
 
         Examples
         --------
@@ -567,7 +569,9 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.report import CapacityReport
 
-        ahead = arguments.seconds("horizon", horizon)
-        found = comparison.exploration if comparison else None
+        horizon_s = arguments.seconds("horizon", horizon)
+        exploration = comparison.exploration if comparison else None
         against = arguments.mapping("against", against, "{'bigger': other_cluster}")
-        return CapacityReport(self._analysed(), files, ahead, against, found, samples=samples, seed=seed)
+        return CapacityReport(
+            self._analysed(), files, horizon_s, against, exploration, samples=samples, seed=seed
+        )

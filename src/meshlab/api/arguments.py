@@ -24,12 +24,12 @@ Names = str | Component | Iterable[str | Component]
 def seconds(argument: str, value: Duration, *, allow_zero: bool = False, hint: str = "") -> float:
     """Convert a positive duration to seconds."""
     try:
-        found = value.total_seconds() if isinstance(value, timedelta) else parse(str(value), "duration")
+        duration_s = value.total_seconds() if isinstance(value, timedelta) else parse(str(value), "duration")
     except UnitError as error:
         raise InputError.single(argument, str(error), hint) from None
-    if found < 0 or (found == 0 and not allow_zero):
+    if duration_s < 0 or (duration_s == 0 and not allow_zero):
         raise InputError.single(argument, f"must be a positive duration, got {value}", hint)
-    return found
+    return duration_s
 
 
 def integer(argument: str, value: Any, minimum: int, maximum: int = 2**63 - 1) -> int:
@@ -71,10 +71,10 @@ def day(value: date | str | None) -> date:
 
 def names(topology: Topology, *given: Names) -> tuple[str, ...]:
     """Flatten components to their names, each once. A name that is not in the topology raises."""
-    found: list[object] = []
-    for one in given:
-        found += list(one) if isinstance(one, Iterable) and not isinstance(one, str) else [one]
-    return tuple(dict.fromkeys(topology[name(one)].name for one in found))
+    flattened: list[object] = []
+    for item in given:
+        flattened += list(item) if isinstance(item, Iterable) and not isinstance(item, str) else [item]
+    return tuple(dict.fromkeys(topology[name(item)].name for item in flattened))
 
 
 def name(value: object) -> str:

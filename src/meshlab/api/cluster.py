@@ -49,7 +49,7 @@ class Cluster(Analyses):
     binding: Binding | None = field(default=None, kw_only=True)
     """The live systems, after `bind`."""
     captured: CapturedState | None = field(default=None, kw_only=True)
-    """The state that stands in for the live systems, after `Snapshot.cluster`."""
+    """The snapshot that is used instead of live systems, after `Snapshot.cluster`."""
     questions: tuple[Question, ...] = field(default=(), kw_only=True)
     """Parts of an imported design that were not recognised; answer them with ``said_as``."""
 
@@ -106,7 +106,7 @@ class Cluster(Analyses):
         return replace(self, binding=binding, captured=None)
 
     def emulate(self, *, mode: Mode | None = None, state_dir: str | Path | None = None) -> Self:
-        """Start an embedded cluster for this design, or reuse its running one, and return the bound cluster.
+        """Start an emulated cluster for this design, or reuse its running one, and return the bound cluster.
 
         It starts with an empty cloud account and unconfigured machines, and runs until `stop_emulator`.
 
@@ -137,7 +137,7 @@ class Cluster(Analyses):
         return self.bind(target)
 
     def stop_emulator(self) -> None:
-        """Stop this design's embedded cluster and delete all its data.
+        """Stop this design's emulated cluster and delete all its data.
 
         Raises
         ------
@@ -182,7 +182,7 @@ class Cluster(Analyses):
             return self._bound("status").status(self._valid, timeout=timeout)
 
     def drift(self, *, timeout: float = 15.0) -> DriftReport:
-        """List where the live systems differ from the design, and what could not be checked. Nothing is changed.
+        """List the differences between the live systems and the design, and the skipped checks. Nothing is changed.
 
         Parameters
         ----------
@@ -372,7 +372,7 @@ class Cluster(Analyses):
             return media(self._valid, self._bound("media").target, output, approve)
 
     def drill(self, **options: Any) -> Any:
-        """Return a panel that injects a fault into the embedded cluster and records the incident.
+        """Return a panel that injects a fault into the emulated cluster and records the incident.
 
         Parameters
         ----------

@@ -136,12 +136,12 @@ class Design(Topology):
         >>> cluster.links[-1].name
         'dc-1--dc-2'
         """
-        ends = edits.plain([a, b])
-        where = f"add_link({ends[0]!r}, {ends[1]!r})"
+        endpoints = edits.plain([a, b])
+        call = f"add_link({endpoints[0]!r}, {endpoints[1]!r})"
         for link in self.links:
-            if ends in ([link.a, link.b], [link.b, link.a]):
-                raise InputError.single(where, "this link already exists", f"use update({link.name!r}, ...)")
-        return self._with(edits.add(self.topology, "links", {"between": ends, **fields}, None, where))
+            if endpoints in ([link.a, link.b], [link.b, link.a]):
+                raise InputError.single(call, "this link already exists", f"use update({link.name!r}, ...)")
+        return self._with(edits.add(self.topology, "links", {"between": endpoints, **fields}, None, call))
 
     def add_workload(
         self, name: str, *, machines: arguments.Names = (), like: str | Component | None = None, **fields: Any
@@ -176,14 +176,14 @@ class Design(Topology):
         True
         """
         hosts = arguments.names(self, machines)
-        where = f"add_workload({name!r})"
+        call = f"add_workload({name!r})"
         model = self[arguments.name(like)] if like else None
         if model and model.kind not in ("workload", "application"):
-            raise InputError.single(where, f"like={model.name!r} is a {model.kind}, not a workload")
+            raise InputError.single(call, f"like={model.name!r} is a {model.kind}, not a workload")
         section = "workloads" if "role" in fields or (model and model.kind == "workload") else "applications"
         placement = {"machines": hosts, "replicas": len(hosts)} if hosts else {"machines": None}
-        given = {"name": name, **placement, "unscheduled": None, "group": None, **fields}
-        return self._with(edits.add(self.topology, section, given, model.name if model else None, where))
+        entry = {"name": name, **placement, "unscheduled": None, "group": None, **fields}
+        return self._with(edits.add(self.topology, section, entry, model.name if model else None, call))
 
     def update(self, component: str | Component, /, **fields: Any) -> Self:
         """Return the cluster with fields of one component changed.

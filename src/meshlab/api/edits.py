@@ -39,15 +39,15 @@ _AWS_RESERVED = 4
 
 def validated(spec: Entry, where: str, origin: str = "") -> Topology:
     """Build the topology of a spec document, or raise `InputError` with all its problems."""
-    shape = Repair(spec, Places(where, None))
-    problems = list(shape.problems)
-    if shape.spec is not None:
-        problems += check(shape.spec, shape.place, shape.doubt, where)
+    parsed = Repair(spec, Places(where, None))
+    problems = list(parsed.problems)
+    if parsed.spec is not None:
+        problems += check(parsed.spec, parsed.place, parsed.doubt, where)
     if problems:
         raise InputError({replace(problem, line=0, column=0) for problem in problems})
-    if shape.spec is None:
+    if parsed.spec is None:
         raise InputError.single(where, "this is not a valid spec")
-    return build.topology(shape.spec, origin)
+    return build.topology(parsed.spec, origin)
 
 
 def spec_of(topology: Topology) -> Entry:
@@ -122,10 +122,10 @@ def add(topology: Topology, section: str, fields: Entry, like: str | None, where
 
 def add_machine(topology: Topology, name: str, like: Machine | None, fields: Entry) -> Topology:
     """Add a machine, with a free address and the memberships of its role."""
-    where = f"add_machine({name!r})"
+    context = f"add_machine({name!r})"
     spec = spec_of(topology)
     if str(name) in topology:
-        raise InputError.single(where, f"the name is taken by a {topology[name].kind}", "choose another")
+        raise InputError.single(context, f"the name is taken by a {topology[name].kind}", "choose another")
     entry = copy.deepcopy(_entry(spec, like.name)) if like else {"role": "worker"}
     for key in ("address", "other-addresses", "not-ready"):
         entry.pop(key, None)
@@ -135,56 +135,59 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
         places = {("zone" if m.zone else "site", m.place) for m in peers or topology.machines}
         entry.update(places if len(places) == 1 else ())
     if "address" not in fields:
-        _assign_address(topology, entry, where)
+        _assign_address(topology, entry, context)
     spec["machines"].append(entry)
     _join_peers(topology, spec, entry, like)
-    return validated(spec, where, topology.origin)
+    return validated(spec, context, topology.origin)
 
 
 def update(topology: Topology, name: str, fields: Entry) -> Topology:
     """Change fields of a component or of a settings section; a new name is applied to all references."""
-    where = f"update({name!r})"
+    context = f"update({name!r})"
     spec = spec_of(topology)
-    given = plain(fields)
+    changes = plain(fields)
     if name not in topology:
         if name in SETTINGS:
-            set_fields(spec.setdefault(SETTINGS[name], {}), given)
+            set_fields(spec.setdefault(SETTINGS[name], {}), changes)
         elif name == topology.name:
-            set_fields(spec, given)
+            set_fields(spec, changes)
         else:
             raise UnknownComponent(name, [*(component.name for component in topology), *SETTINGS])
-        return validated(spec, where, topology.origin)
+        return validated(spec, context, topology.origin)
     component = topology[name]
     entry = _entry(spec, name)
-    set_fields(entry, given)
+    set_fields(entry, changes)
     moved = isinstance(component, Machine) and (entry.get("zone") or entry.get("site")) != component.place
-    if moved and "address" not in given:
+    if moved and "address" not in changes:
         entry.pop("address", None)
-        _assign_address(topology, entry, where)
-    if component.kind == "workload" and isinstance(entry.get("machines"), list) and "machines" in given:
-        entry["replicas"] = given.get("replicas", len(entry["machines"]))
+        _assign_address(topology, entry, context)
+    if component.kind == "workload" and isinstance(entry.get("machines"), list) and "machines" in changes:
+        entry["replicas"] = changes.get("replicas", len(entry["machines"]))
         if str(entry.get("group")) in topology:
             _entry(spec, entry["group"])["voters"] = list(entry["machines"])
     if isinstance(component, Machine) and entry.get("role") != component.role:
         former = {machine.name for machine in topology.machines if machine.role == component.role}
-        for members in _member_lists(
-            spec, "raft-groups", "services", "load-balancers", "groups", "firewalls"
-        ):
-            if {m.name for m in topology.machines_in(component.site)} & former <= set(members) <= former:
+        former_in_site = former & {machine.name for machine in topology.machines_in(component.site)}
+        sections = ("raft-groups", "services", "load-balancers", "groups", "firewalls")
+        for members in _member_lists(spec, *sections):
+            # Leave the lists that are defined by the former role.
+            if former_in_site <= set(members) <= former:
                 members.remove(name)
         spec["groups"] = [group for group in spec.get("groups", ()) if group.get("machines")]
         _join_peers(topology, spec, entry | {"name": name}, None)
-    if given.get("name"):
-        _rename(spec, name, given["name"])
-    return validated(spec, where, topology.origin)
+    if changes.get("name"):
+        _rename(spec, name, changes["name"])
+    return validated(spec, context, topology.origin)
 
 
 def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
     """Remove components and their contents; a workload is never dropped without being named."""
-    where = f"remove({', '.join(map(repr, names))})"
-    paired = [
-        n for w in topology.workloads if w.group and {w.name, w.group} & set(names) for n in (w.name, w.group)
-    ]
+    context = f"remove({', '.join(map(repr, names))})"
+    # A workload and its Raft group are removed together.
+    paired = []
+    for workload in topology.workloads:
+        if workload.group and (workload.name in names or workload.group in names):
+            paired += [workload.name, workload.group]
     rest = topology.without(*names, *paired)
     lost = [
         component.name
@@ -195,8 +198,8 @@ def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
     ]
     if lost:
         hint = "move the component to another machine with update(), or name it in remove() too"
-        raise InputError.single(where, f"no machine would be left for {', '.join(lost)}", hint)
-    return validated(spec_of(rest), where, topology.origin)
+        raise InputError.single(context, f"no machine would be left for {', '.join(lost)}", hint)
+    return validated(spec_of(rest), context, topology.origin)
 
 
 def _entries(spec: Entry) -> Iterator[Entry]:
@@ -227,7 +230,9 @@ def set_fields(entry: Entry, given: Entry) -> None:
     if "observed" in entry:
         entry["observed"] = [marker for marker in entry["observed"] if _still_observed(marker, entry, given)]
     if "gaps" in entry:
-        entry["gaps"] = [left for gap in entry["gaps"] for left in _still_assumed(gap, entry, given)]
+        entry["gaps"] = [
+            remaining for gap in entry["gaps"] for remaining in _still_assumed(gap, entry, given)
+        ]
     for key, value in given.items():
         if value is None:
             entry.pop(key, None)
@@ -277,14 +282,14 @@ def _join_peers(topology: Topology, spec: Entry, entry: Entry, like: Machine | N
 
 
 def _rename(spec: Entry, old: str, new: str) -> None:
-    holders = [(edge, ("source", "target")) for edge in spec.get("drawn", ())]
+    edges = [(edge, ("source", "target")) for edge in spec.get("drawn", ())]
     parts = (part for e in _entries(spec) for part in (e, *e.get("rules", ()), *e.get("egress", ())))
-    for holder, keys in chain(holders, ((part, _REFERENCES) for part in parts)):
-        for key in holder.keys() & set(keys):
-            if isinstance(holder[key], list):
-                holder[key] = [new if name == old else name for name in holder[key]]
-            elif holder[key] == old:
-                holder[key] = new
+    for entry, keys in chain(edges, ((part, _REFERENCES) for part in parts)):
+        for key in entry.keys() & set(keys):
+            if isinstance(entry[key], list):
+                entry[key] = [new if name == old else name for name in entry[key]]
+            elif entry[key] == old:
+                entry[key] = new
 
 
 def _assign_address(topology: Topology, entry: Entry, where: str) -> None:

@@ -102,8 +102,8 @@ def stop(topology: Topology, target: Target | None = None) -> bool:
     from meshlab.emulate import lifecycle, running
 
     if target is None:
-        found = running.find(topology)
-        return found is not None and lifecycle.down(found.directory)
+        emulator = running.find(topology)
+        return emulator is not None and lifecycle.down(emulator.directory)
     # State directories are reused: the one in an old target may belong to another cluster by now.
-    found = running.Emulator.at(target.directory)
-    return (found is None or found.belongs_to(topology)) and lifecycle.down(target.directory)
+    emulator = running.Emulator.at(target.directory)
+    return (emulator is None or emulator.belongs_to(topology)) and lifecycle.down(target.directory)

@@ -25,15 +25,22 @@ def network_graph(topology: Topology) -> nx.Graph[str]:
         message = f"the network graph is limited to {MAX_MACHINES:,} machines, since it has an edge per pair"
         raise InputError.single("to_networkx", message, "use to_networkx('components')")
     graph: nx.Graph[str] = nx.Graph(name=topology.name)
-    for m in topology.machines:
-        sizes = {"cores": m.cores or math.nan, "memory_gib": m.memory / 2**30 or math.nan}
-        graph.add_node(m.name, role=m.role, site=m.site, zone=m.zone, address=m.address, **sizes)
-    tunnel = WIREGUARD_DELAY.quantile(0.5) if topology.overlay else 0.0
+    for machine in topology.machines:
+        sizes = {"cores": machine.cores or math.nan, "memory_gib": machine.memory / 2**30 or math.nan}
+        graph.add_node(
+            machine.name,
+            role=machine.role,
+            site=machine.site,
+            zone=machine.zone,
+            address=machine.address,
+            **sizes,
+        )
+    tunnel_delay_s = WIREGUARD_DELAY.quantile(0.5) if topology.overlay else 0.0
     for a, b in combinations(topology.machines, 2):
         link = topology.link_between(a.name, b.name)
         if never_meet(topology, a, b) or (link is None and a.site != b.site):
             continue
-        latency_ms = 1000 * ((link.latency if link else NEIGHBOUR).quantile(0.5) + tunnel)
+        latency_ms = 1000 * ((link.latency if link else NEIGHBOUR).quantile(0.5) + tunnel_delay_s)
         rates = (a.network_rate, b.network_rate, link.bandwidth if link else 0.0)
         graph.add_edge(
             a.name,

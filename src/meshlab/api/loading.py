@@ -111,8 +111,10 @@ def connect(
         empty, binding = bind_running(kubeconfig, context, talos=talos, omni=omni, aws=aws, vault=vault)
         if context is None and isinstance(kubeconfig, str | Path | None):
             print(f"Using {binding.description}", file=sys.stderr)
-        found = discover(empty, binding, prometheus, timeout, bar.at)
-    return Cluster(**topology_fields(found.topology), binding=binding).with_inputs(usage=found.usage)
+        discovered = discover(empty, binding, prometheus, timeout, bar.at)
+    return Cluster(**topology_fields(discovered.topology), binding=binding).with_inputs(
+        usage=discovered.usage
+    )
 
 
 @cache

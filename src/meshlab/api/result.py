@@ -1,4 +1,4 @@
-"""What all results share: a DataFrame, a short text form and an HTML display."""
+"""The base class of all results, which provides a DataFrame, a short text form and an HTML display."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def frame_of(rows: Iterable[Sequence[object]], columns: Mapping[str, Any], index
 
 
 def plotted(figure: Figure, ax: Axes | None = None, description: str = "") -> Figure | Axes:
-    """Return what a `plot` method returns: the caller's axes, or a figure that a notebook shows without pyplot."""
+    """Return the caller's axes if given, or else the figure, set up to display in a notebook without pyplot."""
     from meshlab.views.pictures import Picture
 
     if ax is not None:
@@ -131,8 +131,8 @@ def missing_attribute(owner: object, name: str) -> Any:
 
 def listed(names: Iterable[str], most: int = 5) -> str:
     """Join names with commas, counting those past the first few."""
-    given = list(names)
-    return ", ".join(given[:most]) + (f" and {len(given) - most} more" if len(given) > most else "")
+    items = list(names)
+    return ", ".join(items[:most]) + (f" and {len(items) - most} more" if len(items) > most else "")
 
 
 def shorten(text: str, width: int) -> str:

@@ -93,13 +93,13 @@ def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCl
     for name in (SPEC, SNAPSHOT, FILE_NAME):
         if os.path.lexists(folder / name):
             raise _not_overwritten(folder / name)
-    found = discover()
-    text = condensed_spec(found.topology, f"the running cluster {found.topology.name}")
+    discovered = discover()
+    text = condensed_spec(discovered.topology, f"the running cluster {discovered.topology.name}")
     files: dict[str, str | bytes] = {SPEC: text}
     inputs = {"LOGS": SNAPSHOT}
     with TemporaryDirectory() as scratch:
-        save_snapshot(found.snapshot, Path(scratch, SNAPSHOT))
-        if save_usage(found.usage, scratch):
+        save_snapshot(discovered.snapshot, Path(scratch, SNAPSHOT))
+        if save_usage(discovered.usage, scratch):
             inputs["USAGE"] = FILE_NAME
         files |= {name: Path(scratch, name).read_bytes() for name in inputs.values()}
     return _create(folder, parse(text, SPEC), files, inputs)
@@ -121,10 +121,10 @@ def _create(
             files[f"scenarios/{file.name}"] = file.read_text(encoding="utf-8") + _SCENARIO_NOTE
     for file in _bundled_notebooks():
         files[f"notebooks/{file.name}"] = _project_notebook(file, {"SPEC": SPEC, **inputs})
-    kept = tuple(name for name in files if os.path.lexists(folder / name))
-    created = tuple(name for name in files if name not in kept)
+    existing_files = tuple(name for name in files if os.path.lexists(folder / name))
+    created = tuple(name for name in files if name not in existing_files)
     _write_all({folder / name: files[name] for name in created})
-    return Project(folder, topology, created, kept, skipped, assumed_fields(topology))
+    return Project(folder, topology, created, existing_files, skipped, assumed_fields(topology))
 
 
 def _spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topology]:

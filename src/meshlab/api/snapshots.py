@@ -21,9 +21,10 @@ if TYPE_CHECKING:
 
 
 class Snapshot(snapshot.Snapshot, Result):
-    """One record per Kubernetes object, Talos service, Raft member and instance, and what could not be read.
+    """One record per Kubernetes object, Talos service, Raft member and instance, plus the outcome of each read.
 
-    Get one from `Cluster.snapshot` or `meshlab.load_snapshot`. It holds no Secrets, ConfigMaps or environment values.
+    Get one from `Cluster.snapshot` or `meshlab.load_snapshot`. It holds no Secrets, ConfigMaps or environment
+    values.
 
     Examples
     --------
@@ -45,7 +46,7 @@ class Snapshot(snapshot.Snapshot, Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        """What was denied, failed or is absent."""
+        """Notes on denied, failed and absent reads."""
         return coverage_notes(self, KUBERNETES_KINDS)
 
     def to_frame(self) -> pd.DataFrame:
@@ -80,12 +81,12 @@ class Snapshot(snapshot.Snapshot, Result):
         )
 
     def _display_frame(self) -> pd.DataFrame:
-        shown = ("up", "degraded", "down", "unknown")
+        state_columns = ("up", "degraded", "down", "unknown")
         rows = []
         for kind in sorted({record.kind for record in self}):
             states = Counter(self.health(record).state for record in self.of(kind))
-            rows.append((plain(kind), states.total(), *(states[state] for state in shown)))
-        return frame_of(rows, {"kind": str, "objects": int, **dict.fromkeys(shown, int)})
+            rows.append((plain(kind), states.total(), *(states[state] for state in state_columns)))
+        return frame_of(rows, {"kind": str, "objects": int, **dict.fromkeys(state_columns, int)})
 
     def coverage(self) -> pd.DataFrame:
         """Return one row per read: ``system``, ``kind``, ``scope``, ``outcome``, ``at``, ``source`` and ``detail``.

@@ -1,7 +1,7 @@
-"""Ctrl-C that never strikes while a lock of the interpreter's own is half taken.
+"""Ctrl-C handling that does not interrupt the `threading` module in the middle of a lock operation.
 
-Much of `threading` is written in Python. An interrupt between two of its lines leaves a lock held for ever, or releases
-one twice: the command hangs, or ends in a traceback (github.com/python/cpython/issues/118433).
+Much of `threading` is written in Python. An interrupt between two of its lines can leave a lock held forever or
+release it twice, so that the command hangs or crashes (github.com/python/cpython/issues/118433).
 """
 
 from __future__ import annotations
@@ -18,12 +18,13 @@ T = TypeVar("T")
 
 
 class Interrupt:
-    """A handler of SIGINT: raises `KeyboardInterrupt` at once, but inside of `threading` only where the thread waits.
+    """A SIGINT handler that raises `KeyboardInterrupt`, but defers it inside `threading` unless the thread is
+    blocked.
 
     Parameters
     ----------
-    later
-        Calls the handler again in a moment. A thread that is at the same instruction then does not move: it waits.
+    schedule_retry
+        Calls the handler again shortly. A thread that is then still at the same instruction is blocked.
     """
 
     def __init__(self, later: Callable[[Interrupt], None] | None = None) -> None:
@@ -32,9 +33,9 @@ class Interrupt:
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         if frame is not None and frame.f_code.co_filename == threading.__file__:
-            place = id(frame), frame.f_lasti
-            if place != self._seen:
-                self._seen = place
+            position = id(frame), frame.f_lasti
+            if position != self._seen:
+                self._seen = position
                 self._later(self)
                 return
         self._seen = None
@@ -47,25 +48,25 @@ def _by_alarm(handler: Interrupt) -> None:
 
 
 def install() -> None:
-    """Makes Ctrl-C safe in this process, where nobody else has taken it."""
-    main = threading.current_thread() is threading.main_thread()
-    if main and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+    """Install `InterruptHandler`, unless SIGINT already has a custom handler."""
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    if is_main_thread and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         signal.signal(signal.SIGINT, Interrupt())
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
-    """`asyncio.run`, which takes SIGINT only from the default handler: Ctrl-C then cancels the work where it waits.
+    """Call `asyncio.run` with the default SIGINT handler, so that Ctrl-C cancels the coroutine at an ``await``.
 
-    Any other handler raises in the middle of the loop. What the loop had in hand is lost, and who waits for it waits
-    for ever.
+    asyncio takes over SIGINT only from the default handler. Any other handler raises inside the event loop,
+    which loses the current callback and leaves its waiters hanging.
     """
     import asyncio
 
-    ours = signal.getsignal(signal.SIGINT)
-    if not isinstance(ours, Interrupt):
+    handler = signal.getsignal(signal.SIGINT)
+    if not isinstance(handler, Interrupt):
         return asyncio.run(work)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         return asyncio.run(work)
     finally:
-        signal.signal(signal.SIGINT, ours)
+        signal.signal(signal.SIGINT, handler)

@@ -1,4 +1,4 @@
-"""Commands about a design: review, show, import, simulate."""
+"""The `review`, `show`, `import` and `simulate` commands."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 class FailOn(StrEnum):
-    """What a finding must be for the review to end with exit code 1."""
+    """The lowest severity of a finding that makes `review` exit with 1."""
 
     error = "error"
     warning = "warning"
@@ -70,24 +70,27 @@ def review(
     findings = result.findings
     if rehearsal := result.upgrade_path:
         lines = [f"{i}. {step}" for i, step in enumerate(rehearsal.steps, 1)]
-        lines += [f"\n{_told(f, f' (step {f.step})', f.source)}".rstrip("\n") for f in rehearsal.findings]
-        nothing = "the spec already has these versions"
+        for finding in rehearsal.findings:
+            text = _told(finding, f" (step {finding.step})", finding.source)
+            lines.append("\n" + text.rstrip("\n"))
+        empty_message = "the spec already has these versions"
     else:
-        lines = [_told(f) for f in findings]
-        nothing = "no findings"
-    if counts := Counter(f.severity for f in findings):
+        lines = [_told(finding) for finding in findings]
+        empty_message = "no findings"
+    if counts := Counter(finding.severity for finding in findings):
         totals = (f"{n} {severity}{'s' * (n > 1 and severity != 'info')}" for severity, n in counts.items())
         lines.insert(0, ", ".join(totals) + "\n")
-    answer(result.to_dict(), as_json, "\n".join([*(lines or [nothing]), *result.coverage.notes]))
-    grave = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[fail_on]
-    if any(f.severity in grave for f in findings):
+    answer(result.to_dict(), as_json, "\n".join([*(lines or [empty_message]), *result.coverage.notes]))
+    failing_severities = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[
+        fail_on
+    ]
+    if any(finding.severity in failing_severities for finding in findings):
         raise typer.Exit(CheckFailed.exit_code)
 
 
 def _told(finding: Finding, when: str = "", source: str = "") -> str:
-    """A finding as people read it."""
-    said = {"why": finding.why, "evidence": finding.evidence, "source": source, "fix": finding.fix}
-    lines = [f"  {what}: {text}\n" for what, text in said.items() if text]
+    details = {"why": finding.why, "evidence": finding.evidence, "source": source, "fix": finding.fix}
+    lines = [f"  {label}: {text}\n" for label, text in details.items() if text]
     return f"{finding.severity.upper():8} {finding.rule}{when}\n  {finding.message}\n{''.join(lines)}"
 
 
@@ -134,7 +137,13 @@ def _exported(topology: Topology, form: str, as_json: bool, sources: bool) -> st
         return EXPORTERS["node-link"](topology)
     if form == "table":
         rows = [
-            [c.name, c.kind, _fails(c), describe(c.source, urls=True) if sources else ""] for c in topology
+            [
+                component.name,
+                component.kind,
+                _fails(component),
+                describe(component.source, urls=True) if sources else "",
+            ]
+            for component in topology
         ]
         return table(topology.name, ["component", "kind", "failure rate, repair time", "source"], rows)
     if form not in EXPORTERS:
@@ -202,22 +211,22 @@ def import_(
     ready(output)
     if not designs and live is None:
         raise InputError.single("import", "no input given", "specify files or --live TALOSCONFIG")
-    said_as = dict(_said_as(one) for one in said or ())
-    found, where = _running(live, target) if live else (None, None)
-    beside = found.stated if found else ()
-    imported = import_design(*designs or (), said_as=said_as, beside=beside)
+    box_kinds = dict(_said_as(entry) for entry in said or ())
+    live_cluster, live_target = _running(live, target) if live else (None, None)
+    live_specs = live_cluster.stated if live_cluster else ()
+    imported = import_design(*designs or (), said_as=box_kinds, beside=live_specs)
     if interactive and imported.questions:
-        said_as |= {question.id: _asked(question) for question in imported.questions}
-        imported = import_design(*designs or (), said_as=said_as, beside=beside)
-    if found and where:
+        box_kinds |= {question.id: _asked(question) for question in imported.questions}
+        imported = import_design(*designs or (), said_as=box_kinds, beside=live_specs)
+    if live_cluster and live_target:
         from meshlab.provision.adopt import keep
 
-        keep(found, imported.topology, where)
+        keep(live_cluster, imported.topology, live_target)
     text = dump(imported.topology)
     if output:
         write(output, text)
         say(f"wrote {output}")
-    gaps = [{"component": g.component, "field": g.field, "message": g.text} for g in imported.gaps]
+    gaps = [{"component": gap.component, "field": gap.field, "message": gap.text} for gap in imported.gaps]
     left_out = imported.topology.left_out
     if as_json:
         path = str(output) if output else None
@@ -227,16 +236,16 @@ def import_(
         hand_over(text)
     for line in told(imported):
         say(line)
-    for one in found.silent if found else ():
-        say(f"could not query: {one}")
-    if found and where:
+    for entry in live_cluster.silent if live_cluster else ():
+        say(f"could not query: {entry}")
+    if live_cluster and live_target:
         say(
-            f"credentials stored in {where.directory}; try `meshlab status {output or 'SPEC'} --target {target}`"
+            f"credentials stored in {live_target.directory}; try `meshlab status {output or 'SPEC'} --target {target}`"
         )
 
 
 def _running(talosconfig: Path, target: str) -> tuple[Running, Target]:
-    """Asks the cluster that a talosconfig leads to."""
+    """Query the cluster in a talosconfig. Create the target file if it does not exist yet."""
     from meshlab.live.secret import Secret
     from meshlab.live.talos.talosconfig import Talosconfig, TalosconfigError
     from meshlab.live.target import Target
@@ -250,18 +259,18 @@ def _running(talosconfig: Path, target: str) -> tuple[Running, Target]:
             talosconfig, str(error), "name the file that `talosctl` uses (~/.talos/config)"
         ) from None
     path = Path(target)
-    new = path.suffix == ".json" and not path.exists()
-    where = through_its_endpoints(config, path) if new else Target.named(target)
+    is_new_file = path.suffix == ".json" and not path.exists()
+    live_target = through_its_endpoints(config, path) if is_new_file else Target.named(target)
     with working("querying the cluster"):
-        found = running(config, where)
-    if new:
-        where.save(path)
+        live_cluster = running(config, live_target)
+    if is_new_file:
+        live_target.save(path)
         say(f"wrote {path}: machines are reached through {', '.join(config.endpoints)}")
-    return found, where
+    return live_cluster, live_target
 
 
 def _said_as(text: str) -> tuple[str, str]:
-    """What a user says that a box is: ``lb=load-balancer``."""
+    """Parse a value of ``--as``, such as ``lb=load-balancer``."""
     from meshlab.importers.diagrams.kinds import AS
 
     box, _, kind = text.rpartition("=")
@@ -271,7 +280,7 @@ def _said_as(text: str) -> tuple[str, str]:
 
 
 def _asked(question: Question) -> str:
-    """Asks what a box is; an empty answer leaves it out."""
+    """Ask the user to classify a diagram box. An empty answer omits the box."""
     from meshlab.importers.diagrams.kinds import AS
 
     label = question.label.split("\n")[0]

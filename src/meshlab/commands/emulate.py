@@ -1,4 +1,4 @@
-"""Commands about the embedded cluster: up, status, down, and the faults one can inject."""
+"""The `emulate` command group: start, inspect and stop the emulated cluster, and inject faults into it."""
 
 from __future__ import annotations
 
@@ -91,27 +91,29 @@ def up(
         from meshlab.commands.bringup.plans import bring_up
 
         bring_up(path, target, verbose)
-    what, command = ("emulated cluster", "status") if cluster else ("emulator", "plan")
-    said = f"the {what} is up ({target.directory}); next: meshlab {command} {spec or 'reference'}"
-    answer({"up": True, **status(target.directory)}, as_json, said)
+    subject, command = ("emulated cluster", "status") if cluster else ("emulator", "plan")
+    message = f"the {subject} is up ({target.directory}); next: meshlab {command} {spec or 'reference'}"
+    answer({"up": True, **status(target.directory)}, as_json, message)
 
 
 @app.command()
 def status(as_json: Json = False, which: Which = None) -> None:
     """List the emulated machines and active faults. Example: `meshlab emulate status`"""
     from meshlab.emulate.control import NotUp
-    from meshlab.emulate.lifecycle import status as look
+    from meshlab.emulate.lifecycle import status as read_status
     from meshlab.emulate.running import emulators
 
-    running = [] if which or _selected.get() else [one.directory for one in emulators()]
-    found = []
+    running = [] if which or _selected.get() else [emulator.directory for emulator in emulators()]
+    reports = []
     for directory in running or [_directory(which)]:
         with suppress(NotUp):
-            found.append({**look(directory), "directory": str(directory)})
-    if not found:
+            reports.append({**read_status(directory), "directory": str(directory)})
+    if not reports:
         answer({"up": False}, as_json, "no emulator is running; start one with `meshlab emulate up`")
         return
-    answer({"up": True, **found[0], "others": found[1:]}, as_json, "\n\n".join(map(_status_text, found)))
+    answer(
+        {"up": True, **reports[0], "others": reports[1:]}, as_json, "\n\n".join(map(_status_text, reports))
+    )
 
 
 def _status_text(found: dict[str, Any]) -> str:
@@ -145,16 +147,16 @@ def etcd(
     if build:
         say(f"building etcd {etcd_build.version()} in {etcd_build.place().parent}; this takes a few minutes")
         etcd_build.build()
-    chosen = binaries.etcd().as_document()
-    answer(chosen, as_json, _said(chosen))
+    binary = binaries.etcd().as_document()
+    answer(binary, as_json, _said(binary))
 
 
 @app.command()
 def down(as_json: Json = False, which: Which = None) -> None:
     """Stop the emulator and delete all its data, even after a crash. Example: `meshlab emulate down`"""
-    from meshlab.emulate.lifecycle import down as end
+    from meshlab.emulate.lifecycle import down as stop_emulator
 
-    was_up = end(_directory(which))
+    was_up = stop_emulator(_directory(which))
     answer(
         {"was_up": was_up},
         as_json,
@@ -255,7 +257,7 @@ def fill_disk(machine: Master, as_json: Json = False) -> None:
 
 
 class Harm(StrEnum):
-    """What can be done to a member of etcd."""
+    """The faults that `emulate member` can inject."""
 
     REMOVE = "remove"
     LEARNER = "learner"
@@ -399,10 +401,10 @@ def delay(
 ) -> None:
     """Add latency and packet loss between A and B. Example: `meshlab emulate delay us-east-1 dc-1 50ms --loss 2%`"""
     try:
-        extra, share = parse_units(latency.lstrip("+"), "duration"), parse_units(loss, "share")
+        latency_s, loss_fraction = parse_units(latency.lstrip("+"), "duration"), parse_units(loss, "share")
     except UnitError as error:
         raise InputError.single("emulate delay", str(error)) from None
-    _fault({"fault": "degrade", "a": a, "b": b, "latency": extra, "loss": share}, as_json)
+    _fault({"fault": "degrade", "a": a, "b": b, "latency": latency_s, "loss": loss_fraction}, as_json)
 
 
 @app.command()
@@ -419,8 +421,8 @@ def heal(
 def _fault(body: dict[str, Any], as_json: bool) -> None:
     from meshlab.emulate.control import Control
 
-    done = Control.of(_directory()).call("/fault", body)
-    answer(done, as_json, done["text"])
+    response = Control.of(_directory()).call("/fault", body)
+    answer(response, as_json, response["text"])
 
 
 @app.command()
@@ -435,19 +437,19 @@ def kubeconfig(
 ) -> None:
     """Write an admin kubeconfig for kubectl. Example: `meshlab emulate kubeconfig -o kubeconfig`"""
     from meshlab.commands.bringup.credentials import write_kubeconfig
-    from meshlab.emulate.lifecycle import status as look
+    from meshlab.emulate.lifecycle import status as read_status
     from meshlab.live.target import Target
 
     directory = _directory()
-    found = look(directory)
-    servers = {m["name"]: m["address"] for m in found["machines"] if m["name"] in found["api_servers"]}
+    report = read_status(directory)
+    servers = {m["name"]: m["address"] for m in report["machines"] if m["name"] in report["api_servers"]}
     name = machine or next(iter(servers), "")
     if name not in servers:
-        up = ", ".join(servers) or "none"
+        running = ", ".join(servers) or "none"
         raise InputError.single(
-            "emulate kubeconfig", f"no API server runs on {name or 'any machine'}", f"running: {up}"
+            "emulate kubeconfig", f"no API server runs on {name or 'any machine'}", f"running: {running}"
         )
-    write_kubeconfig(Target.embedded(directory), found["spec"], output, servers[name])
+    write_kubeconfig(Target.embedded(directory), report["spec"], output, servers[name])
     answer(
         {"file": str(output), "machine": name},
         as_json,

@@ -1,4 +1,4 @@
-"""What a failure of the machine means to the person at it: a full disk, a folder that is not ours, no more memory."""
+"""Turn system failures, such as a full disk, a denied permission or lack of memory, into user-facing errors."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ _PLACES = {
 
 
 def meant_for_a_person(error: BaseException) -> MeshlabError | None:
-    """Gives what a person can do something about; None where the failure is a defect of the program."""
+    """Return an error that the user can act on, or None if the failure is a bug in meshlab."""
     if isinstance(error, OSError) and error.errno in _PLACES:
-        place = os.fsdecode(error.filename) if isinstance(error.filename, (str, bytes)) else "a file"
-        why = (error.strerror or str(error)).lower()
+        path = os.fsdecode(error.filename) if isinstance(error.filename, (str, bytes)) else "a file"
+        reason = (error.strerror or str(error)).lower()
         hint = "check free space and permissions, or use another path ($MESHLAB_STATE for state)"
-        return InputError.single(place, why, hint)
+        return InputError.single(path, reason, hint)
     if isinstance(error, RecursionError):
         return InputError.single("the input", "is nested too deeply or refers to itself", "reduce nesting")
     if isinstance(error, MemoryError):

@@ -62,12 +62,12 @@ class Group(TyperGroup):
 
 def _hide_types(parameters: list[Any]) -> None:
     # Typer has no setting for this. Versions without `display_type` do not print Python types.
-    for one in (one for one in parameters if hasattr(one, "display_type")):
-        one._get_number_range_help_str = lambda: None
-        if one.param_type_name == "argument":
-            one.metavar = one.metavar or one.name.upper()
-            one.display_type_rich = lambda ctx: None
-        elif one.metavar is None:
-            kind = one.display_type(None).strip("<>]").removeprefix("list[").removesuffix(" range")
-            last_word = one.opts[0].rpartition("-")[2].upper()
-            one.metavar = kind if "|" in kind else _PLACEHOLDERS.get(kind.lower(), last_word)
+    for parameter in (parameter for parameter in parameters if hasattr(parameter, "display_type")):
+        parameter._get_number_range_help_str = lambda: None
+        if parameter.param_type_name == "argument":
+            parameter.metavar = parameter.metavar or parameter.name.upper()
+            parameter.display_type_rich = lambda ctx: None
+        elif parameter.metavar is None:
+            kind = parameter.display_type(None).strip("<>]").removeprefix("list[").removesuffix(" range")
+            last_word = parameter.opts[0].rpartition("-")[2].upper()
+            parameter.metavar = kind if "|" in kind else _PLACEHOLDERS.get(kind.lower(), last_word)

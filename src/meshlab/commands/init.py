@@ -101,19 +101,19 @@ def init(
 def _discover(
     kubeconfig: Path | None, context: str, prometheus: object, timeout_s: float
 ) -> DiscoveredCluster:
-    """Read the cluster, and say what could not be read."""
+    """Read the cluster, and report failed reads on stderr."""
     from meshlab.api.live.discovery import discover
 
     empty, binding = bind_context(kubeconfig, context)
     with progress_bar("reading the cluster") as progress:
-        found = discover(empty, binding, prometheus, timeout_s, progress)
-    for note in (*unread_notes(found.snapshot, binding), *found.usage.notes):
+        discovered = discover(empty, binding, prometheus, timeout_s, progress)
+    for note in (*unread_notes(discovered.snapshot, binding), *discovered.usage.notes):
         say(f"Note: {note}")
-    return found
+    return discovered
 
 
 def summary(project: Project) -> str:
-    """Describe what was written, skipped and assumed."""
+    """Summarize the files written, the scenarios skipped and the values assumed."""
     from meshlab.model.scope import scope_of
 
     cluster = project.topology

@@ -1,4 +1,4 @@
-"""Saying things: answers on stdout, progress and problems on stderr, tables as wide as their content."""
+"""Options, printing and file helpers shared by all commands. Results go to stdout; progress and errors to stderr."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ TargetName = Annotated[
 
 
 def complain(error: MeshlabError) -> None:
-    """Says what is wrong on stderr; with ``--json`` also as a document on stdout."""
+    """Print an error on stderr and, with ``--json``, also as JSON on stdout."""
     say("\n".join([str(error), *getattr(error, "__notes__", ())]))
     if "--json" not in sys.argv:
         return
@@ -56,69 +56,69 @@ def complain(error: MeshlabError) -> None:
 
 
 def say(text: str) -> None:
-    """Progress and problems: on stderr, so that stdout holds the answer alone."""
+    """Print progress or a warning on stderr, so that stdout contains only the result."""
     print(told(text, sys.stderr), file=sys.stderr, flush=True)
 
 
 @contextmanager
 def progress_bar(what: str) -> Iterator[Progress]:
-    """Gives what tells a person at a terminal how far a computation is; nothing is shown where nobody watches."""
+    """Yield a callback that updates a progress bar. The bar is hidden unless stderr is a terminal."""
     from tqdm import tqdm
 
     with tqdm(total=0, desc=what, file=sys.stderr, leave=False, disable=not sys.stderr.isatty()) as bar:
 
-        def told(done: int, count: int, begun: str) -> None:
+        def update(done: int, count: int, begun: str) -> None:
             bar.total = count
             bar.n = done
             bar.set_postfix_str(begun)
 
-        yield told
+        yield update
 
 
 def answer(document: Any, as_json: bool, text: str) -> None:
-    """Prints the answer: one JSON document, or the text for people."""
+    """Print `document` as JSON, or `text` formatted for the terminal."""
     print(json.dumps(document, indent=2) if as_json else told(text))
 
 
 def hand_over(text: str) -> None:
-    """Prints a document that other programs read (YAML, Mermaid): its lines stay as they are."""
+    """Print machine-readable text, such as YAML or Mermaid, without wrapping its lines."""
     print(plain(text))
 
 
 def one_line(text: str) -> None:
-    """Shows one line on a terminal in place of the one before; "" takes it away."""
+    """Overwrite the status line on a terminal. An empty string clears it."""
     if not sys.stderr.isatty():
         return
-    room = width(sys.stderr) - 1
-    shown = plain(text, line=True)
-    shown = shown if len(shown) <= room else shown[: room - 1] + "…"
-    print(f"\r{shown}\x1b[K", end="", file=sys.stderr, flush=True)
+    max_width = width(sys.stderr) - 1
+    line = plain(text, line=True)
+    line = line if len(line) <= max_width else line[: max_width - 1] + "…"
+    print(f"\r{line}\x1b[K", end="", file=sys.stderr, flush=True)
 
 
 @contextmanager
 def working(on: str) -> Iterator[None]:
-    """Around work that takes a while: a terminal shows what it is and for how long, from the second second on."""
+    """Show a label and the elapsed time on a terminal, once the block has run for 1.5 seconds."""
     if not sys.stderr.isatty():
         yield
         return
-    over = threading.Event()
+    finished = threading.Event()
 
     def show() -> None:
-        began = time.monotonic()
-        pause = 1.5
-        while not over.wait(pause):
-            pause = 0.5
-            one_line(f"{on} … {time.monotonic() - began:.0f} s")
-        if pause != 1.5:
+        start = time.monotonic()
+        delay_s = 1.5
+        while not finished.wait(delay_s):
+            delay_s = 0.5
+            one_line(f"{on} … {time.monotonic() - start:.0f} s")
+        if delay_s != 1.5:
             one_line("")
 
-    shown = threading.Thread(target=show, name="working", daemon=True)
-    shown.start()
+    thread = threading.Thread(target=show, name="working", daemon=True)
+    thread.start()
     try:
         yield
     finally:
-        over.set()
-        shown.join()
+        finished.set()
+        thread.join()
 
 
 def span(option: str, text: str, hint: str) -> float:
@@ -147,21 +147,21 @@ def errors_as_options(**options: str) -> Iterator[None]:
 
 @contextmanager
 def writing(file: Path) -> Iterator[None]:
-    """Around what writes a file: a place that cannot be written to is bad input."""
+    """Turn an `OSError` in the block into an `InputError` that names the file."""
     try:
         yield
     except OSError as error:
-        why = (error.strerror or str(error)).lower()
-        raise InputError.single(str(file), f"cannot be written: {why}", "choose another path") from None
+        reason = (error.strerror or str(error)).lower()
+        raise InputError.single(str(file), f"cannot be written: {reason}", "choose another path") from None
 
 
 def ready(file: Path | None, *, folder: bool = False) -> None:
-    """Makes sure, before the work is done, that its answer can be written: the place is there and has room.
+    """Check that an output path is writable before slow work starts. With `folder`, create the directory.
 
     Raises
     ------
     InputError
-        The place is a folder (or, for a `folder`, a file), is not there, is not ours or is full.
+        The path has the wrong type, its parent is missing, permission is denied, or the disk is full.
     """
     from tempfile import NamedTemporaryFile
 
@@ -173,7 +173,7 @@ def ready(file: Path | None, *, folder: bool = False) -> None:
         elif file.is_dir():
             raise IsADirectoryError(EISDIR, "is a directory")
         elif file.exists() and not file.is_file():
-            return  # /dev/stdout, a pipe: nothing is known before it is written
+            return  # a device or a pipe, such as /dev/stdout, cannot be tested in advance
         elif file.exists() and not os.access(file, os.W_OK):
             raise PermissionError(EACCES, "permission denied")
         with NamedTemporaryFile(dir=file if folder else file.parent, prefix=".meshlab-") as probe:
@@ -182,13 +182,13 @@ def ready(file: Path | None, *, folder: bool = False) -> None:
 
 
 def write(file: Path, text: str) -> None:
-    """Writes a text file."""
+    """Write a UTF-8 text file, raising `InputError` on failure."""
     with writing(file):
         file.write_text(text, encoding="utf-8")
 
 
 def topology_of(spec: Path) -> Topology:
-    """Gives the topology of a spec; a file that `import` would take is told so."""
+    """Load a spec. If the file is in an importable format instead, the error suggests `meshlab import`."""
     from meshlab.model.spec import load
 
     try:
@@ -204,7 +204,7 @@ def topology_of(spec: Path) -> Topology:
 
 
 def target_of(name: str, topology: Topology) -> Target:
-    """The target that ``--target`` names; ``embedded`` is the emulator that has the cluster's machines."""
+    """Resolve ``--target``. ``embedded`` selects the emulator that runs this cluster's machines."""
     from meshlab.live.target_lookup import target_for
 
     if name != "embedded":

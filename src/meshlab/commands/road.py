@@ -1,4 +1,4 @@
-"""Commands that do the whole road, or open its notebooks: demo, lab."""
+"""The `demo` and `lab` commands, which run the end-to-end demo and open the notebooks."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from meshlab.model.errors import CheckFailed, MeshlabError
 from meshlab.model.extras import require
 
 QUIET = ("--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate", "--LabApp.news_url=None")
-"""JupyterLab asks nobody outside this machine for updates or news."""
+"""Stop JupyterLab from fetching updates and news."""
 NO_QUESTION = {"disabledExtensions": {"@jupyterlab/apputils-extension:announcements": True}}
-"""... and does not ask the user whether it may, over the first picture."""
+"""Disable JupyterLab's news prompt, which would cover the first figure."""
 
 
 def demo(
@@ -49,22 +49,22 @@ def lab(
     Serves the parent of the notebook directory; notebooks write to `out/` there. Other options are passed to
     JupyterLab; as root, add `--allow-root`. If there are no notebooks, offers to run `meshlab init`.
     """
-    given = list(context.args)
-    if str(notebooks).startswith("-"):  # an option of JupyterLab where the folder was left out
-        given = [str(notebooks), *given]
+    extra_args = list(context.args)
+    if str(notebooks).startswith("-"):  # the directory was omitted, and this is a JupyterLab option
+        extra_args = [str(notebooks), *extra_args]
         notebooks = Path("notebooks")
     can_offer = notebooks.name == "notebooks" and not as_json and sys.stdin.isatty() and sys.stderr.isatty()
     if not notebooks.is_dir() and not can_offer:
         raise _no_notebooks(notebooks)
     require("jupyterlab")
-    if os.geteuid() == 0 and "--allow-root" not in given:
+    if os.geteuid() == 0 and "--allow-root" not in extra_args:
         raise MeshlabError(
             "JupyterLab refuses to run as root. Switch user, or run `meshlab lab --allow-root`, which gives"
             " root access to anyone who can use the server"
         )
     if not notebooks.is_dir():
         _offer_init(notebooks)
-    command = lab_command(notebooks, given)
+    command = lab_command(notebooks, extra_args)
     if as_json:
         print(json.dumps({"command": command}))
     with tempfile.TemporaryDirectory() as config:
@@ -90,16 +90,16 @@ def _no_notebooks(notebooks: Path) -> MeshlabError:
 
 
 def lab_environment(config: Path) -> dict[str, str]:
-    """Gives the environment of a JupyterLab that asks no question; `config` is read beside the user's own settings."""
+    """Write `PAGE_CONFIG` under `config`, and return an environment that adds it to the user's Jupyter settings."""
     page = config / "labconfig" / "page_config.json"
     page.parent.mkdir()
     page.write_text(json.dumps(NO_QUESTION), encoding="utf-8")
-    known = os.environ.get("JUPYTER_CONFIG_PATH")
-    return {**os.environ, "JUPYTER_CONFIG_PATH": os.pathsep.join(filter(None, [str(config), known]))}
+    existing_path = os.environ.get("JUPYTER_CONFIG_PATH")
+    return {**os.environ, "JUPYTER_CONFIG_PATH": os.pathsep.join(filter(None, [str(config), existing_path]))}
 
 
 def lab_command(notebooks: Path, given: list[str]) -> list[str]:
-    """Gives the command that serves a folder of notebooks together with what stands beside it."""
+    """Return the JupyterLab command that serves the parent of `notebooks` and opens that directory."""
     folder = notebooks.resolve()
     return [
         sys.executable,

@@ -65,20 +65,20 @@ def snapshot(
     timeout_s = timeout_seconds(timeout)
     empty, binding = bind_context(kubeconfig, context, talos=talosconfig)
     with progress_bar("reading the cluster") as progress:
-        taken = Snapshot._of(snapshot_running(empty, binding, timeout_s, progress))
-    taken.save(output)
-    lines = [taken.title, *unread_notes(taken, binding)]
+        captured = Snapshot._of(snapshot_running(empty, binding, timeout_s, progress))
+    captured.save(output)
+    lines = [captured.title, *unread_notes(captured, binding)]
     document = {
         "file": str(output),
-        "cluster": taken.name,
-        "objects": len(list(taken)),
-        "coverage": [asdict(read) for read in taken.reads],
+        "cluster": captured.name,
+        "objects": len(list(captured)),
+        "coverage": [asdict(read) for read in captured.reads],
     }
     return answer(document, as_json, "\n".join([*lines, f"Wrote {output}"]))
 
 
 def bind_context(kubeconfig: Path | None, context: str | None, **clients: Any) -> tuple[Topology, Binding]:
-    """Bind a kubeconfig context, and say which."""
+    """Bind a kubeconfig context, and print its name on stderr."""
     from meshlab.api.live.discovery import bind_running
 
     empty, binding = bind_running(kubeconfig, context or None, **clients)
@@ -99,7 +99,7 @@ def unread_notes(state: ClusterState, binding: Binding) -> list[str]:
 
 
 def read_state(topology: Topology, kubeconfig: Path | None, context: str | None, target: str) -> ClusterState:
-    """Read what `status` and `drift` need through a kubeconfig context."""
+    """Read the snapshot for `status` or `drift` through a kubeconfig context."""
     from meshlab.api.live.discovery import TIMEOUT_S, require_nodes
 
     if target != "embedded":  # the default of --target

@@ -27,7 +27,7 @@ def build_condition(
 
 
 class RecoveryOptions(Result):
-    """What to do, and what not to do, while components are down or unhealthy. Returned by `Cluster.advise`.
+    """Recovery steps and actions to avoid for failed or unhealthy components. Returned by `Cluster.advise`.
 
     Attributes
     ----------

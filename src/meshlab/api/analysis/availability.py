@@ -50,10 +50,10 @@ class Availability(Result):
 
     @property
     def title(self) -> str:
-        known = [one for one in self.services.values() if not one.unknown]
+        known = [result for result in self.services.values() if not result.unknown]
         if not known:
             return "Availability is unknown"
-        worst = max(known, key=lambda one: one.unavailability)
+        worst = max(known, key=lambda result: result.unavailability)
         bound = "at least " if worst.unrated else ""
         title = (
             f"Most downtime: {worst.service}, {bound}{worst.downtime_minutes_per_year:,.1f} minutes per year"
@@ -96,11 +96,11 @@ class Availability(Result):
     def to_frame(self) -> pd.DataFrame:
         """Return availability (0 to 1) and downtime by service; NaN where no failure rate determines them."""
         rows = []
-        for name, one in self.services.items():
-            minutes = (MINUTES_PER_YEAR * share for share in (one.unavailability, *one.interval))
-            values = (1 - one.unavailability, *minutes, one.nines, one.outages_per_year)
-            numbers = (math.nan if one.unknown else value for value in values)
-            rows.append((name, *numbers, len(one.unrated), listed(one.single_points_of_failure, 10)))
+        for name, result in self.services.items():
+            minutes = (MINUTES_PER_YEAR * share for share in (result.unavailability, *result.interval))
+            values = (1 - result.unavailability, *minutes, result.nines, result.outages_per_year)
+            numbers = (math.nan if result.unknown else value for value in values)
+            rows.append((name, *numbers, len(result.unrated), listed(result.single_points_of_failure, 10)))
         numeric = dict.fromkeys(_NUMBERS, float)
         return frame_of(
             rows, {"service": str, **numeric, "unrated_components": int, "single_points_of_failure": str}
@@ -111,14 +111,14 @@ class Availability(Result):
         return self.to_frame().loc[most_affected(self._topology, self._harm(), None), columns]
 
     def _harm(self) -> dict[str, float]:
-        return {name: one.unavailability for name, one in self.services.items()}
+        return {name: result.unavailability for name, result in self.services.items()}
 
     def cut_sets(self) -> pd.DataFrame:
         """Return the ten most likely minimal sets of failures that take each service down."""
         rows = (
             (name, " + ".join(cut.events), len(cut.events), cut.probability * MINUTES_PER_YEAR)
-            for name, one in self.services.items()
-            for cut in one.cut_sets
+            for name, result in self.services.items()
+            for cut in result.cut_sets
         )
         return frame_of(
             rows, {"service": str, "components": str, "size": int, "downtime_min_per_year": float}, 2

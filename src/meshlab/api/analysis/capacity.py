@@ -57,15 +57,17 @@ class Capacity(Result):
         self._fits = fits(topology, day)
         self._day = day
         self._usage = usage_rows(topology)
-        found = [
+        runouts = [
             Runout(
-                grown_from(one, horizon=horizon, growth=growth),
-                *(sooner(days, growth) for days in one.quantiles(0.1, 0.5, 0.9)),
+                grown_from(prospect, horizon=horizon, growth=growth),
+                *(sooner(days, growth) for days in prospect.quantiles(0.1, 0.5, 0.9)),
             )
-            for one in each_prospect(topology, samples, seed, day)
+            for prospect in each_prospect(topology, samples, seed, day)
         ]
-        self._resources = [one.resource for one in found]
-        self._runouts = sorted(found, key=lambda one: (one.p50, one.resource.subject, one.resource.resource))
+        self._resources = [runout.resource for runout in runouts]
+        self._runouts = sorted(
+            runouts, key=lambda runout: (runout.p50, runout.resource.subject, runout.resource.resource)
+        )
         self._room = room(self._fits, self._resources)
 
     @cached_property
@@ -83,7 +85,9 @@ class Capacity(Result):
     @property
     def fits(self) -> bool | None:
         """Whether everything in the spec fits today; None if that depends on unknown or assumed sizes."""
-        return False if self._room.short else None if self._room.unknown else True
+        if self._room.short:
+            return False
+        return None if self._room.unknown else True
 
     @property
     def title(self) -> str:
@@ -93,12 +97,17 @@ class Capacity(Result):
         fit = "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
         today = f"{self.headroom.summary}. {fit}"
         first = next(
-            (one for one in self._runouts if one.p50 < MOST_YEARS * DAYS and not one.resource.generic), None
+            (
+                runout
+                for runout in self._runouts
+                if runout.p50 < MOST_YEARS * DAYS and not runout.resource.generic
+            ),
+            None,
         )
         if first is None:
             return today
-        what = f"{first.resource.resource} of {first.resource.subject}"
-        return f"{today}. First to run out: {what}, in {years(first.p50)}"
+        subject = f"{first.resource.resource} of {first.resource.subject}"
+        return f"{today}. First to run out: {subject}, in {years(first.p50)}"
 
     @property
     def notes(self) -> Sequence[str]:
@@ -130,7 +139,7 @@ class Capacity(Result):
             )
         if scalable := [w.name for w in self._topology.applications if w.max_replicas > w.replicas]:
             notes.append(f"autoscaled, and counted at the current number of replicas: {listed(scalable)}")
-        if generic := [one.subject for one in self._resources if one.generic]:
+        if generic := [resource.subject for resource in self._resources if resource.generic]:
             notes.append(f"the size of {listed(generic)} is a generic estimate")
         if not any(row.measurement.trend.fitted for row in self._usage):
             notes.append(
@@ -163,27 +172,27 @@ class Capacity(Result):
             "usage": [row.to_dict() for row in self._usage],
             "needs": [node.to_dict() for node in nodes(self._topology, self._day)],
             "resources": [resource.to_dict() for resource in self._resources],
-            "recoveries": [one.to_dict() for one in recovery],
+            "recoveries": [estimate.to_dict() for estimate in recovery],
         }
 
     def n_plus_one(self) -> pd.DataFrame:
         """Return, for the loss of each node, host and zone today, how many pods move or stay Pending, and why."""
         rows = (
             (
-                x.domain,
-                x.name,
-                x.survives,
-                x.moved,
-                *(sum(p.pods for p in pods) for pods in (x.pending, x.pinned)),
-                x.reason,
+                loss.domain,
+                loss.name,
+                loss.survives,
+                loss.moved,
+                *(sum(p.pods for p in pods) for pods in (loss.pending, loss.pinned)),
+                loss.reason,
             )
-            for x in self._losses
+            for loss in self._losses
         )
         counts = dict.fromkeys(("moved_pods", "pending_pods", "pinned_pods"), int)
         return frame_of(rows, {"domain": str, "lost": str, "survives": "boolean", **counts, "detail": str}, 2)
 
     def usage(self) -> pd.DataFrame:
-        """Return requests beside the last week's measured peak (both per pod for a workload), in ``unit``."""
+        """Return the requests and the last week's measured peak (both per pod for a workload), in ``unit``."""
         numeric = dict.fromkeys(("requested", "peak", "limit", "growth_per_day", "history_days"), float)
         columns = {"component": str, "resource": str, "unit": str, **numeric, "pattern": str}
         rows = (row.to_dict() for row in self._usage)
@@ -210,22 +219,25 @@ class Capacity(Result):
         """Return today's need against each machine's resources. Memory and storage are in bytes."""
         rows = (
             (
-                f.machine,
-                f.resource,
-                f.used,
-                f.available,
-                None if f.fits and f.unknown else f.fits,
-                f.reason or f.unknown,
+                fit.machine,
+                fit.resource,
+                fit.used,
+                fit.available,
+                None if fit.fits and fit.unknown else fit.fits,
+                fit.reason or fit.unknown,
             )
-            for f in self._fits
+            for fit in self._fits
         )
         columns = {"needed": float, "available": float, "fits": "boolean", "detail": str}
         return frame_of(rows, {"machine": str, "resource": str, **columns}, 2)
 
     def recovery(self) -> pd.DataFrame:
         """Return how many seconds each stateful workload needs to catch up after an outage or a lost disk."""
-        found = recoveries(self._topology, samples=self._samples, seed=self._seed)
-        rows = ((one.workload, one.after, one.seconds.mid, one.seconds.high, one.way) for one in found)
+        estimates = recoveries(self._topology, samples=self._samples, seed=self._seed)
+        rows = (
+            (estimate.workload, estimate.after, estimate.seconds.mid, estimate.seconds.high, estimate.way)
+            for estimate in estimates
+        )
         return frame_of(
             rows, {"workload": str, "after": str, "p50_s": float, "p95_s": float, "method": str}, 2
         )

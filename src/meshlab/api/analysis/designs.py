@@ -132,37 +132,37 @@ class Comparison(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        found = self.exploration
-        advice = words.advice(found.recommendation)
+        exploration = self.exploration
+        advice = words.advice(exploration.recommendation)
         return (
-            *words.n_plus_one(found),
+            *words.n_plus_one(exploration),
             *advice,
-            *words.said_in_full(found),
-            *words.rejections(found),
-            *words.not_priced(found),
+            *words.said_in_full(exploration),
+            *words.rejections(exploration),
+            *words.not_priced(exploration),
         )
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per design. ``downtime_min_per_year`` sums the services that the choices affect."""
-        found = self.exploration
+        exploration = self.exploration
         rows = []
-        requests = list(found.today.measures.latency)
-        for one in found.designs:
-            m = one.measures
-            verdict = (
-                f"rejected: {one.rejected.constraint}"
-                if one.rejected
-                else "Pareto-optimal"
-                if one.front
-                else "dominated"
-            )
+        requests = list(exploration.today.measures.latency)
+        for variant in exploration.designs:
+            measures = variant.measures
+            if variant.rejected:
+                verdict = f"rejected: {variant.rejected.constraint}"
+            else:
+                verdict = "Pareto-optimal" if variant.front else "dominated"
             rows.append(
                 (
-                    one.design.name,
-                    "recommended" if one.design.name == self.recommended else verdict,
-                    MINUTES_PER_YEAR * sum(m.downtime[name].point for name in found.services),
-                    *(m.cost_mid, m.exhaustion_quantile(0.5)),
-                    *(1000 * m.latency[kind].p99 if kind in m.latency else None for kind in requests),
+                    variant.design.name,
+                    "recommended" if variant.design.name == self.recommended else verdict,
+                    MINUTES_PER_YEAR * sum(measures.downtime[name].point for name in exploration.services),
+                    *(measures.cost_mid, measures.exhaustion_quantile(0.5)),
+                    *(
+                        1000 * measures.latency[kind].p99 if kind in measures.latency else None
+                        for kind in requests
+                    ),
                 )
             )
         numbers = ["downtime_min_per_year", "usd_per_month", "runs_out_p50_months"]
@@ -170,7 +170,11 @@ class Comparison(Result):
         return frame_of(rows, {"design": str, "verdict": str, **dict.fromkeys(numbers, float)})
 
     def _display_frame(self) -> pd.DataFrame:
-        return self.to_frame().loc[[one.design.name for one in words.shown(self.exploration)]].iloc[:, :4]
+        return (
+            self.to_frame()
+            .loc[[variant.design.name for variant in words.shown(self.exploration)]]
+            .iloc[:, :4]
+        )
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document of ``meshlab explore --json``."""
@@ -198,16 +202,19 @@ class WorkerSizing(Table):
 
     def __init__(self, cluster: Topology, horizon: float, day: date) -> None:
         with Bar("Sizing the workers") as bar:
-            self._sizing = found = size_workers(cluster, horizon=horizon, day=day, progress=bar.at)
-        self.status = found.headroom.status
-        self.date = found.headroom.date
-        self.fixed = found.fix.apply(cluster) if found.fix else None
-        rows = [(one.description, one.monthly, one.cores, one.memory / 2**30) for one in found.options]
+            self._sizing = sizing = size_workers(cluster, horizon=horizon, day=day, progress=bar.at)
+        self.status = sizing.headroom.status
+        self.date = sizing.headroom.date
+        self.fixed = sizing.fix.apply(cluster) if sizing.fix else None
+        rows = [
+            (option.description, option.monthly, option.cores, option.memory / 2**30)
+            for option in sizing.options
+        ]
         columns = {
             "change": str,
             **dict.fromkeys(("usd_per_month", "added_cores", "added_memory_gib"), float),
         }
-        super().__init__(found.lines[0], frame_of(rows, columns), [f"{line}." for line in found.lines[1:]])
+        super().__init__(sizing.lines[0], frame_of(rows, columns), [f"{line}." for line in sizing.lines[1:]])
 
     def to_dict(self) -> dict[str, Any]:
         """Return the ``n_plus_one`` object of ``meshlab explore --json``."""

@@ -1,4 +1,4 @@
-"""What a failure does: in the steady state, and over time."""
+"""The effects of a failure: the steady state (`Cluster.fail`) and the course over time (`Cluster.simulate`)."""
 
 from __future__ import annotations
 
@@ -89,9 +89,9 @@ class SteadyState(Result):
         known = {name: state for name, state in self.states.items() if name not in self.unknown}
         lost = [name for name, state in known.items() if not state.serving]
         degraded = [name for name, state in known.items() if state is State.DEGRADED]
-        interrupted = [one.name for one in self._workloads if one.interrupted]
+        interrupted = [workload.name for workload in self._workloads if workload.interrupted]
         outages = {"unavailable": lost, "down until pods are rescheduled": interrupted}
-        outcome = "; ".join(f"{listed(names)} {what}" for what, names in outages.items() if names)
+        outcome = "; ".join(f"{listed(names)} {label}" for label, names in outages.items() if names)
         if self.coverage.missing:
             outcome = f"{outcome}; otherwise {_INCOMPLETE}" if outcome else _INCOMPLETE
         outcome = outcome or ("no outage" if self.states else "no services")
@@ -120,16 +120,16 @@ class SteadyState(Result):
         """
         rows = (
             (
-                w.name,
-                "unknown" if w.name in self.unknown else str(w.state),
-                w.replicas,
-                len(w.nodes),
-                w.moved,
-                w.interrupted,
-                w.cause,
-                w.detail,
+                workload.name,
+                "unknown" if workload.name in self.unknown else str(workload.state),
+                workload.replicas,
+                len(workload.nodes),
+                workload.moved,
+                workload.interrupted,
+                workload.cause,
+                workload.detail,
             )
-            for w in self._workloads
+            for workload in self._workloads
         )
         counts = dict.fromkeys(("replicas", "ready", "rescheduled"), int)
         return frame_of(
@@ -139,9 +139,9 @@ class SteadyState(Result):
     def _display_frame(self) -> pd.DataFrame:
         if not self._topology.applications:
             return self.to_frame()
-        pods = {one.name: one for one in self._workloads}
-        harm = {name: pods[name].harm if name in pods else () for name in self.states}
-        names = most_affected(self._topology, harm, None)
+        pods = {workload.name: workload for workload in self._workloads}
+        impact = {name: pods[name].harm if name in pods else () for name in self.states}
+        names = most_affected(self._topology, impact, None)
         return self.to_frame().loc[names].assign(pods=[str(pods.get(name, "")) for name in names])
 
     def to_frame(self) -> pd.DataFrame:
@@ -191,10 +191,10 @@ def scenario_of(
         raise InputError.single("simulate", "pass either a scenario or fail=", "see cluster.scenarios()")
     if scenario is None:
         start = 60.0 if at is None else arguments.seconds("at", at, allow_zero=True)
-        lasts = math.inf if duration is None else arguments.seconds("duration", duration)
-        end = start + (HOUR if duration is None else lasts + max(4 * HOUR, lasts))
-        title = f"{listed(names)} down" + ("" if duration is None else f" for {units.duration(lasts)}")
-        scenario = Scenario(title, end, tuple(Fault.fail(name, start, lasts) for name in names))
+        duration_s = math.inf if duration is None else arguments.seconds("duration", duration)
+        end = start + (HOUR if duration is None else duration_s + max(4 * HOUR, duration_s))
+        title = f"{listed(names)} down" + ("" if duration is None else f" for {units.duration(duration_s)}")
+        scenario = Scenario(title, end, tuple(Fault.fail(name, start, duration_s) for name in names))
     elif duration is not None or at is not None:
         raise InputError.single(
             "simulate", "duration= and at= apply to fail= only", "a scenario sets its own fault times"
@@ -209,8 +209,11 @@ def scenario_of(
     elif not isinstance(scenario, Scenario):
         scenario = load_scenario(os.path.expanduser(scenario), topology)  # noqa: PTH111 - keeps names as text
     end = scenario.horizon if horizon is None else arguments.seconds("horizon", horizon)
-    given = arguments.mapping("leaders", leaders, "{'etcd': machine}")
-    initial = {**scenario.initial, **{group: arguments.name(leader) for group, leader in given.items()}}
+    requested_leaders = arguments.mapping("leaders", leaders, "{'etcd': machine}")
+    initial = {
+        **scenario.initial,
+        **{group: arguments.name(leader) for group, leader in requested_leaders.items()},
+    }
     return replace(scenario, horizon=end, initial=initial)
 
 
@@ -268,23 +271,24 @@ class Simulation(Result):
     def title(self) -> str:
         services = self.prediction.services
         down = [
-            f"{name} {'at least ' if one.truncated else ''}{units.duration(one.p95)}"
-            for name, one in sorted(services.items(), key=lambda item: -item[1].p95)
-            if one.p95
+            f"{name} {'at least ' if outlook.truncated else ''}{units.duration(outlook.p95)}"
+            for name, outlook in sorted(services.items(), key=lambda item: -item[1].p95)
+            if outlook.p95
         ]
-        degraded = [name for name, one in services.items() if one.degraded_p50]
-        outcome = (
-            f"p95 downtime {listed(down, 3)}" if down else "no downtime at p95" if services else "no services"
-        )
+        degraded = [name for name, outlook in services.items() if outlook.degraded_p50]
+        if down:
+            outcome = f"p95 downtime {listed(down, 3)}"
+        else:
+            outcome = "no downtime at p95" if services else "no services"
         if self.coverage.missing:
             outcome = f"{outcome}; otherwise {_INCOMPLETE}" if down else _INCOMPLETE
         return f"{self.scenario.name}: {outcome}" + (f"; degraded: {listed(degraded)}" if degraded else "")
 
     @property
     def notes(self) -> Sequence[str]:
-        found = self.prediction
-        method = f"{found.replicates} replicates of {units.duration(found.horizon)}, seed {found.seed}."
-        return (*found.notes, *(self._observed.notes if self._observed else ()), method)
+        prediction = self.prediction
+        method = f"{prediction.replicates} replicates of {units.duration(prediction.horizon)}, seed {prediction.seed}."
+        return (*prediction.notes, *(self._observed.notes if self._observed else ()), method)
 
     def to_frame(self) -> pd.DataFrame:
         """Return downtime and time degraded in seconds, by service.
@@ -292,8 +296,16 @@ class Simulation(Result):
         ``recovered`` is False if any replicate ended during an outage; the downtime is then a lower bound.
         """
         rows = (
-            (name, one.p05, one.p50, one.p95, one.mean, one.degraded_p50, not one.truncated)
-            for name, one in self.prediction.services.items()
+            (
+                name,
+                outlook.p05,
+                outlook.p50,
+                outlook.p95,
+                outlook.mean,
+                outlook.degraded_p50,
+                not outlook.truncated,
+            )
+            for name, outlook in self.prediction.services.items()
         )
         times = {f"downtime_{statistic}_s": float for statistic in ("p05", "p50", "p95", "mean")}
         return frame_of(rows, {"service": str, **times, "degraded_p50_s": float, "recovered": bool})

@@ -61,20 +61,20 @@ class Latencies(Result):
 
     @property
     def title(self) -> str:
-        if failing := [one.request for one in self.requests if one.failing or one.saturated]:
+        if failing := [latency.request for latency in self.requests if latency.failing or latency.saturated]:
             return f"Some or all requests fail: {listed(failing)}"
         if not self.requests:
             return "The spec has no service whose requests are modelled"
-        slowest = max(self.requests, key=lambda one: one.p99.value)
+        slowest = max(self.requests, key=lambda latency: latency.p99.value)
         lead = "Slowest: " if len(self.requests) > 1 else ""
         return f"{lead}{slowest.request}, {units.duration(slowest.p99.value)} at p99"
 
     @property
     def notes(self) -> Sequence[str]:
         saturated = (
-            f"{one.request}: {one.saturated} saturates at {one.most:,.0f} requests per second."
-            for one in self.requests
-            if one.saturated
+            f"{latency.request}: {latency.saturated} saturates at {latency.most:,.0f} requests per second."
+            for latency in self.requests
+            if latency.saturated
         )
         return (*saturated, *assumed(self._topology, "Latency", "latency"))
 
@@ -82,11 +82,15 @@ class Latencies(Result):
         """Return ``p50_ms``, ``p95_ms`` and ``p99_ms`` of the requests that succeed; infinite if none does."""
         rows = (
             (
-                one.request,
-                *(1000 * quantile.value for quantile in (one.p50, one.p95, one.p99)),
-                *(one.failing, one.most if math.isfinite(one.most) else math.nan, one.dominant),
+                latency.request,
+                *(1000 * quantile.value for quantile in (latency.p50, latency.p95, latency.p99)),
+                *(
+                    latency.failing,
+                    latency.most if math.isfinite(latency.most) else math.nan,
+                    latency.dominant,
+                ),
             )
-            for one in self.requests
+            for latency in self.requests
         )
         numeric = dict.fromkeys(("p50_ms", "p95_ms", "p99_ms", "failed_fraction", "max_per_s"), float)
         return frame_of(rows, {"request": str, **numeric, "slowest_hop": str})
@@ -94,7 +98,9 @@ class Latencies(Result):
     def hops(self) -> pd.DataFrame:
         """Return the mean time of each hop of each request, in milliseconds."""
         rows = (
-            (one.request, hop.name, hop.kind, 1000 * hop.mean) for one in self.requests for hop in one.shares
+            (latency.request, hop.name, hop.kind, 1000 * hop.mean)
+            for latency in self.requests
+            for hop in latency.shares
         )
         return frame_of(rows, {"request": str, "hop": str, "kind": str, "mean_ms": float}, 2)
 

@@ -52,16 +52,16 @@ class Review(Result):
         """Return one row per finding, indexed by rule."""
         rows = (
             (
-                f.rule,
-                f.severity,
-                f.message,
-                f.fix,
-                f.why,
-                f.evidence,
-                ", ".join(f.components),
-                len(f.components),
+                finding.rule,
+                finding.severity,
+                finding.message,
+                finding.fix,
+                finding.why,
+                finding.evidence,
+                ", ".join(finding.components),
+                len(finding.components),
             )
-            for f in self.findings
+            for finding in self.findings
         )
         text = dict.fromkeys(("rule", "severity", "message", "fix", "why", "evidence", "components"), str)
         return frame_of(rows, {**text, "component_count": int})

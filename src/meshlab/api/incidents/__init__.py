@@ -1,1 +1,1 @@
-"""Post-mortems from Python: load an incident, or record one on the embedded cluster."""
+"""Post-mortems from Python. Start with `incident.load_incident`; `drill` records one on the emulated cluster."""

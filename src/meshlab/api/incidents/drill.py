@@ -1,4 +1,4 @@
-"""Inject a fault into the embedded cluster and record it as an incident."""
+"""Inject a fault into the emulated cluster and record it as an incident."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def drill(
     duration: Duration = "75s",
     baseline: Duration = "10s",
 ) -> Drill:
-    """Prepare a fault for a provisioned embedded cluster. Nothing happens until the drill is run.
+    """Prepare a fault for a provisioned emulated cluster. Nothing happens until the drill is run.
 
     Parameters
     ----------
@@ -77,16 +77,21 @@ def drill(
     """
     if target is None or target.real:
         raise MeshlabError("a drill runs only on the embedded cluster: use cluster.emulate().drill()")
-    total = seconds("duration", duration)
-    before = seconds("baseline", baseline)
-    if before >= total:
-        message = f"must be shorter than duration ({total:g} s), got {before:g} s"
+    duration_s = seconds("duration", duration)
+    baseline_s = seconds("baseline", baseline)
+    if baseline_s >= duration_s:
+        message = f"must be shorter than duration ({duration_s:g} s), got {baseline_s:g} s"
         raise InputError.single("baseline", message)
-    victim = _victim(topology, machine or "control-plane")
+    machine_name = _victim(topology, machine or "control-plane")
     prepared = Drill(
-        topology, target, Path(folder).expanduser().absolute(), victim, seconds=total, calm=before
+        topology,
+        target,
+        Path(folder).expanduser().absolute(),
+        machine_name,
+        seconds=duration_s,
+        calm=baseline_s,
     )
-    faults = {str(one.body["fault"]): one for one in reversed(prepared.blows)}
+    faults = {str(option.body["fault"]): option for option in reversed(prepared.blows)}
     if fault not in faults:
         raise UnknownComponent(fault, sorted(faults), "fault")
     prepared.blow = faults[fault]

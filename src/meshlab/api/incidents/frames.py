@@ -27,30 +27,30 @@ _PREDICTED = dict.fromkeys(("predicted_p05_s", "predicted_p50_s", "predicted_p95
 
 def findings(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per finding, numbered as in the report of saved logs."""
-    episode = {index: n for n, one in enumerate(summary["episodes"], 1) for index in one["findings"]}
-    rows = [
-        (
-            *_span(one["began"], one["ended"]),
-            *_fields(one, "component", "kind", "state", "text"),
-            episode.get(index),
-        )
-        for index in numbers(summary)
-        for one in [summary["findings"][index]]
-    ]
+    episode_numbers = {}
+    for number, episode in enumerate(summary["episodes"], 1):
+        for index in episode["findings"]:
+            episode_numbers[index] = number
+    rows = []
+    for index in numbers(summary):
+        finding = summary["findings"][index]
+        times = _span(finding["began"], finding["ended"])
+        details = _fields(finding, "component", "kind", "state", "text")
+        rows.append((*times, *details, episode_numbers.get(index)))
     columns = dict.fromkeys(("component", "kind", "state", "description", "evidence"), TEXT)
     return _from_one(_frame(rows, **_SPAN, **columns, episode="Int64"), "finding")
 
 
 def state(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per check of the state at capture, failing ones first."""
-    checks = sorted(summary["capture"]["checks"], key=lambda one: one["healthy"] is not False)
+    checks = sorted(summary["capture"]["checks"], key=lambda check: check["healthy"] is not False)
     rows = [
         (
-            *_fields(one, "kind", "name", "node", "healthy", "status"),
-            _time(one["since"]),
-            one.get("namespace", ""),
+            *_fields(check, "kind", "name", "node", "healthy", "status"),
+            _time(check["since"]),
+            check.get("namespace", ""),
         )
-        for one in checks
+        for check in checks
     ]
     return _frame(
         rows,
@@ -69,10 +69,15 @@ def episodes(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per episode, in time order."""
     rows = [
         (
-            *_span(one["from"], one["to"]),
-            *(one["resolved"], one["title"], ", ".join(one["components"]), index == summary["episode"]),
+            *_span(episode["from"], episode["to"]),
+            *(
+                episode["resolved"],
+                episode["title"],
+                ", ".join(episode["components"]),
+                index == summary["episode"],
+            ),
         )
-        for index, one in enumerate(summary["episodes"])
+        for index, episode in enumerate(summary["episodes"])
     ]
     frame = _frame(rows, **_SPAN, resolved="boolean", title=TEXT, components=TEXT, selected="bool")
     return _from_one(frame, "episode")
@@ -81,8 +86,8 @@ def episodes(summary: Mapping[str, Any]) -> pd.DataFrame:
 def anomalies(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per unusual message template of the selected episode."""
     rows = [
-        (_time(one["at"]), *_fields(one, "reason", "count", "component", "template", "raw"))
-        for one in selected(summary).get("anomalies", ())
+        (_time(anomaly["at"]), *_fields(anomaly, "reason", "count", "component", "template", "raw"))
+        for anomaly in selected(summary).get("anomalies", ())
     ]
     columns = dict.fromkeys(("component", "template", "text", "evidence"), TEXT)
     return _from_one(_frame(rows, time=TIME, reason=TEXT, count="int64", **columns), "rank")
@@ -90,7 +95,9 @@ def anomalies(summary: Mapping[str, Any]) -> pd.DataFrame:
 
 def changes(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per change just before the selected episode."""
-    rows = [(_time(one["at"]), *_fields(one, "text")) for one in selected(summary).get("changes", ())]
+    rows = [
+        (_time(change["at"]), *_fields(change, "text")) for change in selected(summary).get("changes", ())
+    ]
     return _frame(rows, time=TIME, description=TEXT, evidence=TEXT)
 
 
@@ -101,9 +108,8 @@ def ranked(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
         {**blank, "name": "unknown cause", "kind": UNKNOWN, "probability": ranking["none_of_these"]},
         {**blank, "name": "no fault", "kind": NO_FAULT, "probability": ranking["nothing_failed"]},
     ]
-    if any(
-        cause.get("confidence") for cause in ranking["causes"]
-    ):  # Keep the ranks of the screen and the report.
+    if any(cause.get("confidence") for cause in ranking["causes"]):
+        # Keep the ranks of the screen and the report.
         return [*ranking["causes"], *others]
     return sorted([*ranking["causes"], *others], key=lambda cause: -cause["probability"])
 
@@ -112,18 +118,18 @@ def causes(ranking: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per ranked cause."""
     rows = [
         (
-            one["name"],
-            one["probability"],
-            one["kind"],
-            ", ".join(one["components"]),
-            _time(one["at"]),
-            ", ".join(dict.fromkeys(map(citation, one["for"]))),
-            ", ".join(one["alike"]),
-            *(one.get("role"), one.get("confidence"), "; ".join(one.get("confidence_evidence", ()))),
-            next((quote.text for quote in quotes(one)), None),
-            one.get("resolved"),
+            cause["name"],
+            cause["probability"],
+            cause["kind"],
+            ", ".join(cause["components"]),
+            _time(cause["at"]),
+            ", ".join(dict.fromkeys(map(citation, cause["for"]))),
+            ", ".join(cause["alike"]),
+            *(cause.get("role"), cause.get("confidence"), "; ".join(cause.get("confidence_evidence", ()))),
+            next((quote.text for quote in quotes(cause)), None),
+            cause.get("resolved"),
         )
-        for one in ranked(ranking)
+        for cause in ranked(ranking)
     ]
     columns = {"kind": TEXT, "components": TEXT, "time": TIME, "evidence": TEXT, "tied_with": TEXT}
     columns |= {
@@ -139,17 +145,17 @@ def causes(ranking: Mapping[str, Any]) -> pd.DataFrame:
 def files(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return the line counts of each input file, and the reason for anything that was not read."""
     problems: dict[str, list[str]] = {}
-    for one in summary["unread"]:
-        problems.setdefault(one["path"], []).append(one["why"])
+    for file in summary["unread"]:
+        problems.setdefault(file["path"], []).append(file["why"])
     rows = [
         (
-            one["path"],
-            ", ".join(one["formats"]),
-            one["rows"],
-            one["not_understood"],
-            "; ".join(problems.pop(one["path"], ())),
+            file["path"],
+            ", ".join(file["formats"]),
+            file["rows"],
+            file["not_understood"],
+            "; ".join(problems.pop(file["path"], ())),
         )
-        for one in summary["files"]
+        for file in summary["files"]
     ]
     rows += [(name, "", 0, 0, "; ".join(reasons)) for name, reasons in problems.items()]
     frame = _frame(rows, file=TEXT, formats=TEXT, parsed_lines="int64", unparsed_lines="int64", problem=TEXT)
@@ -157,13 +163,13 @@ def files(summary: Mapping[str, Any]) -> pd.DataFrame:
 
 
 def recorded_outages(outages: Iterable[Outage]) -> pd.DataFrame:
-    """Return measured downtime beside the prediction for the best simulated candidate."""
+    """Return the measured downtime and the prediction for the best simulated candidate."""
     rows = [
         (
-            *(one.service, one.measured, *(one.measured_range or (None, None)), one.goes_on),
-            *(one.expected.low, one.expected.mid, one.expected.high, one.inside),
+            *(outage.service, outage.measured, *(outage.measured_range or (None, None)), outage.goes_on),
+            *(outage.expected.low, outage.expected.mid, outage.expected.high, outage.inside),
         )
-        for one in outages
+        for outage in outages
     ]
     measured = dict.fromkeys(("observed_s", "observed_min_s", "observed_max_s"), NUMBER)
     frame = _frame(rows, service=TEXT, **measured, ongoing="boolean", **_PREDICTED, as_predicted="boolean")
@@ -171,15 +177,15 @@ def recorded_outages(outages: Iterable[Outage]) -> pd.DataFrame:
 
 
 def logged_outages(impacts: Iterable[Impact], simulation: Mapping[str, Any], resolved: bool) -> pd.DataFrame:
-    """Return the lower bound on downtime that logs prove, beside the prediction if there is one."""
+    """Return the lower bound on downtime that the logs prove, and the prediction if there is one."""
     predicted = simulation.get("predicted_s", {})
     rows = [
         (
-            *(one.service, one.least, one.goes_on and not resolved if one.spells else None),
-            *(predicted.get(one.service, {}).get(quantile) for quantile in ("p05", "p50", "p95")),
-            one.text,
+            *(impact.service, impact.least, impact.goes_on and not resolved if impact.spells else None),
+            *(predicted.get(impact.service, {}).get(quantile) for quantile in ("p05", "p50", "p95")),
+            impact.text,
         )
-        for one in impacts
+        for impact in impacts
     ]
     frame = _frame(
         rows, service=TEXT, observed_at_least_s=NUMBER, ongoing="boolean", **_PREDICTED, logged=TEXT
@@ -189,15 +195,15 @@ def logged_outages(impacts: Iterable[Impact], simulation: Mapping[str, Any], res
 
 def counterfactuals(tried: Iterable[Counterfactual]) -> pd.DataFrame:
     """Return the downtime that each change would have saved, the largest saving first."""
-    ordered = sorted(tried, key=lambda one: -one.saved[1])
-    rows = [(one.change, one.service, one.was, one.would, *one.saved) for one in ordered]
+    ordered = sorted(tried, key=lambda result: -result.saved[1])
+    rows = [(result.change, result.service, result.was, result.would, *result.saved) for result in ordered]
     columns = dict.fromkeys(("without_s", "with_s", "saved_p05_s", "saved_p50_s", "saved_p95_s"), NUMBER)
     return _frame(rows, change=TEXT, service=TEXT, **columns).set_index(["change", "service"])
 
 
 def actions(steps: Iterable[Step]) -> pd.DataFrame:
     """Return one row per recommended action."""
-    rows = [(one.kind, one.text, one.reason, "\n".join(one.commands)) for one in steps]
+    rows = [(step.kind, step.text, step.reason, "\n".join(step.commands)) for step in steps]
     return _from_one(_frame(rows, kind=TEXT, action=TEXT, reason=TEXT, commands=TEXT), "priority")
 
 

@@ -203,7 +203,7 @@ class Incident(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        """What was read, what is missing, and the limits of the conclusion."""
+        """The coverage of the evidence, and the limits of the conclusion."""
         recording = self._post_mortem if self.recorded else None
         summary = self._summary
         return (coverage(summary), *caveats(self._stored, summary, recording, parsed=self._anything_parsed))
@@ -375,7 +375,7 @@ class Incident(Result):
                 "Observed time includes stalled writes. 'As predicted' means that the observed and "
                 "simulated downtime ranges overlap."
             )
-            notes += [f"{one.service}: {one.note}" for one in result.replay.outages if one.note]
+            notes += [f"{outage.service}: {outage.note}" for outage in result.replay.outages if outage.note]
             return Table(
                 "Observed and predicted downtime", frames.recorded_outages(result.replay.outages), notes
             )
@@ -391,20 +391,27 @@ class Incident(Result):
         The index is ``change`` and ``service``. ``without_s`` and ``with_s`` are medians; ``saved_p05_s``,
         ``saved_p50_s`` and ``saved_p95_s`` are quantiles of their difference. Effects under a second are omitted.
         """
-        tried = self._post_mortem.report.tried if self.recorded else self._simulation.tried
+        results = self._post_mortem.report.tried if self.recorded else self._simulation.tried
         title = (
-            "Downtime saved by each change" if tried else "No simulated change would have shortened an outage"
+            "Downtime saved by each change"
+            if results
+            else "No simulated change would have shortened an outage"
         )
         notes = () if self.recorded else self._simulation.notes
         return Table(
-            "No counterfactuals" if tried is None else title, frames.counterfactuals(tried or ()), notes
+            "No counterfactuals" if results is None else title, frames.counterfactuals(results or ()), notes
         )
 
     def actions(self) -> Table:
-        """Return what to do and what to avoid, most urgent first: ``kind``, ``action``, ``reason``, ``commands``."""
+        """Return the actions to take and to avoid, most urgent first: ``kind``, ``action``, ``reason``,
+        ``commands``.
+        """
         title = "Recommended actions"
         if self.recorded:
-            steps = [content.Step(one.kind, one.text, one.why) for one in self._post_mortem.report.actions]
+            steps = [
+                content.Step(action.kind, action.text, action.why)
+                for action in self._post_mortem.report.actions
+            ]
         elif (steps := content.steps(self._ranking)) and self._ranking["causes"]:
             best = self._ranking["causes"][0]
             title = f"If this {'recurs' if best.get('resolved') else 'is confirmed'}: {best['name']}"

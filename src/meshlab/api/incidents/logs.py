@@ -71,9 +71,9 @@ class LogTable:
     ) -> pd.DataFrame:
         """Return the matching records. `patterns` maps a column to names or glob patterns."""
         rows = self._index
-        for column, wanted in patterns.items():
-            if wanted is not None:
-                rows = rows[rows[column].isin(list(self._matching(column, wanted)))]
+        for column, selection in patterns.items():
+            if selection is not None:
+                rows = rows[rows[column].isin(list(self._matching(column, selection)))]
         if level is not None:
             if str(level).lower() not in LEVELS:
                 raise UnknownComponent(str(level), LEVELS, "log level")
@@ -81,8 +81,8 @@ class LogTable:
         if within != ALWAYS:
             rows = rows[rows["seconds"].between(*within)]
         if cited is not None:
-            places = [(line["file"], line["line"]) for line in cited]
-            rows = rows[pd.MultiIndex.from_frame(rows[["file", "line"]]).isin(places)]
+            locations = [(line["file"], line["line"]) for line in cited]
+            rows = rows[pd.MultiIndex.from_frame(rows[["file", "line"]]).isin(locations)]
         if parsed is not None:
             rows = rows[rows["parsed"] == parsed]
         rows = self._with_text(rows, contains or "", progress)
@@ -103,7 +103,7 @@ class LogTable:
     ) -> pd.DataFrame:
         records = said_at(self._folder, rows.index[~rows.index.isin(list(self._unparsed))].to_numpy())
         needle = contains.lower()
-        kept = []
+        selected = []
         messages = []
         texts = []
         with closing(records):
@@ -116,10 +116,10 @@ class LogTable:
                     message = record["text"]
                     text = record["raw"].rstrip("\r\n")
                 if not needle or needle in text.lower() or needle in message.lower():
-                    kept.append(number)
+                    selected.append(number)
                     messages.append(message or text)
                     texts.append(text)
-        return rows.iloc[kept].assign(message=messages, text=texts)
+        return rows.iloc[selected].assign(message=messages, text=texts)
 
 
 def _parsed(folder: Path) -> pd.DataFrame:

@@ -1,4 +1,4 @@
-"""The notes shown with an incident: what was read, what is missing, and the limits of the conclusion."""
+"""The notes shown with an incident: the coverage of its evidence, and the limits of the conclusion."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ def caveats(
     from meshlab.incident.collect.observe.observed import about_the_observer
 
     machines = {machine.name for machine in stored.topology.machines}
-    seen = len(machines.intersection(summary["components"]))
-    if designed(stored) and 2 * seen < len(machines):
+    logged_count = len(machines.intersection(summary["components"]))
+    if designed(stored) and 2 * logged_count < len(machines):
         yield (
-            f"These logs cover {seen} of the {len(machines)} machines of cluster {stored.topology.name!r}. "
+            f"These logs cover {logged_count} of the {len(machines)} machines of cluster {stored.topology.name!r}. "
             "Check that it is the right cluster, or map the names with aliases=."
         )
     elif summary["silent"]:
@@ -57,9 +57,9 @@ def caveats(
     if summary["unexplained"]:
         yield 'Some warnings or errors in the logs belong to no finding; see .logs(level="warning").'
     if summary["unread"]:
-        names = dict.fromkeys(one["path"] for one in summary["unread"])
+        names = dict.fromkeys(file["path"] for file in summary["unread"])
         yield f"Skipped or incomplete: {listed(names, 3)}. .files() gives the reasons."
-    reported = {f"{one['path']} {one['why']}" for one in summary["unread"]}
+    reported = {f"{file['path']} {file['why']}" for file in summary["unread"]}
     if missing := [text for text in stored.not_collected if text not in reported]:
         yield f"Missing evidence: {listed(missing, 2)}."
     if clocks := list(clock_lines(summary["clocks"], "timezone= and year=")):

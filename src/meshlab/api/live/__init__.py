@@ -1,1 +1,5 @@
-"""A cluster bound to live systems: status, drift and the observed state."""
+"""A cluster bound to live systems: status, drift and the observed state.
+
+Start with `binding`. `capture` takes a snapshot, `inventory` matches it to the spec, and `assessment` derives
+each component's state.
+"""

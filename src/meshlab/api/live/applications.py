@@ -38,7 +38,10 @@ class Applications:
             if workload.name not in self.matches:
                 is_variant = any(gap.startswith("variants") for gap in workload.gaps)
                 candidates = self._by_name.get(_IMPORT_SUFFIX.sub("", workload.name), ())
-                self._match(workload, (one for one in candidates if is_variant or id(one) not in taken))
+                self._match(
+                    workload,
+                    (candidate for candidate in candidates if is_variant or id(candidate) not in taken),
+                )
 
     def _is_deleted(self, group: PodSet) -> bool:
         """Return whether the pods have outlived their controller."""
@@ -50,10 +53,10 @@ class Applications:
 
     def _match(self, workload: Workload, candidates: Iterable[PodSet]) -> None:
         named = list(candidates)
-        found = [group for group in named if group.namespace == workload.namespace]
-        same_type = [group for group in found if group.controller == workload.controller]
+        same_namespace = [group for group in named if group.namespace == workload.namespace]
+        same_type = [group for group in same_namespace if group.controller == workload.controller]
         if not namespace_scope(workload):
-            same_type = same_type or found or (named if len(named) == 1 else [])
+            same_type = same_type or same_namespace or (named if len(named) == 1 else [])
         if same_type:
             self.matches[workload.name] = same_type[0]
 

@@ -45,7 +45,9 @@ class Assessment:
         self.notes = coverage_notes(snapshot, STATUS_KINDS, used_systems(topology) | self.inventory.contacted)
         self.machines = {m.name: machine_state(self.inventory, m) for m in topology.machines}
         self.groups = {g.name: group_state(self.inventory, g, self.machines) for g in topology.raft_groups}
-        self.applications = {one.name: self._application(one) for one in topology.applications}
+        self.applications = {
+            application.name: self._application(application) for application in topology.applications
+        }
         self.readings = {
             **self.machines,
             **{name: group.reading for name, group in self.groups.items()},
@@ -87,10 +89,13 @@ class Assessment:
             return Reading("down", "kubernetes", servers[0].health.reason)
         if not servers and not self._snapshot.covers("Node"):
             return Reading(UNKNOWN, "kubernetes", self.inventory.why_unread("ApiServer"))
-        members = {name: one for name, one in self.machines.items() if name in service.members}
-        lost = [f"{name} {one.state}" for name, one in members.items() if one.failed]
-        unobserved = [f"{name} not observed" for name, one in members.items() if one.state == UNKNOWN]
-        state = "degraded" if lost else UNKNOWN if unobserved else "up"
+        members = {name: reading for name, reading in self.machines.items() if name in service.members}
+        lost = [f"{name} {reading.state}" for name, reading in members.items() if reading.failed]
+        unobserved = [f"{name} not observed" for name, reading in members.items() if reading.state == UNKNOWN]
+        if lost:
+            state = "degraded"
+        else:
+            state = UNKNOWN if unobserved else "up"
         return Reading(state, "kubernetes", joined(["the API responds", *lost, *unobserved]))
 
     def _controller(self, service: Service) -> Reading:

@@ -47,7 +47,7 @@ class Binding:
 
     @property
     def description(self) -> str:
-        """What is bound, in one line. Makes no call and contains no secret."""
+        """The bound systems, in one line. Makes no call and contains no secret."""
         target = self.target
         if target.clients is not None:
             return _describe_clients(target.clients)
@@ -121,7 +121,7 @@ class Binding:
         return from_snapshot.with_node_states(topology, failed)
 
     def observe(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Observed:
-        """Read the state that a simulation starts from: leaders, and what is already down."""
+        """Read the state that a simulation starts from: the current leaders and failed components."""
         return observe(topology, self.state(topology, timeout=timeout))
 
 
@@ -212,11 +212,11 @@ def bind(
 
 def _target(topology: Topology, target: object, directory: Path | None) -> Target:
     if target is None:
-        found = replace(target_for("live", topology), name="bound", directory=state_root() / "bound")
+        resolved = replace(target_for("live", topology), name="bound", directory=state_root() / "bound")
         if topology.orchestrator is not None and not stated(topology.orchestrator, "endpoint"):
-            found = replace(found, omni_endpoint="")
+            resolved = replace(resolved, omni_endpoint="")
     elif isinstance(target, Target):
-        found = target
+        resolved = target
     elif not isinstance(target, (str, os.PathLike)):
         expected = "'embedded', 'live', a Target or a target file (pass clients by keyword, such as aws=)"
         raise arguments.wrong_type("target", target, expected)
@@ -229,5 +229,5 @@ def _target(topology: Topology, target: object, directory: Path | None) -> Targe
         if name != "live" and not Path(name).exists():
             hint = "".join(f" Did you mean {near!r}?" for near in near_names(name, ("embedded", "live")))
             raise NoTarget(f"unknown target {name!r}: use 'embedded', 'live' or a target file.{hint}")
-        found = target_for(name, topology)
-    return found if directory is None else replace(found, directory=directory)
+        resolved = target_for(name, topology)
+    return resolved if directory is None else replace(resolved, directory=directory)

@@ -1,4 +1,4 @@
-"""Describe what a snapshot does not cover."""
+"""Notes on the gaps in a snapshot's coverage."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshlab.model.snapshot.kinds import SYSTEM_KINDS
 def coverage_notes(
     snapshot: Snapshot, kinds: Collection[str], systems: Collection[str] = SYSTEMS
 ) -> list[str]:
-    """Return a line for each system with failed reads, then for what is absent. `kinds` selects Kubernetes kinds."""
+    """Return a line per system with failed reads, then with absent data. `kinds` selects Kubernetes kinds."""
     failures = []
     absences = []
     for system in (system for system in SYSTEMS if system in systems):

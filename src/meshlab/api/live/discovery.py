@@ -68,7 +68,7 @@ def discover(
 def snapshot_running(
     empty: Topology, binding: Binding, timeout_s: float, progress: Progress | None
 ) -> Snapshot:
-    """Read every system of the cluster from `bind_running`. Its Nodes tell which machines to ask.
+    """Read every system of the cluster from `bind_running`. Its Nodes determine which machines are queried.
 
     Raises
     ------

@@ -51,8 +51,10 @@ class DriftReport(Table):
     """
 
     def __init__(self, cluster: str, comparisons: list[Comparison], notes: Iterable[str]) -> None:
-        self.differences = tuple(one for one in comparisons if one.actual not in (None, one.expected))
-        self.unchecked = tuple(one for one in comparisons if one.actual is None)
+        self.differences = tuple(
+            comparison for comparison in comparisons if comparison.actual not in (None, comparison.expected)
+        )
+        self.unchecked = tuple(comparison for comparison in comparisons if comparison.actual is None)
         count = len(self.differences)
         title = f"{cluster}: {count or 'no'} difference{'' if count == 1 else 's'} from the spec"
         if self.unchecked:
@@ -72,20 +74,22 @@ def drift(
     topology: Topology, snapshot: Snapshot, target: Target | None = None, timeout_s: float = 0.0
 ) -> DriftReport:
     """Compare a snapshot with the spec and, if meshlab manages the cluster on `target`, every provisioned resource."""
-    states = Assessment(topology, snapshot)
-    found = [one for machine in topology.machines for one in _machine(states.inventory, machine)]
-    found += _cluster(states)
-    found += compare_applications(states.inventory)
-    notes = list(states.notes)
-    if not topology.applications and states.other_applications:
+    assessment = Assessment(topology, snapshot)
+    comparisons = [
+        comparison for machine in topology.machines for comparison in _machine(assessment.inventory, machine)
+    ]
+    comparisons += _cluster(assessment)
+    comparisons += compare_applications(assessment.inventory)
+    notes = list(assessment.notes)
+    if not topology.applications and assessment.other_applications:
         notes.append("The spec lists no applications, so none were compared. `import_workloads()` adds them.")
     resources, failure = _resources_in_time(topology, target, timeout_s) if target else (None, "")
     if failure:
-        found.append(Comparison(topology.name, "resources", "as planned", None, "plan"))
+        comparisons.append(Comparison(topology.name, "resources", "as planned", None, "plan"))
         notes.append(f"The resources that meshlab provisioned could not be compared: {failure}")
     elif resources is None:
         notes.append(_WITHOUT_STATE)
-    return DriftReport(topology.name, found + (resources or []), notes)
+    return DriftReport(topology.name, comparisons + (resources or []), notes)
 
 
 def _machine(inventory: Inventory, machine: Machine) -> Iterator[Comparison]:
@@ -96,12 +100,12 @@ def _machine(inventory: Inventory, machine: Machine) -> Iterator[Comparison]:
         if instances is None or len(instances) != 1:
             yield Comparison(name, "instance", "running", "missing" if instances == [] else None, "aws")
         else:
-            one = instances[0].status
-            yield Comparison(name, "instance", "running", one.get("phase"), "aws")
+            instance = instances[0].status
+            yield Comparison(name, "instance", "running", instance.get("phase"), "aws")
             if machine.instance_type and stated(machine, "instance-type"):
-                yield Comparison(name, "instance type", machine.instance_type, one.get("type"), "aws")
+                yield Comparison(name, "instance type", machine.instance_type, instance.get("type"), "aws")
             if machine.zone and stated(machine, "zone"):
-                yield Comparison(name, "zone", machine.zone, one.get("zone"), "aws")
+                yield Comparison(name, "zone", machine.zone, instance.get("zone"), "aws")
     node = inventory.nodes.get(name)
     info = mapping(node.status.get("nodeInfo")) if node else {}
     if node is None:
@@ -157,7 +161,9 @@ def compare_applications(inventory: Inventory) -> Iterator[Comparison]:
     """Compare the applications of the spec with the running ones. Jobs come and go, so they are skipped."""
     running = inventory.applications
     variants: dict[int, list[Workload]] = {}
-    for application in (one for one in inventory.topology.applications if one.controller != "job"):
+    for application in (
+        workload for workload in inventory.topology.applications if workload.controller != "job"
+    ):
         if group := running.matches.get(application.name):
             variants.setdefault(id(group), []).append(application)
             continue
@@ -182,10 +188,10 @@ def _application(inventory: Inventory, variants: list[Workload], group: PodSet) 
         )
         yield Comparison(first.name, "application", "present", "missing" if deleted else None, "kubernetes")
         return
-    autoscaled = any(_is_autoscaled(one) for one in variants)
+    autoscaled = any(_is_autoscaled(variant) for variant in variants)
     desired = desired_pods(group)
     if group.controller != "daemonset" and not (autoscaled and desired):
-        expected = sum(one.replicas for one in variants)
+        expected = sum(variant.replicas for variant in variants)
         # During a rollout the spec may have been imported with the surge pods.
         actual = expected if desired and desired < expected == len(group.pods) else desired
         yield Comparison(first.name, "replicas", str(expected), str(actual), "kubernetes")
@@ -203,13 +209,13 @@ def _is_autoscaled(application: Workload) -> bool:
 def _images(group: PodSet) -> list[str]:
     """Return the images of the pods, or without pods those of the template. Digests are removed, as on import."""
     specs = [pod.get("spec") for pod in group.pods] or [mapping(group.spec.get("template")).get("spec")]
-    containers = (one for spec in specs for one in mappings(mapping(spec).get("containers")))
-    return [text(one["image"]).partition("@")[0] for one in containers if one.get("image")]
+    containers = (container for spec in specs for container in mappings(mapping(spec).get("containers")))
+    return [text(container["image"]).partition("@")[0] for container in containers if container.get("image")]
 
 
 def _unlisted_applications(inventory: Inventory) -> Iterator[Comparison]:
     """Report other applications in the spec's namespaces. A spec with kube-system describes all namespaces."""
-    namespaces = {one.namespace for one in inventory.topology.applications}
+    namespaces = {application.namespace for application in inventory.topology.applications}
     everywhere = "kube-system" in namespaces
     for group in inventory.extra_applications():
         if everywhere or group.namespace in namespaces:
@@ -225,7 +231,7 @@ def _unlisted_applications(inventory: Inventory) -> Iterator[Comparison]:
 def _resources_in_time(
     topology: Topology, target: Target, timeout_s: float
 ) -> tuple[list[Comparison] | None, str]:
-    """Return the result of `_resources`, or why there is none."""
+    """Return the result of `_compare_resources`, and the reason if it failed or timed out."""
     results = []
 
     def compare() -> tuple[()]:
@@ -239,15 +245,23 @@ def _resources_in_time(
 
 
 def _resources(topology: Topology, target: Target) -> list[Comparison] | None:
-    """Return what `meshlab drift` finds; None for a cluster without state, for which that would create some."""
+    """Compare as `meshlab drift` does. Return None for a cluster without stored state, since planning would
+    create it.
+    """
     with Connections.read_only(target, topology.name) as connections:
         if KUBECONFIG not in connections.strongbox or connections.foreign:
             return None
     from meshlab.provision import bringup
 
-    found = bringup.drift(topology, target)
+    result = bringup.drift(topology, target)
     return [
-        Comparison(one.step, one.title, "as planned", one.text if one in found.differences else None, "plan")
-        for one in (*found.differences, *found.unseen, *found.below)
-        if one.action != "extra"  # the inventory has reported these
+        Comparison(
+            difference.step,
+            difference.title,
+            "as planned",
+            difference.text if difference in result.differences else None,
+            "plan",
+        )
+        for difference in (*result.differences, *result.unseen, *result.below)
+        if difference.action != "extra"  # the inventory has reported these
     ]

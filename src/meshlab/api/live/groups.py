@@ -43,19 +43,24 @@ def _etcd(inventory: Inventory, group: RaftGroup, machines: Mapping[str, Reading
     responding = [record for record in records if "leader" in record.status]
     members = _stopped_etcd_services(inventory, group)
     for record in responding:
-        state = "up" if record.status["leader"] else "no-leader"
-        state = "syncing" if record.status.get("learner") else state
-        state = "down" if record.status.get("stalled") else state
+        if record.status.get("stalled"):
+            state = "down"
+        elif record.status.get("learner"):
+            state = "syncing"
+        else:
+            state = "up" if record.status["leader"] else "no-leader"
         members[hosts[record]] = Reading(state, "talos", f"Raft term {record.status.get('term')}")
     following = [record.status for record in responding if record.status["leader"]]
     leader_id = text(max(following, key=lambda status: number(status.get("term")), default={}).get("leader"))
     leader = next(
-        (hosts[one] for one in records if leader_id and one.status.get("id") == leader_id), leader_id
+        (hosts[member] for member in records if leader_id and member.status.get("id") == leader_id), leader_id
     )
-    voting = (one for one in records if one.status.get("listed") and not one.status.get("learner"))
+    voting = (
+        member for member in records if member.status.get("listed") and not member.status.get("learner")
+    )
     voters = tuple(sorted(hosts[record] for record in voting)) or None
     alarms = joined(
-        error for one in responding for error in texts(one.status.get("errors")) if "alarm" in error
+        error for member in responding for error in texts(member.status.get("errors")) if "alarm" in error
     )
     if leader:
         base = Reading("degraded" if alarms else "up", "talos", alarms)
@@ -90,7 +95,7 @@ def _stopped_etcd_services(inventory: Inventory, group: RaftGroup) -> dict[str, 
 
 def _vault(inventory: Inventory, group: RaftGroup, machines: Mapping[str, Reading]) -> GroupState:
     snapshot = inventory.snapshot
-    endpoint = next((one for one in snapshot.of("VaultServer") if one.status.get("endpoint")), None)
+    endpoint = next((record for record in snapshot.of("VaultServer") if record.status.get("endpoint")), None)
     servers, members = _vault_pods(inventory, group)
     if endpoint is not None and len(group.voters) == 1:
         servers[group.voters[0]] = endpoint
@@ -120,7 +125,7 @@ def _vault(inventory: Inventory, group: RaftGroup, machines: Mapping[str, Readin
             members[host] = base
     elif leader or (endpoint is not None and endpoint.health.reason == "active"):
         base = Reading("up", "vault", inventory.first_failure("VaultMember"))
-    elif len(servers) >= group.quorum and all(one.health.state == "down" for one in servers.values()):
+    elif len(servers) >= group.quorum and all(record.health.state == "down" for record in servers.values()):
         base = Reading("sealed", "vault", "")
     elif "leader_address" in reply or len(servers) == len(group.voters):
         base = Reading("no-leader", "vault", "")
@@ -165,23 +170,23 @@ def _combined(
             members[name] = Reading("down", base.source, "not a member")
         else:
             members[name] = Reading(UNKNOWN, base.source, "not observed")
-    if base.state == UNKNOWN and not any(one.source == base.source for one in seen.values()):
+    if base.state == UNKNOWN and not any(reading.source == base.source for reading in seen.values()):
         return GroupState(base, "", members, voters)
-    failed = {name: one.state for name, one in {**seen, **members}.items() if name and one.failed}
-    lost = sum(one.failed and one.state != "no-leader" for one in members.values())
+    failed = {name: reading.state for name, reading in {**seen, **members}.items() if name and reading.failed}
+    lost = sum(reading.failed and reading.state != "no-leader" for reading in members.values())
     state = base.state
     if state == "up" and failed:
         state = "no-quorum" if lost > group.tolerance and group.engine == "etcd" else "degraded"
     elif state in (UNKNOWN, "no-leader") and lost > group.tolerance:
         state = "no-quorum"
-    healthy = sum(one.state == "up" for one in seen.values())
+    healthy = sum(reading.state == "up" for reading in seen.values())
     unconfirmed = state == "up" and healthy < len(voters or group.voters)
     if unconfirmed:
         state = UNKNOWN
     parts = [
         "serving, but not every voter was observed" if unconfirmed else "",
         f"leader {leader}" if leader else "",
-        *(f"{name} {word}" for name, word in failed.items()),
+        *(f"{name} {member_state}" for name, member_state in failed.items()),
         f"{healthy} of {len(voters or group.voters)} voters confirmed healthy" if healthy else "",
         base.detail,
     ]

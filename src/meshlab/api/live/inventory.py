@@ -19,7 +19,7 @@ VAULT_APPS = ("vault", "openbao")
 
 
 class Inventory:
-    """Which record belongs to which machine, by address or name. No meshlab tag or label is required."""
+    """Maps snapshot records to machines, by address or name. No meshlab tag or label is required."""
 
     def __init__(self, topology: Topology, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
@@ -94,7 +94,12 @@ class Inventory:
 
     def _find_pods(self, workload: Workload) -> list[Record]:
         """Find the pods of a workload with a profile by their label, their controller's name, or their image."""
-        servers = [pod for one in self.applications.running if one.controller != "job" for pod in one.pods]
+        servers = [
+            pod
+            for pod_set in self.applications.running
+            if pod_set.controller != "job"
+            for pod in pod_set.pods
+        ]
         if namespace := workload.labels and workload.namespace:  # imported, so its namespace is known
             servers = [pod for pod in servers if pod.namespace == namespace]
         if sum(other.role == workload.role for other in self.topology.workloads) > 1:
@@ -112,37 +117,49 @@ class Inventory:
         Private addresses repeat across VPCs, so several candidates are narrowed by provider ID and tags.
         """
         region = self.regions[machine.name]
-        own = addresses(machine)
-        if not self.snapshot.covers("EC2Instance", region) or not own:
+        machine_addresses = addresses(machine)
+        if not self.snapshot.covers("EC2Instance", region) or not machine_addresses:
             return None
         cluster = self.topology.name
-        found = [one for one in self.snapshot.of("EC2Instance") if one.status.get("address") in own]
-        found = [one for one in found if region in ("", one.status.get("region"))]
-        instance_id = self._node_value(machine, "spec", "providerID").rpartition("/")[2]
-        found = [
-            one
-            for one in found
-            if one.name == instance_id or _tags(one).get("meshlab:cluster", cluster) == cluster
+        candidates = [
+            instance
+            for instance in self.snapshot.of("EC2Instance")
+            if instance.status.get("address") in machine_addresses
         ]
-        ours = {"meshlab:cluster", f"kubernetes.io/cluster/{cluster}"}
-        found = [one for one in found if one.status.get("phase") != "terminated"] or found[:1]
-        found = [one for one in found if one.name == instance_id] or found
-        found = [one for one in found if ours & _tags(one).keys()] or found
-        return [one for one in found if _tags(one).get("Name") == machine.name] or found
+        candidates = [instance for instance in candidates if region in ("", instance.status.get("region"))]
+        instance_id = self._node_value(machine, "spec", "providerID").rpartition("/")[2]
+        candidates = [
+            instance
+            for instance in candidates
+            if instance.name == instance_id or _tags(instance).get("meshlab:cluster", cluster) == cluster
+        ]
+        cluster_tags = {"meshlab:cluster", f"kubernetes.io/cluster/{cluster}"}
+        candidates = [
+            instance for instance in candidates if instance.status.get("phase") != "terminated"
+        ] or candidates[:1]
+        candidates = [instance for instance in candidates if instance.name == instance_id] or candidates
+        candidates = [
+            instance for instance in candidates if cluster_tags & _tags(instance).keys()
+        ] or candidates
+        return [
+            instance for instance in candidates if _tags(instance).get("Name") == machine.name
+        ] or candidates
 
     def in_omni(self, machine: Machine) -> Record | None:
         """Return Omni's status of a machine, by UUID or address. Addresses in other clusters are ignored."""
         uuid = self._node_value(machine, "status", "nodeInfo", "systemUUID")
-        if same := self.snapshot.find("OmniMachine", "", uuid):
-            return same
-        found = [
-            one
-            for one in self.snapshot.of("OmniMachine")
-            if one.status.get("cluster") in ("", self.topology.name)
-            and addresses(machine).intersection(texts(one.status.get("addresses")))
+        if by_uuid := self.snapshot.find("OmniMachine", "", uuid):
+            return by_uuid
+        candidates = [
+            record
+            for record in self.snapshot.of("OmniMachine")
+            if record.status.get("cluster") in ("", self.topology.name)
+            and addresses(machine).intersection(texts(record.status.get("addresses")))
         ]
         return max(
-            found, key=lambda one: (bool(one.status["cluster"]), one.health.state == "up"), default=None
+            candidates,
+            key=lambda record: (bool(record.status["cluster"]), record.health.state == "up"),
+            default=None,
         )
 
     def _node_value(self, machine: Machine, *keys: str) -> str:
@@ -153,7 +170,7 @@ class Inventory:
 def node_addresses(node: Record) -> set[str]:
     """Return the IP addresses of a Node."""
     entries = mappings(node.status.get("addresses"))
-    return {text(one.get("address")) for one in entries if text(one.get("type")).endswith("IP")}
+    return {text(entry.get("address")) for entry in entries if text(entry.get("type")).endswith("IP")}
 
 
 def _match_nodes(topology: Topology, snapshot: Snapshot) -> dict[str, Record]:

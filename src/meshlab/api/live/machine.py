@@ -56,14 +56,15 @@ class BoundMachine(Machine):
             machine votes in. A system that cannot be read is ``unknown``.
         """
         snapshot = self._read(self._topology, timeout=timeout, kinds=("Node", "Pod"))
-        states = Assessment(self._topology, snapshot)
+        assessment = Assessment(self._topology, snapshot)
         rows = {
-            _ROWS.get(system, system): one for system, one in machine_readings(states.inventory, self).items()
+            _ROWS.get(system, system): reading
+            for system, reading in machine_readings(assessment.inventory, self).items()
         }
-        for name, group in states.groups.items():
+        for name, group in assessment.groups.items():
             if (member := group.members.get(self.name)) is not None:
                 rows[name] = member._replace(detail="leader") if group.leader == self.name else member
-        return Status(f"{self.name}: {states.machines[self.name].state}", rows, states.notes)
+        return Status(f"{self.name}: {assessment.machines[self.name].state}", rows, assessment.notes)
 
 
 def _values(machine: Machine) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 @dataclass(frozen=True)
 class Observed:
-    """What has already failed, and which members lead.
+    """The components that have already failed, and the current Raft leaders.
 
     Attributes
     ----------
@@ -61,38 +61,46 @@ class Observed:
 
 def observe(topology: Topology, snapshot: Snapshot) -> Observed:
     """Return the observed state. Anything that could not be read is assumed healthy, and named in the notes."""
-    states = Assessment(topology, snapshot)
-    down = [name for name, one in states.machines.items() if one.failed]
-    unknown = [name for name, one in states.readings.items() if one.state == UNKNOWN]
+    assessment = Assessment(topology, snapshot)
+    down = [name for name, reading in assessment.machines.items() if reading.failed]
+    unknown = [name for name, reading in assessment.readings.items() if reading.state == UNKNOWN]
     members: dict[tuple[str, str], str] = {}
     leaders = {}
-    for name, group in states.groups.items():
-        running = {machine: one for machine, one in group.members.items() if machine not in down}
+    for name, group in assessment.groups.items():
+        running = {machine: reading for machine, reading in group.members.items() if machine not in down}
         # During an election no member has a leader, and none of them has failed.
         lost = {
-            m: one for m, one in running.items() if one.failed and (group.leader or one.state != "no-leader")
+            m: reading
+            for m, reading in running.items()
+            if reading.failed and (group.leader or reading.state != "no-leader")
         }
-        members |= {(name, machine): one.state for machine, one in lost.items()}
+        members |= {(name, machine): reading.state for machine, reading in lost.items()}
         if name not in unknown:
-            unknown += [f"{name} on {machine}" for machine, one in running.items() if one.state == UNKNOWN]
+            unknown += [
+                f"{name} on {machine}" for machine, reading in running.items() if reading.state == UNKNOWN
+            ]
         no_quorum = bool(lost) and len(running) - len(lost) < topology.raft_group(name).quorum
         if group.reading.failed and (no_quorum or (group.reading.state == "sealed" and not lost)):
             down.append(name)
         elif group.leader in running.keys() - lost.keys():
             leaders[name] = group.leader
-    for workload in (one for one in (*topology.workloads, *topology.applications) if one.role != "vault"):
+    for workload in (*topology.workloads, *topology.applications):
+        if workload.role == "vault":
+            continue
         hosts = [machine for machine in workload.bound if machine not in down]
-        state = states.readings[workload.name].state
-        pods = states.inventory.pods(workload)
+        state = assessment.readings[workload.name].state
+        pods = assessment.inventory.pods(workload)
         if state == "down" and (hosts or not pods):
             down.append(workload.name)
         elif state == "degraded":
-            serving = {states.inventory.host_of(pod) for pod in pods if states.pod_state(pod)[0] != "down"}
+            serving = {
+                assessment.inventory.host_of(pod) for pod in pods if assessment.pod_state(pod)[0] != "down"
+            }
             members |= {(workload.name, host): "not Ready" for host in hosts if host and host not in serving}
     explained = {*down, *(name for name, _ in members)}
     lines = {
         "Already failed, and assumed not to recover": [
-            f"{name} ({states.readings[name].state})" for name in down
+            f"{name} ({assessment.readings[name].state})" for name in down
         ],
         "Members already failed": [
             f"{name} on {machine} ({state})" for (name, machine), state in members.items()
@@ -100,13 +108,13 @@ def observe(topology: Topology, snapshot: Snapshot) -> Observed:
         "Not observed, assumed healthy": unknown,
         "Observed leaders": [f"{name} on {machine}" for name, machine in leaders.items()],
         "Leader not identified, chosen at random": [
-            n for n in states.groups if n not in leaders and n not in down
+            n for n in assessment.groups if n not in leaders and n not in down
         ],
         "Impaired now, but modelled as healthy unless a failure above affects them": [
-            f"{name} ({one.state})"
-            for name, one in states.readings.items()
-            if one.state not in ("up", UNKNOWN) and name not in explained
+            f"{name} ({reading.state})"
+            for name, reading in assessment.readings.items()
+            if reading.state not in ("up", UNKNOWN) and name not in explained
         ],
     }
     notes = [f"{label}: {listed(names, 12)}." for label, names in lines.items() if names]
-    return Observed(tuple(down), leaders, (*notes, *states.notes), tuple(members))
+    return Observed(tuple(down), leaders, (*notes, *assessment.notes), tuple(members))

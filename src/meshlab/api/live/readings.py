@@ -14,7 +14,7 @@ SERVING = ("up", "degraded")
 
 
 class Reading(NamedTuple):
-    """A value of `State` or ``unknown``, the systems it is based on, and what they reported."""
+    """A value of `State` or ``unknown``, with the systems that reported it and their details."""
 
     state: str
     source: str
@@ -32,12 +32,12 @@ def joined(parts: Iterable[str], separator: str = "; ") -> str:
 
 
 def machine_readings(inventory: Inventory, machine: Machine) -> dict[str, Reading]:
-    """Return what each system that applies to a machine reports about it."""
-    found = {"aws": _ec2(inventory, machine)} if machine.name in inventory.regions else {}
-    found |= {"talos": _talos(inventory, machine), "kubernetes": _node(inventory, machine)}
+    """Return a machine's state according to each system that applies to it."""
+    by_system = {"aws": _ec2(inventory, machine)} if machine.name in inventory.regions else {}
+    by_system |= {"talos": _talos(inventory, machine), "kubernetes": _node(inventory, machine)}
     if inventory.topology.orchestrator is not None or "omni" in inventory.contacted:
-        found["omni"] = _omni(inventory, machine)
-    return {system: Reading(state, system, detail) for system, (state, detail) in found.items()}
+        by_system["omni"] = _omni(inventory, machine)
+    return {system: Reading(state, system, detail) for system, (state, detail) in by_system.items()}
 
 
 def machine_state(inventory: Inventory, machine: Machine) -> Reading:
@@ -47,7 +47,7 @@ def machine_state(inventory: Inventory, machine: Machine) -> Reading:
     the node monitor grace period. A running instance does not replace a Node that should have been read.
     """
     readings = machine_readings(inventory, machine)
-    known = {system: one.state for system, one in readings.items() if one.state != UNKNOWN}
+    known = {system: reading.state for system, reading in readings.items() if reading.state != UNKNOWN}
     ec2 = known.get("aws")
     talos = known.get("talos")
     node = known.get("kubernetes")
@@ -61,41 +61,50 @@ def machine_state(inventory: Inventory, machine: Machine) -> Reading:
         state = node or talos or UNKNOWN
     else:
         state = known.get("omni") or ec2 or UNKNOWN
-    asked = [one for system, one in readings.items() if system in inventory.contacted]
-    shown = [one for one in asked if one.source != "omni" or not known or inventory.in_omni(machine)]
-    details = sorted(shown or readings.values(), key=lambda one: (one.state == UNKNOWN, one.state == "up"))
-    return Reading(state, ", ".join(known), joined(one.detail for one in details))
+    contacted = [reading for system, reading in readings.items() if system in inventory.contacted]
+    relevant = [
+        reading
+        for reading in contacted
+        if reading.source != "omni" or not known or inventory.in_omni(machine)
+    ]
+    details = sorted(
+        relevant or readings.values(), key=lambda reading: (reading.state == UNKNOWN, reading.state == "up")
+    )
+    return Reading(state, ", ".join(known), joined(reading.detail for reading in details))
 
 
 def _ec2(inventory: Inventory, machine: Machine) -> tuple[str, str]:
-    found = inventory.instances(machine)
-    if found is None:
-        why = inventory.why_unread("EC2Instance", inventory.regions[machine.name])
-        return UNKNOWN, why or "cannot look up the EC2 instance: the spec states no address for this machine"
-    if len(found) != 1:
-        return UNKNOWN, f"{len(found) or 'no'} EC2 instances have the address {machine.address}"
-    phase = text(found[0].status.get("phase"))
+    instances = inventory.instances(machine)
+    if instances is None:
+        reason = inventory.why_unread("EC2Instance", inventory.regions[machine.name])
+        return (
+            UNKNOWN,
+            reason or "cannot look up the EC2 instance: the spec states no address for this machine",
+        )
+    if len(instances) != 1:
+        return UNKNOWN, f"{len(instances) or 'no'} EC2 instances have the address {machine.address}"
+    phase = text(instances[0].status.get("phase"))
     state = {"running": "up", "pending": "booting"}.get(phase, "down")
-    return state, f"EC2 {phase} ({found[0].name})"
+    return state, f"EC2 {phase} ({instances[0].name})"
 
 
 def _talos(inventory: Inventory, machine: Machine) -> tuple[str, str]:
-    found = inventory.talos.get(machine.name)
-    if found is None:
+    record = inventory.talos.get(machine.name)
+    if record is None:
         return UNKNOWN, inventory.why_unread("TalosMachine", machine.name)
-    if error := found.status.get("no_response"):
-        # Silence counts only if the same path works for a comparable machine; firewalls often differ by role.
+    if error := record.status.get("no_response"):
+        # No response counts as a failure only if a comparable machine responds; firewalls often differ by role.
         peers = (m for m in inventory.topology.machines if (m.site, m.role) == (machine.site, machine.role))
         answers = (inventory.talos.get(peer.name) for peer in peers)
         path_works = any(answer and not answer.status.get("no_response") for answer in answers)
         return "unreachable" if path_works else UNKNOWN, f"no response from the Talos API: {error}"
-    stage = text(found.status.get("stage")) or UNKNOWN
+    stage = text(record.status.get("stage")) or UNKNOWN
     if stage == UNKNOWN:
         return UNKNOWN, "the Talos stage was not reported"
-    unmet = texts(found.status.get("unmet"))
+    unmet = texts(record.status.get("unmet"))
     detail = f"Talos {stage}" + (f", waiting for {', '.join(unmet)}" if unmet else "")
     if stage == "running":
-        return "up" if found.health.state == "up" else "degraded", detail
+        return "up" if record.health.state == "up" else "degraded", detail
     states = {"shutting down": "down", "resetting": "down", "maintenance": "down"}
     return states.get(stage, "booting"), detail
 
@@ -115,11 +124,11 @@ def _node(inventory: Inventory, machine: Machine) -> tuple[str, str]:
 
 
 def _omni(inventory: Inventory, machine: Machine) -> tuple[str, str]:
-    found = inventory.in_omni(machine)
-    if found is None:
+    record = inventory.in_omni(machine)
+    if record is None:
         return UNKNOWN, inventory.why_unread("OmniMachine") or "not registered in Omni"
-    if not found.status.get("connected"):  # it may be running and have lost only its link to Omni
+    if not record.status.get("connected"):  # it may be running and have lost only its link to Omni
         return UNKNOWN, "disconnected from Omni"
-    if not found.status.get("cluster"):
+    if not record.status.get("cluster"):
         return UNKNOWN, "connected to Omni, in no cluster"
     return "up", "connected to Omni"

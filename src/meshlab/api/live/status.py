@@ -28,7 +28,9 @@ class Status(Table):
 
     def __init__(self, title: str, readings: Mapping[str, Reading], notes: Iterable[str]) -> None:
         columns = dict.fromkeys(("component", *Reading._fields), str)
-        super().__init__(title, frame_of(((name, *one) for name, one in readings.items()), columns), notes)
+        super().__init__(
+            title, frame_of(((name, *reading) for name, reading in readings.items()), columns), notes
+        )
         self._readings = dict(readings)
 
     def __getitem__(self, name: str) -> Reading:
@@ -53,11 +55,11 @@ class Status(Table):
 
         figure = Figure(figsize=(10.0, 0.6 + 0.3 * len(self._readings)), layout="constrained")
         axes = figure.add_subplot() if ax is None else ax
-        for row, one in enumerate(self._readings.values()):
-            look = style.look(None if one.state == UNKNOWN else State(one.state))
-            axes.barh(row, 1, color=look.colour, edgecolor=style.FAINT)
-            axes.text(0.5, row, one.state, color=look.text, ha="center", va="center", size=9)
-            detail = shorten(one.detail, 105)
+        for row, reading in enumerate(self._readings.values()):
+            appearance = style.look(None if reading.state == UNKNOWN else State(reading.state))
+            axes.barh(row, 1, color=appearance.colour, edgecolor=style.FAINT)
+            axes.text(0.5, row, reading.state, color=appearance.text, ha="center", va="center", size=9)
+            detail = shorten(reading.detail, 105)
             axes.text(
                 1.1, row, detail, color=style.MUTED, va="center", size=9, clip_on=True, parse_math=False
             )
@@ -70,10 +72,10 @@ class Status(Table):
 
 def status(topology: Topology, snapshot: Snapshot) -> Status:
     """Return the state of every machine, Raft group, service, workload and running application."""
-    states = Assessment(topology, snapshot)
-    readings = states.all_readings
-    counts = Counter(one.state for one in readings.values())
+    assessment = Assessment(topology, snapshot)
+    readings = assessment.all_readings
+    counts = Counter(reading.state for reading in readings.values())
     summary = ", ".join(f"{count} {state}" for state, count in counts.most_common())
     if not snapshot.covers("Pod"):
         summary += "; not all pods were read"
-    return Status(f"{topology.name}: {summary}", readings, states.notes)
+    return Status(f"{topology.name}: {summary}", readings, assessment.notes)

@@ -71,8 +71,8 @@ def read_usage(
     current = current_usage(snapshot, end)
     notes = [*history.notes, *current.notes]
     if current.series:
-        where = ", where there is no history" if history.series else ""
-        notes.append(f"current CPU and memory use comes from the metrics API{where}")
+        qualifier = ", where there is no history" if history.series else ""
+        notes.append(f"current CPU and memory use comes from the metrics API{qualifier}")
     return Usage((*history.series, *current.series), tuple(notes))
 
 
@@ -108,16 +108,16 @@ def _history(
     for candidate in candidates:
         try:
             client = _for_this_cluster(candidate, snapshot, end, deadline, discovered=not wanted.address)
-            found = query_usage(client, end, HISTORY, progress, min_step_hours=step, deadline=deadline)
+            usage = query_usage(client, end, HISTORY, progress, min_step_hours=step, deadline=deadline)
         except MeshlabError as error:
             denied = isinstance(error, PrometheusError) and error.status == 403
             (denials if denied else failures).append(f"no usage history: {error}")
             continue
-        if found.series:
+        if usage.series:
             selected = f" with {selector_text(client.selector)}" if client.selector else ""
             source = f"usage history comes from {client.address}{selected}, in steps of {step} h"
-            return Usage(found.series, (source, *found.notes))
-        failures += found.notes
+            return Usage(usage.series, (source, *usage.notes))
+        failures += usage.notes
     return Usage(notes=tuple(dict.fromkeys((*denials[:1], *failures))))
 
 
@@ -127,7 +127,9 @@ def _candidates(snapshot: Snapshot, api: KubernetesApi | None, wanted: Prometheu
     if api is None:
         raise LiveError("without a cluster connection, the prometheus option needs a URL")
     services = (
-        [wanted.service] if wanted.service else find_services(one.data for one in snapshot.of("Service"))
+        [wanted.service]
+        if wanted.service
+        else find_services(record.data for record in snapshot.of("Service"))
     )
     if not services:
         reason = snapshot.why_unread("Service") or "no Prometheus Service was found"
@@ -162,7 +164,7 @@ def _for_this_cluster(
         raise LiveError("the time limit was reached")
     timeout_s = min(_PROBE_S, remaining) if discovered else remaining
     result = client.query_range(_NODES_QUERY, at, at, 60, timeout_s=timeout_s)
-    targets = [one["metric"] for one in result.series]
+    targets = [series["metric"] for series in result.series]
     cluster_nodes = _node_identifiers(snapshot)
     mixed = mixed_clusters([Sampled(labels.get("__name__", ""), labels, [at]) for labels in targets])
     if mixed is None:
@@ -180,7 +182,9 @@ def _for_this_cluster(
 
 def _node_identifiers(snapshot: Snapshot) -> set[str]:
     nodes = snapshot.of("Node")
-    addresses = {text(one.get("address")) for node in nodes for one in mappings(node.status.get("addresses"))}
+    addresses = {
+        text(entry.get("address")) for node in nodes for entry in mappings(node.status.get("addresses"))
+    }
     return {node.name for node in nodes} | addresses
 
 

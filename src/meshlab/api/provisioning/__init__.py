@@ -1,1 +1,1 @@
-"""Plans and runs for the Python API."""
+"""Provisioning from Python. Start with `plans`, which previews and approves changes; `runs` tracks their execution."""

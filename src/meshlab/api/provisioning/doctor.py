@@ -49,7 +49,7 @@ class DoctorReport(Result):
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per check, failures first: status (``pass``, ``fail`` or ``unknown``), detail and fix."""
-        rows = ((one.id, one.status, one.detail, one.fix) for one in self._checklist.results)
+        rows = ((check.id, check.status, check.detail, check.fix) for check in self._checklist.results)
         return frame_of(rows, dict.fromkeys(("check", "status", "detail", "fix"), str))
 
     def _repr_html_(self) -> str:

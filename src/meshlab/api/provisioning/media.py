@@ -14,7 +14,7 @@ from meshlab.provision.state.approval import NotApproved
 def media(topology: Topology, target: Target, output: str | Path, approve: str | None) -> BootMedia:
     """Write the boot settings; see `Cluster.media`."""
 
-    def typed(phrase: str) -> str:
+    def check_approval(phrase: str) -> str:
         if str(approve).split() != phrase.split():
             raise NotApproved(
                 f"this creates or extends a join token in Omni for two days: pass approve={phrase!r}"
@@ -23,5 +23,5 @@ def media(topology: Topology, target: Target, output: str | Path, approve: str |
 
     folder = Path(output).expanduser()
     return write_media(
-        topology, target, folder, lambda plan: drive(plan, topology, target, typed, lambda _: None)
+        topology, target, folder, lambda plan: drive(plan, topology, target, check_approval, lambda _: None)
     )

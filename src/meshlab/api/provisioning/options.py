@@ -84,7 +84,7 @@ def _value(topology: Topology, name: str, value: Any) -> Any:
         if not (isinstance(value, str) and value):
             raise InputError.single(name, f"must be threshold/shares, such as '3/5', got {value!r}")
         return value
-    machines = tuple(topology.machine(one).name for one in names(topology, value))
+    machines = tuple(topology.machine(machine_name).name for machine_name in names(topology, value))
     # An empty selection must not turn into the default operation, a bring-up.
     if not machines and name not in ("lost", "leave_out"):
         raise InputError.single(name, "no machine was given")

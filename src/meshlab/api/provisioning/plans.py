@@ -98,12 +98,12 @@ def plan(
         topology, {"mode": mode, "upgrade": upgrade, "reboot": reboot, "destroy": destroy} | other
     )
     if target is None:
-        made = _offline(request, topology, mode)
-        return ClusterPlan(made, topology, None, Guard(topology).verdicts(made), request.leave_out)
+        run_plan = _offline(request, topology, mode)
+        return ClusterPlan(run_plan, topology, None, Guard(topology).verdicts(run_plan), request.leave_out)
     protect_this_process(Workspace.locate(target, topology.name).journal)
-    made = request.plan(topology, target, mode)
+    run_plan = request.plan(topology, target, mode)
     return ClusterPlan(
-        made, topology, target, tuple(verdicts(made, topology, target).values()), request.leave_out
+        run_plan, topology, target, tuple(verdicts(run_plan, topology, target).values()), request.leave_out
     )
 
 
@@ -167,7 +167,7 @@ class ClusterPlan(Result):
 
     @property
     def mode(self) -> str:
-        """``"omni"`` or ``"direct"``: what configures the machines."""
+        """Whether machines are configured through Omni (``"omni"``) or the Talos API (``"direct"``)."""
         return self.plan.mode
 
     @property
@@ -183,9 +183,9 @@ class ClusterPlan(Result):
         """
         if self.target is None:
             return None
-        attached = Attached(self.plan, self.topology, self.target)
-        if attached.started:
-            return Run(attached)
+        handle = Attached(self.plan, self.topology, self.target)
+        if handle.started:
+            return Run(handle)
         if self.empty:
             with Workspace.locate(self.target, self.plan.cluster).open_journal() as journal:
                 done = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
@@ -260,36 +260,36 @@ class ClusterPlan(Result):
         >>> plan.apply(approve=plan.approval, step=True, progress=False).state  # doctest: +SKIP
         'paused'
         """
-        attached = Attached(self.plan, self.topology, self._live_target())
+        handle = Attached(self.plan, self.topology, self._live_target())
         check_stop(self.plan, until, step)
-        needs_phrase = not self.empty and (approve is not None or not attached.started)
-        given, wipes = split_phrase(str(approve))
-        if needs_phrase and given != self.approval:
+        needs_phrase = not self.empty and (approve is not None or not handle.started)
+        given_phrase, wipes = split_phrase(str(approve))
+        if needs_phrase and given_phrase != self.approval:
             raise NotApproved(f"this plan is not approved: review it, then pass approve={self.approval!r}")
-        checked = preflight(self.plan, self.topology, attached.target, skip_checks)
-        checked.require(wipes)
-        for line in checked.warnings if progress else ():
+        preflight_result = preflight(self.plan, self.topology, handle.target, skip_checks)
+        preflight_result.require(wipes)
+        for line in preflight_result.warnings if progress else ():
             print(line, flush=True)
-        approve_more_wipes(self.plan, attached.target, str(approve))
+        approve_more_wipes(self.plan, handle.target, str(approve))
 
         def start() -> None:
             pace = Pace(until, step, bool(pause_before_irreversible))
             overriding = None if override is None else str(override)
             if not start_if_new(
-                attached,
+                handle,
                 lambda _: str(approve),
                 pace,
                 override=overriding,
                 replace_paused=replace,
-                offered=given,
+                offered=given_phrase,
             ):
-                attached.reattach(until, pause_before_irreversible, step=step)
+                handle.reattach(until, pause_before_irreversible, step=step)
 
         if wait:
-            advance_and_wait(attached, start, progress)
+            advance_and_wait(handle, start, progress)
         else:
             start()
-        return Run(attached, progress)
+        return Run(handle, progress)
 
     def widget(self, *, skip_checks: Sequence[str] = ()) -> BringUpPanel:
         """Return the panel with the approval field and Next step, Run to here, Run all and Pause.
@@ -329,9 +329,13 @@ class ClusterPlan(Result):
         >>> "[aws/vpc]" in meshlab.reference().plan().preview("aws/vpc").text
         True
         """
-        found = find_step(self.plan, step)
-        text = preview(self.plan, found, irreversible=is_irreversible(self.plan, found))
-        pods = (f"Pods: {one}" for one in preview_drains(self.plan, self.topology) if found.id in one.steps)
+        plan_step = find_step(self.plan, step)
+        text = preview(self.plan, plan_step, irreversible=is_irreversible(self.plan, plan_step))
+        pods = (
+            f"Pods: {drain}"
+            for drain in preview_drains(self.plan, self.topology)
+            if plan_step.id in drain.steps
+        )
         return StepPreview("\n".join([text, *pods]))
 
     def drains(self) -> pd.DataFrame:
@@ -353,15 +357,15 @@ class ClusterPlan(Result):
         rows = (
             (
                 pod.machine,
-                one.action,
+                drain.action,
                 pod.workload,
                 pod.outcome,
                 pod.target,
                 pod.reason,
-                pod.workload in one.interrupted,
+                pod.workload in drain.interrupted,
             )
-            for one in preview_drains(self.plan, self.topology)
-            for pod in one.pods
+            for drain in preview_drains(self.plan, self.topology)
+            for pod in drain.pods
         )
         text = dict.fromkeys(("machine", "action", "workload", "outcome", "target", "reason"), str)
         return frame_of(rows, {**text, "interrupted": bool})
@@ -377,6 +381,9 @@ class ClusterPlan(Result):
         rows = []
         for step in self.plan:
             cost = math.nan if step.cost.missing else step.cost.monthly
+            cost_change = 0.0
+            if cost and step.id in changes:
+                cost_change = -cost if step.intent == "remove" else cost
             verdict = self._verdicts.get(step.id)
             rows.append(
                 (
@@ -388,7 +395,7 @@ class ClusterPlan(Result):
                     is_irreversible(self.plan, step),
                     step.duration.quantile(0.5),
                     step.duration.quantile(0.95),
-                    (-cost if step.intent == "remove" else cost) if cost and step.id in changes else 0.0,
+                    cost_change,
                 )
             )
         text = dict.fromkeys(("step", "phase", "title", "action", "guard"), str)
@@ -419,29 +426,32 @@ class ClusterPlan(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        """What to know before approving: refusals, irreversible steps, duration, cost and omissions."""
-        made = self.plan
+        """Points to review before approving: refusals, irreversible steps, duration, cost and omissions."""
+        run_plan = self.plan
         notes = [f"{v.step}: {v.text}" for v in self._verdicts.values() if v.ruling == "refused"]
         if self.target is None:
             notes.append(f"Not compared with a live cluster. To apply it, {_BIND_FIRST}.")
         elif not self.empty and (run := self.run):
             notes.append(f"Already started ({run.state}); see plan.run.")
-        unbound = missing_clients(made, self.target) if self.target else {}
+        unbound = missing_clients(run_plan, self.target) if self.target else {}
         notes += [f"{not_bound(system)} (first needed by {ids[0]})." for system, ids in unbound.items()]
-        if irreversible := [step.id for step in made.changes if is_irreversible(made, step)]:
+        if irreversible := [step.id for step in run_plan.changes if is_irreversible(run_plan, step)]:
             notes.append(f"Irreversible: {listed(irreversible)}.")
         if not self.empty:
             cost = (
-                f"; {money(made.monthly_cost, made.unpriced)}" if made.monthly_cost or made.unpriced else ""
+                f"; {money(run_plan.monthly_cost, run_plan.unpriced)}"
+                if run_plan.monthly_cost or run_plan.unpriced
+                else ""
             )
             billed = " on real infrastructure" if cost and self.target and not self.target.real else ""
-            notes.append(f"Takes about {seconds(left(made, ()))}{cost}{billed}.")
+            notes.append(f"Takes about {seconds(left(run_plan, ()))}{cost}{billed}.")
         notes += [
-            f"Cannot pause from {s.steps[0]} to {s.steps[-1]}: {s.reason}." for s in critical_sequences(made)
+            f"Cannot pause from {s.steps[0]} to {s.steps[-1]}: {s.reason}."
+            for s in critical_sequences(run_plan)
         ]
-        notes += cautions(made)
-        omitted = [*notices.unseen(made), *notices.passed_over(made, self.topology)]
-        return [*notes, *map(as_keywords, [*omitted, *notices.left_out(made, self._leave_out)])]
+        notes += cautions(run_plan)
+        omitted = [*notices.unseen(run_plan), *notices.passed_over(run_plan, self.topology)]
+        return [*notes, *map(as_keywords, [*omitted, *notices.left_out(run_plan, self._leave_out)])]
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()

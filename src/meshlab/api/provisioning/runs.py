@@ -83,7 +83,7 @@ class Run(Result):
 
     @property
     def billing(self) -> dict[str, Any] | None:
-        """What AWS bills while a bring-up or destroy is paused, failed or interrupted; otherwise None.
+        """The AWS charges that accrue while a bring-up or destroy is paused, failed or interrupted; otherwise None.
 
         The keys are ``usd_per_hour``, ``usd_per_month``, ``resources``, ``how_to_stop`` and ``emulated``. Rates are
         list prices for the resources in the journal, without data transfer.
@@ -99,8 +99,8 @@ class Run(Result):
         wait
             Block until the step has finished. If the run is still on its way to a pause, that is awaited first.
         """
-        now = self._attached.standing()
-        if wait and (now.state == "pausing" or (now.state == "running" and now.stops.until)):
+        status = self._attached.standing()
+        if wait and (status.state == "pausing" or (status.state == "running" and status.stops.until)):
             self.wait()
         return self._advance(self._attached.step, wait)
 
@@ -199,11 +199,17 @@ class Run(Result):
         states = stands(plan, records)
         rows = []
         for step in plan:
-            own = [record for record in records if record.step == step.id]
-            started = own[0].time - records[0].time if own else math.nan
-            duration = next((r.time - own[0].time for r in own if r.kind in SETTLED), math.nan)
-            attempts = sum(record.kind is Kind.INTENT for record in own)
-            detail = own[-1].text if own and own[-1].kind not in (Kind.INTENT, Kind.ADOPTED) else ""
+            step_records = [record for record in records if record.step == step.id]
+            started = step_records[0].time - records[0].time if step_records else math.nan
+            duration = next(
+                (r.time - step_records[0].time for r in step_records if r.kind in SETTLED), math.nan
+            )
+            attempts = sum(record.kind is Kind.INTENT for record in step_records)
+            detail = (
+                step_records[-1].text
+                if step_records and step_records[-1].kind not in (Kind.INTENT, Kind.ADOPTED)
+                else ""
+            )
             detail = detail.removeprefix(f"{step.title}: ")
             state = status_label(step, states[step.id])
             rows.append((step.id, phase[step.id], step.title, state, attempts, started, duration, detail))
@@ -221,7 +227,10 @@ class Run(Result):
         plan = self._attached.plan
         latest = (r.data for r in reversed(self._attached.records()) if "claims" in r.data)
         result = dict(next(latest, {}))
-        rows = [(one["claim"], one["holds"], one["status"], one["measured"]) for one in verify.checks(result)]
+        rows = [
+            (check["claim"], check["holds"], check["status"], check["measured"])
+            for check in verify.checks(result)
+        ]
         if plan.purpose != "bring-up" and not rows:
             rows = [
                 (row["title"], row["state"] == "passed", row["state"], row["detail"])
@@ -257,19 +266,19 @@ class Run(Result):
     @property
     def title(self) -> str:
         """The plan, its target, the state and the number of finished steps."""
-        now = self._attached.standing()
-        return f"{now.plan.name} on {now.plan.target}: {now.state}, {now.place} steps finished"
+        status = self._attached.standing()
+        return f"{status.plan.name} on {status.plan.target}: {status.state}, {status.place} steps finished"
 
     @property
     def notes(self) -> Sequence[str]:
         """The next step and warnings of a paused run, or why it stopped."""
-        now = self._attached.standing()
+        status = self._attached.standing()
         notes = [
-            *([now.text] if now.outcome.final and now.text else []),
-            *now.pause_notes(),
-            *remaining(now.plan),
+            *([status.text] if status.outcome.final and status.text else []),
+            *status.pause_notes(),
+            *remaining(status.plan),
         ]
-        if now.open and now.in_process:
+        if status.open and status.in_process:
             notes.append(
                 "The plan runs in this process and stops if Python exits. To continue after a restart, "
                 "pass your API clients to cluster.bind() again and resume the run."

@@ -1,1 +1,1 @@
-"""The second job: plan, apply, destroy, drift, hold."""
+"""Commands that provision and maintain a cluster. Start with `plans`, which has `plan`, `apply` and `destroy`."""

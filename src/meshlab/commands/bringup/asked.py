@@ -1,4 +1,4 @@
-"""The plan selected by the options of `plan`, `apply` and `destroy`; the Python API uses the same class."""
+"""Re-exports `PlanRequest`, which the `plan`, `apply` and `destroy` commands share with the Python API."""
 
 from meshlab.provision.request import Asked, Recovered
 

@@ -1,4 +1,4 @@
-"""What opens a cluster, for its owner: credentials as files, a sealed backup of all secrets, and the way back."""
+"""The `credentials`, `backup` and `restore` commands, which export and restore a cluster's secrets."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PassphraseFile = Annotated[
     Path | None, typer.Option("--passphrase-file", help="read the passphrase from this file's first line")
 ]
 SHORTEST = 12
-"""Characters of a passphrase: a backup may be guessed at for years."""
+"""A backup may have to withstand years of offline guessing."""
 
 
 def credentials(
@@ -43,27 +43,29 @@ def credentials(
     from meshlab.provision.systems.vault.keys import INIT_REPLY, TO_COME
 
     topology = topology_of(spec)
-    where = target_of(target, topology)
-    box = _box(where, topology.name)
-    if where.real:
+    live_target = target_of(target, topology)
+    store = _box(live_target, topology.name)
+    if live_target.real:
         _insist(f"credentials {topology.name}", approve, "these files grant admin access to a real cluster")
     texts = {}
-    kubeconfig = box.get(KUBECONFIG)
-    talosconfig = box.get(TALOSCONFIG)
-    reply = box.get(INIT_REPLY)
+    kubeconfig = store.get(KUBECONFIG)
+    talosconfig = store.get(TALOSCONFIG)
+    init_reply = store.get(INIT_REPLY)
     if kubeconfig is not None:
-        texts["kubeconfig"] = _addressed(kubeconfig, where, topology.name, topology.control_plane[0].address)
+        texts["kubeconfig"] = _addressed(
+            kubeconfig, live_target, topology.name, topology.control_plane[0].address
+        )
     if talosconfig is not None:
         texts["talosconfig"] = talosconfig.reveal_text()
-    if shares and reply is None:
+    if shares and init_reply is None:
         raise InputError.single(
             "--shares", "Vault is not initialised, so it has no unseal keys", "see `meshlab status`"
         )
-    if shares and reply is not None:
-        texts["vault-shares.json"] = reply.reveal_text()
-        to_come = box.get(TO_COME)
-        if to_come is not None:  # a change of them is not finished: either may be the good ones
-            texts["vault-shares-to-come.json"] = to_come.reveal_text()
+    if shares and init_reply is not None:
+        texts["vault-shares.json"] = init_reply.reveal_text()
+        pending_keys = store.get(TO_COME)
+        if pending_keys is not None:  # a rekey is in progress, so either set of keys may be valid
+            texts["vault-shares-to-come.json"] = pending_keys.reveal_text()
     if not texts:
         raise InputError.single(
             "credentials",
@@ -91,14 +93,14 @@ def backup(
     from meshlab.provision.state.secret_store import Strongbox
 
     topology = topology_of(spec)
-    box = _box(target_of(target, topology), topology.name)
-    if not box.names():
+    store = _box(target_of(target, topology), topology.name)
+    if not store.names():
         raise InputError.single(
             "backup", f"the cluster {topology.name} has no secrets yet", "see `meshlab apply`"
         )
     if output.exists():
         raise InputError.single(output, "file already exists", "name a new file")
-    box.fill(Strongbox(output, passphrase=_passphrase(passphrase_file, again=True)))
+    store.fill(Strongbox(output, passphrase=_passphrase(passphrase_file, again=True)))
     answer(
         {"file": str(output)}, as_json, f"wrote {output}; restore it with `meshlab restore {spec} {output}`"
     )
@@ -133,32 +135,32 @@ def restore(
         raise InputError.single(
             workspace.strongbox, "the secret store already exists", "to replace it, move it elsewhere first"
         )
-    box = Strongbox(workspace.strongbox, workspace.strongbox_key)
+    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
     if file is None:
         _insist(
             f"lost {topology.name}", approve, "without the old keys, you cannot manage the running machines"
         )
-        box.empty()
-        told = (
+        store.empty()
+        message = (
             "created an empty secret store. Run `meshlab destroy` to delete the cloud resources, with"
             " --leave-out for each bare-metal machine; wipe those manually"
         )
     else:
         if not file.exists():
             raise InputError.single(file, "no such file", "specify a file written by `meshlab backup`")
-        Strongbox(file, passphrase=_passphrase(passphrase_file)).fill(box)
-        told = f"restored {len(box.names())} secrets"
-    answer({"strongbox": str(workspace.strongbox), "names": list(box.names())}, as_json, told)
+        Strongbox(file, passphrase=_passphrase(passphrase_file)).fill(store)
+        message = f"restored {len(store.names())} secrets"
+    answer({"strongbox": str(workspace.strongbox), "names": list(store.names())}, as_json, message)
 
 
 def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> None:
-    """Writes an admin kubeconfig of an embedded cluster whose server is one machine's API (mode 0600).
+    """Write an emulated cluster's admin kubeconfig (mode 0600), pointing at one machine's API server.
 
     Raises
     ------
     InputError
-        The target is a real one (`credentials` asks for the words), the cluster has no kubeconfig yet, or the path is
-        that of a folder.
+        The target is real (use `credentials`, which asks for confirmation), the cluster has no kubeconfig yet,
+        or the path is a directory.
     """
     from meshlab.live import private_file
     from meshlab.provision.state.connections import KUBECONFIG
@@ -167,12 +169,12 @@ def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> 
         raise InputError.single(
             "kubeconfig", "works only on an emulated cluster", "see `meshlab credentials`"
         )
-    found = _box(target, cluster).get(KUBECONFIG)
-    if found is None:
+    kubeconfig = _box(target, cluster).get(KUBECONFIG)
+    if kubeconfig is None:
         raise InputError.single(
             "kubeconfig", f"cluster {cluster} has no kubeconfig yet", "bring it up: meshlab apply SPEC"
         )
-    private_file.write(path, _addressed(found, target, cluster, machine))
+    private_file.write(path, _addressed(kubeconfig, target, cluster, machine))
 
 
 def _box(target: Target, cluster: str) -> Strongbox:
@@ -183,40 +185,34 @@ def _box(target: Target, cluster: str) -> Strongbox:
 
 
 def _addressed(kubeconfig: Secret[bytes], target: Target, cluster: str, machine: str) -> str:
-    """Gives a kubeconfig whose server is one machine's API, by the address at which it is reached from here.
+    """Return the kubeconfig with its server set to the address at which this host reaches `machine`.
 
-    Behind an SSH host that is its own address: kubectl takes `proxy-url` or a tunnel of the person's own. One of Omni
-    stays as it is: it leads through Omni.
+    Behind an SSH bastion, that is the machine's own address: the user has to add `proxy-url` or a tunnel. A
+    kubeconfig from Omni is returned unchanged, because it connects through Omni.
     """
     from meshlab.live import yaml_text
     from meshlab.live.access.ways import Ways
 
     document = yaml_text.load(kubeconfig.reveal_text())
-    if any("token" in entry["user"] for entry in document.get("users", ())):  # only Omni's have one
+    if any("token" in entry["user"] for entry in document.get("users", ())):  # only Omni issues tokens
         return kubeconfig.reveal_text()
     address = target.dial(machine)
     public = target.way_to(machine).by == "public"
     if public:
-        ways = Ways(target, cluster)
+        routes = Ways(target, cluster)
         try:
-            address = ways.dial(machine)
+            address = routes.dial(machine)
         finally:
-            ways.close()
+            routes.close()
     for entry in document["clusters"]:
         entry["cluster"]["server"] = f"https://{address}:6443"
-        if public:  # its certificate knows the machine by its own address
+        if public:  # the certificate lists the machine's own address, not the public one
             entry["cluster"]["tls-server-name"] = machine
     return yaml_text.dump(document)
 
 
 def _insist(wanted: str, typed: str | None, because: str) -> None:
-    """Asks for words that nobody types by accident.
-
-    Raises
-    ------
-    InputError
-        They were not said.
-    """
+    """Raise `InputError` unless the user passed `phrase` or types it at the prompt."""
     if typed is None and sys.stdin.isatty():
         say(f"{because}; to confirm, type: {wanted}")
         typed = input("> ")
@@ -231,15 +227,15 @@ def _passphrase(file: Path | None, *, again: bool = False) -> Secret[str]:
     from meshlab.model.parsing import read_text
 
     if file is not None:
-        found = read_text(file).partition("\n")[0]
+        passphrase = read_text(file).partition("\n")[0]
     elif sys.stdin.isatty():
-        found = getpass("passphrase: ")
-        if again and getpass("repeat passphrase: ") != found:
+        passphrase = getpass("passphrase: ")
+        if again and getpass("repeat passphrase: ") != passphrase:
             raise InputError.single("passphrase", "the passphrases do not match", "try again")
     else:
         raise InputError.single("passphrase", "cannot prompt without a terminal", "use --passphrase-file")
-    if again and len(found) < SHORTEST:
+    if again and len(passphrase) < SHORTEST:
         raise InputError.single(
             "passphrase", f"must have at least {SHORTEST} characters", "use several words"
         )
-    return Secret(found, name="passphrase")
+    return Secret(passphrase, name="passphrase")

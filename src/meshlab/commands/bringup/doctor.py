@@ -29,17 +29,17 @@ def doctor(
 
     require("boto3", "grpc")
     topology = topology_of(spec)
-    where = target_of(target, topology)
-    with working(f"checking {where.name}"):
-        found = checklist.doctor(topology, where, mode)
+    live_target = target_of(target, topology)
+    with working(f"checking {live_target.name}"):
+        report = checklist.doctor(topology, live_target, mode)
     # Problems are not table cells, which would break a disk name or a command across lines.
-    lines = [found.summary]
-    for result in found.having("fail", "unknown"):
+    lines = [report.summary]
+    for result in report.having("fail", "unknown"):
         lines += ["", f"{result.status.upper()} {result.id}", f"  {result.detail}", f"  fix: {result.fix}"]
-    if passed := [[result.id, result.detail] for result in found.having("pass")]:
+    if passed := [[result.id, result.detail] for result in report.having("pass")]:
         lines += ["", table("", ["passed", "detail"], passed)]
-    answer(found.to_dict(), as_json, "\n".join(lines))
-    if found.having("fail"):
+    answer(report.to_dict(), as_json, "\n".join(lines))
+    if report.having("fail"):
         raise typer.Exit(CheckFailed.exit_code)
-    if strict and found.having("unknown"):
+    if strict and report.having("unknown"):
         raise typer.Exit(LiveError.exit_code)

@@ -50,24 +50,28 @@ def drift(
     topology = topology_of(spec)
     if from_cluster is not None or kubeconfig is not None:
         report = live.drift(topology, read_state(topology, kubeconfig, from_cluster, target))
-        compared = (one for one in (*report.differences, *report.unchecked) if one.source == "kubernetes")
-        found = _extended(bringup.Drift((), ()), compared)
+        compared = (
+            comparison
+            for comparison in (*report.differences, *report.unchecked)
+            if comparison.source == "kubernetes"
+        )
+        result = _extended(bringup.Drift((), ()), compared)
         say("Comparing only Nodes and workloads")
     else:
-        where = target_of(target, topology)
-        with working(f"comparing {where.name} with {spec.name}"):
-            found = bringup.drift(topology, where, mode)
+        live_target = target_of(target, topology)
+        with working(f"comparing {live_target.name} with {spec.name}"):
+            result = bringup.drift(topology, live_target, mode)
             if topology.applications:
-                snapshot = Binding(where).state(topology)
-                found = _extended(found, live.compare_applications(Inventory(topology, snapshot)))
+                snapshot = Binding(live_target).state(topology)
+                result = _extended(result, live.compare_applications(Inventory(topology, snapshot)))
     document = {
-        "drift": [{"step": d.step, "title": d.title, "difference": d.text} for d in found.differences],
-        "unseen": [{"step": d.step, "title": d.title, "reason": d.text} for d in found.unseen],
-        "below": [{"step": d.step, "title": d.title, "reason": d.text} for d in found.below],
+        "drift": [{"step": d.step, "title": d.title, "difference": d.text} for d in result.differences],
+        "unseen": [{"step": d.step, "title": d.title, "reason": d.text} for d in result.unseen],
+        "below": [{"step": d.step, "title": d.title, "reason": d.text} for d in result.below],
     }
-    answer(document, as_json, _describe(found))
-    if found:
-        raise typer.Exit(CheckFailed.exit_code if found.differences else LiveError.exit_code)
+    answer(document, as_json, _describe(result))
+    if result:
+        raise typer.Exit(CheckFailed.exit_code if result.differences else LiveError.exit_code)
 
 
 def _extended(found: Drift, comparisons: Iterable[Comparison]) -> Drift:
@@ -76,12 +80,12 @@ def _extended(found: Drift, comparisons: Iterable[Comparison]) -> Drift:
 
     differences = list(found.differences)
     unseen = list(found.unseen)
-    for one in comparisons:
-        if one.actual is None:
-            unseen.append(Difference(one.component, one.field, "unreachable", "not observed"))
-        elif one.actual != one.expected:
-            text = f"{one.actual}; expected {one.expected}"
-            differences.append(Difference(one.component, one.field, "change", text))
+    for comparison in comparisons:
+        if comparison.actual is None:
+            unseen.append(Difference(comparison.component, comparison.field, "unreachable", "not observed"))
+        elif comparison.actual != comparison.expected:
+            text = f"{comparison.actual}; expected {comparison.expected}"
+            differences.append(Difference(comparison.component, comparison.field, "change", text))
     return replace(found, differences=tuple(differences), unseen=tuple(unseen))
 
 

@@ -1,4 +1,4 @@
-"""When Vault's certificate and a person's access to the cluster end, and from when on they are renewed."""
+"""Expiry and renewal dates of a cluster's certificates and credentials, for `meshlab status`."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from meshlab.provision.systems.session import opened
 
 
 def vault_certificate(topology: Topology, where: Target) -> dict[str, str] | None:
-    """Gives the day on which Vault's certificate ends, and that from which it is renewed; None where there is none."""
+    """Return the expiry and renewal dates of Vault's certificate, or None if it is not stored."""
     with opened(where, topology.name) as context:
         try:
-            kept = context.strongbox.get(VAULT_CERTIFICATE)
+            stored = context.strongbox.get(VAULT_CERTIFICATE)
         except StrongboxError:
             return None
-    if kept is None:
+    if stored is None:
         return None
-    pem = pair_of(kept).certificate
+    pem = pair_of(stored).certificate
     return _days(expiry(pem), renewed_from(pem))
 
 
 def authorities(topology: Topology, where: Target) -> dict[str, str]:
-    """Gives the days on which the certificate authorities of Talos and Kubernetes end; nothing without them."""
+    """Return the expiry dates of the Talos and Kubernetes CAs; empty if they are not stored."""
     with opened(where, topology.name) as context:
         try:
             if TALOS_SECRETS not in context.strongbox:
@@ -38,22 +38,22 @@ def authorities(topology: Topology, where: Target) -> dict[str, str]:
             bundle = context.connections.talos_secrets
         except StrongboxError:
             return {}
-    found = {"talos": bundle.os, "kubernetes": bundle.kubernetes}
-    return {of: f"{expiry(authority.certificate):%Y-%m-%d}" for of, authority in found.items()}
+    cas = {"talos": bundle.os, "kubernetes": bundle.kubernetes}
+    return {system: f"{expiry(ca.certificate):%Y-%m-%d}" for system, ca in cas.items()}
 
 
 def access(topology: Topology, where: Target) -> dict[str, str] | None:
-    """Gives the days on which access to Talos or Kubernetes ends first, and from which it is renewed; None without."""
+    """Return the expiry and renewal dates of the first Talos or Kubernetes credential to expire, if any."""
     with opened(where, topology.name) as context:
         try:
-            ends = _ends(context.strongbox)
+            expiries = _ends(context.strongbox)
         except StrongboxError:
             return None
-    return _days(min(ends), min(ends) - RENEWAL) if ends else None
+    return _days(min(expiries), min(expiries) - RENEWAL) if expiries else None
 
 
 def _ends(strongbox: Strongbox) -> list[datetime]:
-    found: list[datetime | None] = []
+    expiries: list[datetime | None] = []
     certificates = []
     if talos := strongbox.get(TALOSCONFIG):
         certificates.append(
@@ -62,9 +62,9 @@ def _ends(strongbox: Strongbox) -> list[datetime]:
     if kubernetes := strongbox.get(KUBECONFIG):
         kubeconfig = Kubeconfig.read(kubernetes)
         certificates.append(kubeconfig.certificate)
-        found.append(kubeconfig.token_ends)
-    found += [expiry(pem) for pem in certificates if pem]
-    return [end for end in found if end]
+        expiries.append(kubeconfig.token_ends)
+    expiries += [expiry(pem) for pem in certificates if pem]
+    return [expires_at for expires_at in expiries if expires_at]
 
 
 def _days(ends: datetime, renewed_from: datetime) -> dict[str, str]:

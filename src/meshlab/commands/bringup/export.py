@@ -1,4 +1,4 @@
-"""A design as files for the tools that people have already."""
+"""The `export` command: write a spec as files for Terraform, Omni, talosctl and kubectl."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def export(
             (output / name).parent.mkdir(parents=True, exist_ok=True)
             (output / name).write_text(text, encoding="utf-8")
     written = [str(output / name) for name in files]
-    left = (
+    omissions = (
         "not included: bootstrapping etcd, initialising and unsealing Vault, generating keys and certificates"
     )
-    answer({"files": written}, as_json, f"wrote {', '.join(written)}; {left}")
+    answer({"files": written}, as_json, f"wrote {', '.join(written)}; {omissions}")

@@ -1,4 +1,4 @@
-"""The command that holds a run: a durable flag which its runner reads between effects."""
+"""The `pause` command. It sets a flag in the journal, which the runner checks between operations."""
 
 from __future__ import annotations
 
@@ -34,33 +34,35 @@ def hold(
     if release and end:
         raise InputError.single("--stop", "cannot be combined with --resume", "use only one of them")
     topology = topology_of(spec)
-    where = target_of(target, topology)
-    runs = open_runs(where, topology.name)
+    live_target = target_of(target, topology)
+    runs = open_runs(live_target, topology.name)
     if not runs:
         raise InputError.single(
-            "pause", f"{topology.name} has no unfinished run on {where.name}", "see `meshlab apply`"
+            "pause", f"{topology.name} has no unfinished run on {live_target.name}", "see `meshlab apply`"
         )
-    workspace = Workspace.of(where, topology.name)
+    workspace = Workspace.of(live_target, topology.name)
     with Journal(workspace.journal) as journal:
         journal.hold(not release, by=getpass.getuser())
     if end:
         with working(f"stopping run {runs[-1]}"):
-            attach(where, topology.name, runs[-1]).end()
+            attach(live_target, topology.name, runs[-1]).end()
     alive = runner_alive(workspace)
     paused = False
     billing = None
     with suppress(InputError):  # pausing must work even if the stored plan is unreadable
-        now = attach(where, topology.name, runs[-1]).standing()
-        paused, billing = now.paused, now.billing
-    said = f"{runs[-1]}: " + ("resumed" if release else "paused: active steps finish, and no new steps start")
+        run_status = attach(live_target, topology.name, runs[-1]).standing()
+        paused, billing = run_status.paused, run_status.billing
+    message = f"{runs[-1]}: " + (
+        "resumed" if release else "paused: active steps finish, and no new steps start"
+    )
     if release and alive and paused:
-        said += "; still paused at its stop point: `meshlab status` shows how to continue"
+        message += "; still paused at its stop point: `meshlab status` shows how to continue"
     if not alive:
-        said += "; no runner process is active: to continue, repeat the command that started the run"
+        message += "; no runner process is active: to continue, repeat the command that started the run"
     document = {
         "run": runs[-1],
         "held": not release,
         "runner_alive": alive,
         "billing": billing.to_dict() if billing else None,
     }
-    answer(document, as_json, "\n".join([said, *(billing.lines() if billing else ())]))
+    answer(document, as_json, "\n".join([message, *(billing.lines() if billing else ())]))

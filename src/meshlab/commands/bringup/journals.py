@@ -1,4 +1,4 @@
-"""The command that looks whether a journal is as it was written, and goes on from a damaged one."""
+"""The `journal` command: verify the integrity of a run journal, or repair it."""
 
 from __future__ import annotations
 
@@ -33,22 +33,22 @@ def journal(
         raise InputError.single(
             "journal", f"no run of {topology.name} is recorded for this target", "see `meshlab apply`"
         )
-    box = Strongbox(workspace.strongbox, workspace.strongbox_key)
+    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
     if action != "verify":
-        done = mend(workspace, box.names())
+        repair = mend(workspace, store.names())
         if workspace.strongbox.exists():
-            with Journal(workspace.journal) as anew:
-                seal_anew(anew, box)
+            with Journal(workspace.journal) as repaired_journal:
+                seal_anew(repaired_journal, store)
         text = (
-            f"kept {done.rows} intact entries; archived the damaged journal as {done.aside}; next: `meshlab"
+            f"kept {repair.rows} intact entries; archived the damaged journal as {repair.aside}; next: `meshlab"
             f" plan {spec}`"
         )
-        answer({"rows": done.rows, "aside": str(done.aside)}, as_json, text)
+        answer({"rows": repair.rows, "aside": str(repair.aside)}, as_json, text)
         return
     try:
-        with Journal(workspace.journal) as found:
-            sealed = verify(found, box)
-            rows = len(found.records())
+        with Journal(workspace.journal) as current_journal:
+            sealed = verify(current_journal, store)
+            rows = len(current_journal.records())
     except JournalDamaged as error:
         raise CheckFailed(str(error)) from None
     text = f"journal is intact: {rows} entries" + (

@@ -1,4 +1,4 @@
-"""What racked machines boot with, so that they join Omni."""
+"""The `media` command: write the boot media settings with which bare-metal machines join Omni."""
 
 from __future__ import annotations
 
@@ -32,8 +32,12 @@ def media(
 
     require("grpc")
     topology = topology_of(spec)
-    where = target_of(target, topology)
-    made = write_media(topology, where, output, lambda plan: _run(plan, topology, where, approve, yes))
+    live_target = target_of(target, topology)
+    boot_media = write_media(
+        topology, live_target, output, lambda plan: _run(plan, topology, live_target, approve, yes)
+    )
     answer(
-        {"files": [str(path) for path in made.files], "expires": made.expires.isoformat()}, as_json, str(made)
+        {"files": [str(path) for path in boot_media.files], "expires": boot_media.expires.isoformat()},
+        as_json,
+        str(boot_media),
     )

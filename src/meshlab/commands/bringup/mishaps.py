@@ -1,4 +1,4 @@
-"""What people do to a cluster by mistake, done to the embedded one as they do it: by its APIs, with its credentials."""
+"""Reproduce operator mistakes on the emulated cluster, through its APIs and with its stored credentials."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 
 def seal_vault(state: Path | None = None) -> str:
-    """Seals the pod that is active, which is the only one that lets itself be sealed; gives its name."""
+    """Seal the active Vault pod and return its name. Standby pods cannot be sealed."""
     return _by_the_active(lambda client: client.write("sys/seal", {}), state)
 
 
 def remove_vault_peer(machine: str, state: Path | None = None) -> None:
-    """Takes the Vault of a machine out of its raft group, as autopilot does."""
-    running = next((one["running"] for one in status(state)["machines"] if one["name"] == machine), ())
+    """Remove a machine's Vault pod from the Raft cluster, as autopilot does."""
+    running = next((entry["running"] for entry in status(state)["machines"] if entry["name"] == machine), ())
     pod = next((pod for pod in _pods(state) if f"pod-{vault.NAMESPACE}-{pod}-vault" in running), None)
     if pod is None:
         raise InputError.single("emulate remove-peer", f"no Vault pod is running on {machine[:60]}")
@@ -40,14 +40,14 @@ def _pods(state: Path | None) -> list[str]:
 
 
 def _by_the_active(do: Callable[[VaultClient], None], state: Path | None) -> str:
-    """Does something as root in the pod of Vault that is active; gives its name."""
+    """Call `action` with a root client of the active Vault pod, and return the pod's name."""
     spec = status(state)["spec"]
     target = Target.embedded(state or select())
-    box = Strongbox.of(Workspace.locate(target, spec))
-    token = InitKeys.parse(box.need(INIT_REPLY)).root_token
-    with closing(Connections(target, spec, box)) as live:
+    store = Strongbox.of(Workspace.locate(target, spec))
+    token = InitKeys.parse(store.need(INIT_REPLY)).root_token
+    with closing(Connections(target, spec, store)) as connections:
         for pod in _pods(state):
-            with suppress(VaultError), live.vault(pod, token) as client:
+            with suppress(VaultError), connections.vault(pod, token) as client:
                 if client.health().active:
                     do(client)
                     return pod
@@ -55,8 +55,10 @@ def _by_the_active(do: Callable[[VaultClient], None], state: Path | None) -> str
 
 
 def stop_instance(machine: str, state: Path | None = None) -> str:
-    """Stops the instance of a machine; gives its id."""
-    instances = {one["name"]: str(one["instance"]) for one in status(state)["machines"] if one["instance"]}
+    """Stop a machine's EC2 instance and return its id."""
+    instances = {
+        entry["name"]: str(entry["instance"]) for entry in status(state)["machines"] if entry["instance"]
+    }
     if machine not in instances:
         hint = f"EC2 machines: {', '.join(instances) or 'none'}"
         raise InputError.single("emulate stop", f"{machine[:60]} is not an EC2 instance", hint)

@@ -1,4 +1,4 @@
-"""Commands that change live systems, or say what would change: plan, apply, destroy, drift."""
+"""The `plan`, `apply` and `destroy` commands, which preview and make changes to live systems."""
 
 from __future__ import annotations
 
@@ -89,49 +89,59 @@ def plan(
     from meshlab.provision.systems.operations import operation_for
     from meshlab.provision.systems.permissions import told
 
-    asked = _request(locals())
+    request = _request(locals())
     topology = topology_of(spec)
-    where = target_of(target, topology)
+    live_target = target_of(target, topology)
     ready(output, folder=policy)
     ready(graph)
     if graph and policy:
         raise InputError.single("--graph", "cannot be combined with --policy", "use only one of them")
     if policy:
-        _policies(asked.plan(topology, where, mode, looked=False), topology, where, output, as_json)
+        _policies(
+            request.plan(topology, live_target, mode, looked=False), topology, live_target, output, as_json
+        )
         return
-    with working(f"reading the state of {where.name}"):
-        made = asked.plan(topology, where, mode)
-        judged = verdicts(made, topology, where)
-    now = standing(where, topology.name)
-    begun = now if now is not None and now.open and now.plan.run == made.run else None
+    with working(f"reading the state of {live_target.name}"):
+        run_plan = request.plan(topology, live_target, mode)
+        step_verdicts = verdicts(run_plan, topology, live_target)
+    run_status = standing(live_target, topology.name)
+    open_run = (
+        run_status
+        if run_status is not None and run_status.open and run_status.plan.run == run_plan.run
+        else None
+    )
     if output:
         with writing(output):
-            made.save(output)
+            run_plan.save(output)
         say(f"wrote {output}")
     if graph:
         from meshlab.views.plots.steps import plot_steps
 
         with writing(graph):
-            plot_steps(made).savefig(graph, dpi=130, format="png")
+            plot_steps(run_plan).savefig(graph, dpi=130, format="png")
         say(f"wrote {graph}")
-    listed = rows(made, {name: one.to_dict() for name, one in judged.items()}, begun.steps if begun else None)
-    listed = [row | {"rights": told(operation_for(made[row["step"]]).rights())} for row in listed]
+    step_rows = rows(
+        run_plan,
+        {name: verdict.to_dict() for name, verdict in step_verdicts.items()},
+        open_run.steps if open_run else None,
+    )
+    step_rows = [row | {"rights": told(operation_for(run_plan[row["step"]]).rights())} for row in step_rows]
     text = "\n".join(
         [
-            *shown.standing(now),
-            summary(made),
-            shown.steps(made, listed, every=every, why=why),
-            *shown.diffs(made, listed, every=every),
-            *shown.unseen(made),
-            *shown.passed_over(made, topology),
-            *cautions(made),
-            *_refused(made, judged),
-            *shown.left_out(made, asked.leave_out),
-            _how_to_approve(made, asked.command(str(spec), target), begun is not None),
+            *shown.standing(run_status),
+            summary(run_plan),
+            shown.steps(run_plan, step_rows, every=every, why=why),
+            *shown.diffs(run_plan, step_rows, every=every),
+            *shown.unseen(run_plan),
+            *shown.passed_over(run_plan, topology),
+            *cautions(run_plan),
+            *_refused(run_plan, step_verdicts),
+            *shown.left_out(run_plan, request.leave_out),
+            _how_to_approve(run_plan, request.command(str(spec), target), open_run is not None),
         ]
     )
-    drains = [drain.to_dict() for drain in preview_drains(made, topology)] if as_json else []
-    answer(_document(made, listed) | ({"drains": drains} if drains else {}), as_json, text)
+    drains = [drain.to_dict() for drain in preview_drains(run_plan, topology)] if as_json else []
+    answer(_document(run_plan, step_rows) | ({"drains": drains} if drains else {}), as_json, text)
 
 
 def apply(
@@ -179,32 +189,36 @@ def apply(
     from meshlab.provision.run.drive import Pace
     from meshlab.provision.systems.verify import verdict
 
-    asked = _request(locals())
+    request = _request(locals())
     topology = topology_of(spec)
-    where = target_of(target, topology)
-    with working(f"reading the state of {where.name}"):
-        made = asked.plan(topology, where, mode)
-    for line in shown.passed_over(made, topology):
+    live_target = target_of(target, topology)
+    with working(f"reading the state of {live_target.name}"):
+        run_plan = request.plan(topology, live_target, mode)
+    for line in shown.passed_over(run_plan, topology):
         say(line)
     pace = Pace(until, step, pause_before_irreversible)
     with working("running the preflight checks"):
-        checked = preflight(made, topology, where, skip_check or ())
-    for line in checked.warnings:
+        preflight_result = preflight(run_plan, topology, live_target, skip_check or ())
+    for line in preflight_result.warnings:
         say(line)
-    checked.require(checked.checklist.wipes)  # occupied disks are decided by the approval
-    approve_more_wipes(made, where, approve or "")
-    run = _run(made, topology, where, approve, yes, override, pace, verbose, checked)
-    verified = f", {text}" if (text := verdict(run.results())) else ""
-    left = (
-        f"; now remove {', '.join(asked.retire)} from the spec, or the next `apply` adds it again"
-        if asked.retire
-        else "; now run `meshlab apply`, so that future control-plane nodes use the new seal type of Vault"
-        if asked.reseal
-        else "; now run `meshlab plan` to see what the spec would change"
-        if adopt
-        else ""
-    )
-    _report(run, asked.command(str(spec), target), as_json, f"done: {len(run.plan)} steps{verified}{left}")
+    preflight_result.require(preflight_result.checklist.wipes)  # occupied disks are decided by the approval
+    approve_more_wipes(run_plan, live_target, approve or "")
+    run = _run(run_plan, topology, live_target, approve, yes, override, pace, verbose, preflight_result)
+    verification = verdict(run.results())
+    message = f"done: {len(run.plan)} steps"
+    if verification:
+        message += f", {verification}"
+    if request.retire:
+        message += (
+            f"; now remove {', '.join(request.retire)} from the spec, or the next `apply` adds it again"
+        )
+    elif request.reseal:
+        message += (
+            "; now run `meshlab apply`, so that future control-plane nodes use the new seal type of Vault"
+        )
+    elif adopt:
+        message += "; now run `meshlab plan` to see what the spec would change"
+    _report(run, request.command(str(spec), target), as_json, message)
 
 
 def destroy(
@@ -230,28 +244,28 @@ def destroy(
     from meshlab.provision.notices import remaining
     from meshlab.provision.run.drive import Pace
 
-    asked = Asked(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only)
+    request = Asked(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only)
     topology = topology_of(spec)
-    where = target_of(target, topology)
-    with working(f"reading the state of {where.name}"):
-        made = asked.plan(topology, where, mode)
-    for line in shown.left_out(made, asked.leave_out):
+    live_target = target_of(target, topology)
+    with working(f"reading the state of {live_target.name}"):
+        run_plan = request.plan(topology, live_target, mode)
+    for line in shown.left_out(run_plan, request.leave_out):
         say(line)
     pace = Pace(until, step, pause_before_irreversible)
-    run = _run(made, topology, where, approve, yes, override, pace, verbose)
-    done = ["done: AWS resources deleted" if aws_only else "done: cluster destroyed", *remaining(made)]
-    _report(run, asked.command(str(spec), target), as_json, "\n".join(done))
+    run = _run(run_plan, topology, live_target, approve, yes, override, pace, verbose)
+    lines = ["done: AWS resources deleted" if aws_only else "done: cluster destroyed", *remaining(run_plan)]
+    _report(run, request.command(str(spec), target), as_json, "\n".join(lines))
 
 
 def _request(arguments: dict[str, Any]) -> Asked:
     """Build the request from a command's arguments, which are named after its fields."""
-    given = {one.name: arguments[one.name] for one in fields(Asked) if arguments.get(one.name)}
-    given |= {name: tuple(value) for name, value in given.items() if isinstance(value, list)}
-    return Asked(**given)
+    values = {field.name: arguments[field.name] for field in fields(Asked) if arguments.get(field.name)}
+    values |= {name: tuple(value) for name, value in values.items() if isinstance(value, list)}
+    return Asked(**values)
 
 
 def bring_up(spec: Path, target: Target, verbose: bool = False) -> Attached:
-    """Plans, approves and applies on an embedded cluster; what `emulate up --cluster` and the demo do."""
+    """Plan, approve and apply the bring-up of an emulated cluster, for `emulate up --cluster`."""
     from meshlab.provision.bringup import plan_bringup
 
     topology = topology_of(spec)
@@ -280,11 +294,9 @@ def _refused(made: Plan, judged: dict[str, Verdict]) -> list[str]:
     from meshlab.provision.state.approval import phrase
 
     refused = [f"{name}: {verdict.text}" for name, verdict in judged.items() if verdict.ruling == "refused"]
-    return (
-        [*refused, f'to override the safety check, add: --override "{phrase(made, "override")}"']
-        if refused
-        else []
-    )
+    if not refused:
+        return []
+    return [*refused, f'to override the safety check, add: --override "{phrase(made, "override")}"']
 
 
 def _how_to_approve(made: Plan, command: str, begun: bool) -> str:
@@ -308,24 +320,25 @@ def _run(
     verbose: bool = False,
     checked: Preflight | None = None,
 ) -> Attached:
-    """Runs a plan, approved as the caller said."""
+    """Get approval from ``--approve``, ``--yes`` or a prompt, and run the plan."""
     from meshlab.provision.run.brief import brief
     from meshlab.provision.run.drive import drive
     from meshlab.provision.state.approval import split_phrase
 
-    def approval(wanted: str) -> str:
-        for occupied in checked.blocking if checked and not yes else ():
-            say(f"{occupied.subject}: {occupied.detail if typed else occupied}")
-        given = _typed(made, target, typed, yes, wanted)
+    def request_approval(wanted: str) -> str:
+        if checked and not yes:
+            for occupied in checked.blocking:
+                say(f"{occupied.subject}: {occupied.detail if typed else occupied}")
+        phrase = _typed(made, target, typed, yes, wanted)
         if checked:
-            checked.require(split_phrase(given)[1])
-        return given
+            checked.require(split_phrase(phrase)[1])
+        return phrase
 
     return drive(
         made,
         topology,
         target,
-        approval,
+        request_approval,
         say,
         override=override,
         show=lambda verdicts: say(brief(made, verdicts)),
@@ -351,8 +364,8 @@ def _typed(made: Plan, target: Target, typed: str | None, yes: bool, wanted: str
             f"a plan with {len(made.changes)} changes needs approval",
             f'approve with --approve "{wanted}"',
         )
-    same = "--destroy" if command == "destroy" else "with the same options"
-    say(f"for details, run `meshlab plan` {same}; to approve, type: {wanted}")
+    options_hint = "--destroy" if command == "destroy" else "with the same options"
+    say(f"for details, run `meshlab plan` {options_hint}; to approve, type: {wanted}")
     return input("> ")
 
 
@@ -360,8 +373,8 @@ def _report(run: Attached, command: str, as_json: bool, done: str) -> None:
     """Print how the run ended, or where it is paused and how to continue it."""
     from meshlab.provision.systems import verify
 
-    now = run.standing()
-    state = now.to_dict()
+    run_status = run.standing()
+    state = run_status.to_dict()
     keys = (
         "run",
         "outcome",
@@ -375,5 +388,8 @@ def _report(run: Attached, command: str, as_json: bool, done: str) -> None:
     )
     document = {key: state[key] for key in keys} | {"timeline": run.timeline().to_dict()}
     document["checks"] = verify.checks(run.results().get(verify.STEP, {}))
-    paused = [*shown.standing(now), f"to continue: {command} (add --step or --until STEP to pause again)"]
-    answer(document, as_json, "\n".join(paused) if now.open else done)
+    paused = [
+        *shown.standing(run_status),
+        f"to continue: {command} (add --step or --until STEP to pause again)",
+    ]
+    answer(document, as_json, "\n".join(paused) if run_status.open else done)

@@ -1,4 +1,4 @@
-"""How a plan and its run are shown on a terminal."""
+"""Format a plan and the status of its run for the terminal."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MOST_OF_A_DIFF = 12
 
 
 def steps(made: Plan, rows: Sequence[dict[str, Any]], *, every: bool, why: bool) -> str:
-    """Gives the table of a plan's steps; those with nothing left to do only where `every` one is asked for."""
+    """Return the table of a plan's steps. Completed and unchanged steps are listed only with `show_all`."""
     from meshlab.provision.plan.preview import seconds
 
     if not rows:
@@ -32,7 +32,7 @@ def steps(made: Plan, rows: Sequence[dict[str, Any]], *, every: bool, why: bool)
     if not changing and not every:
         return f"all {len(rows)} steps are up to date: --all shows them"
     columns = ["description", "action", "time", "USD/month", "risk", *(["why"] if why else []), "step"]
-    left = [row for row in rows if row not in hidden]
+    visible = [row for row in rows if row not in hidden]
     cells = [
         [
             row["title"],
@@ -43,29 +43,29 @@ def steps(made: Plan, rows: Sequence[dict[str, Any]], *, every: bool, why: bool)
             *([row["why"]] if why else []),
             row["step"],
         ]
-        for row in left
+        for row in visible
     ]
     lines = [table("plan", columns, cells)]
     if hidden:
         lines.append(f"{len(hidden)} more steps are done or up to date: --all shows them")
-    return "\n".join([*lines, *_explained(left)])
+    return "\n".join([*lines, *_explained(visible)])
 
 
 def diffs(made: Plan, rows: Sequence[dict[str, Any]], *, every: bool) -> list[str]:
-    """Gives what changes on things that are there, a unified diff a step; in full where `every` step is asked for."""
+    """Return a unified diff for each step that changes an existing resource, truncated unless `show_all` is set."""
     from meshlab.provision.plan.preview import diff
 
     lines = []
     for row in rows:
-        told = [] if row.get("stands") in SETTLED else diff(made, made[row["step"]])
-        more = 0 if every else max(0, len(told) - MOST_OF_A_DIFF)
-        lines += told[: len(told) - more]
-        lines += [f"  and {more} more lines: --all shows them"] if more else []
+        diff_lines = [] if row.get("stands") in SETTLED else diff(made, made[row["step"]])
+        omitted = 0 if every else max(0, len(diff_lines) - MOST_OF_A_DIFF)
+        lines += diff_lines[: len(diff_lines) - omitted]
+        lines += [f"  and {omitted} more lines: --all shows them"] if omitted else []
     return lines
 
 
 def standing(now: Standing | None, plan: Plan | None = None) -> list[str]:
-    """Gives the line that says how an open run stands; none where there is none, or it is of another plan."""
+    """Describe the unfinished run, if one exists and it belongs to `plan`."""
     if now is None or not now.open or (plan is not None and now.plan.run != plan.run):
         return []
     line = now.sentence()
@@ -94,15 +94,15 @@ def _mind(row: dict[str, Any]) -> str:
 
 
 def _explained(rows: Sequence[dict[str, Any]]) -> list[str]:
-    """What the guard's words in the table mean."""
+    """Explain the labels that appear in the risk column."""
     from meshlab.provision.guard.rule import ruling_label
     from meshlab.provision.run.brief import GUARD_WORDS
 
-    said = {row.get("guard", {}).get("ruling", UNTOUCHED) for row in rows}
+    rulings = {row.get("guard", {}).get("ruling", UNTOUCHED) for row in rows}
     lines = [
-        f"quorum guard: {ruling_label(word)} - the step {GUARD_WORDS[word]}"
-        for word in GUARD_WORDS
-        if word in said
+        f"quorum guard: {ruling_label(ruling)} - the step {GUARD_WORDS[ruling]}"
+        for ruling in GUARD_WORDS
+        if ruling in rulings
     ]
     if any(row["irreversible"] for row in rows):
         lines.insert(0, "irreversible: cannot be undone, and is never retried without checking its result")

@@ -1,4 +1,4 @@
-"""The command that says where a bring-up stands: its run, who holds it, and what is up."""
+"""The `status` command: the current run, the health of the cluster, and upcoming expiry dates."""
 
 from __future__ import annotations
 
@@ -57,33 +57,37 @@ def status(
         return _show_components(
             Assessment(topology, read_state(topology, kubeconfig, from_cluster, target)), as_json
         )
-    where = target_of(target, topology)
+    live_target = target_of(target, topology)
     if follow:
-        for line in others.following(topology, where):
+        for line in others.following(topology, live_target):
             say(line)
-    now = standing(where, topology.name)
+    run_status = standing(live_target, topology.name)
     with working(f"querying the machines of {topology.name}"):
-        assessment = Assessment(topology, _target_state(topology, where))
-        up = _machine_states(assessment)
+        assessment = Assessment(topology, _target_state(topology, live_target))
+        machine_states = _machine_states(assessment)
         alarms = _alarms(assessment)
-        chains = _chains(topology, where)
-        other = others.at_work(topology, where)
-        troubles = _troubles(topology, where) if up else {}
-    rooted = authorities(topology, where)
-    certificate = vault_certificate(topology, where)
-    ours = access(topology, where)
+        chains = _chains(topology, live_target)
+        remote_run = others.at_work(topology, live_target)
+        node_health = _troubles(topology, live_target) if machine_states else {}
+    ca_expiries = authorities(topology, live_target)
+    certificate = vault_certificate(topology, live_target)
+    credential_dates = access(topology, live_target)
     lines = [
-        now.sentence() if now else f"no run of {topology.name} on {where.name} is recorded on this computer"
+        run_status.sentence()
+        if run_status
+        else f"no run of {topology.name} on {live_target.name} is recorded on this computer"
     ]
-    if now and now.open:
-        lines += now.pause_notes()
-        if now.in_process:
-            lines.append(str(ClientsRequired(now.plan.run)))
+    if run_status and run_status.open:
+        lines += run_status.pause_notes()
+        if run_status.in_process:
+            lines.append(str(ClientsRequired(run_status.plan.run)))
         else:
-            lines.append(_how_to_go_on(now.plan, spec, where, target, _pending_stops(now)))
-    if other:
-        lines.append(other)
-    if up is None:
+            lines.append(
+                _how_to_go_on(run_status.plan, spec, live_target, target, _pending_stops(run_status))
+            )
+    if remote_run:
+        lines.append(remote_run)
+    if machine_states is None:
         lines.append(
             "cannot check the machines: no credentials are stored here; bring up or import the cluster first"
         )
@@ -91,38 +95,42 @@ def status(
         groups = [group.name for group in topology.raft_groups]
         rows = [
             [name, *(s.replace("no part", "not participating") for s in states.values())]
-            for name, states in up.items()
+            for name, states in machine_states.items()
         ]
-        lines.append(table(f"{topology.name} on {where.name}", ["machine", "Talos API", *groups], rows))
+        lines.append(table(f"{topology.name} on {live_target.name}", ["machine", "Talos API", *groups], rows))
         lines += _component_lines(assessment)
-    lines += [f"{group} alarms: {', '.join(named)}" for group, named in alarms.items()]
-    if any("NOSPACE" in named for named in alarms.values()):
-        words = Asked(defragment=True).command(str(spec), target)
-        lines.append(f"etcd is full, so Kubernetes rejects writes: run `{words}` to free space")
-    lines += told(troubles, lambda asked: asked.command(str(spec), target))
+    lines += [f"{group} alarms: {', '.join(names)}" for group, names in alarms.items()]
+    if any("NOSPACE" in names for names in alarms.values()):
+        command = Asked(defragment=True).command(str(spec), target)
+        lines.append(f"etcd is full, so Kubernetes rejects writes: run `{command}` to free space")
+    lines += told(node_health, lambda request: request.command(str(spec), target))
     lines += [f"{pod}: {node.told()}" for pod, node in chains.items()]
     if certificate:
-        ends = certificate["ends"]
+        expires_on = certificate["ends"]
         renewed = certificate["renewed_from"]
-        lines.append(f"Vault's certificate expires on {ends}; `apply` renews it from {renewed}")
-    if ours and ours["renewed_from"] <= f"{datetime.now(UTC):%Y-%m-%d}":
-        words = Asked().command(str(spec), target)
-        lines.append(f"the Talos and Kubernetes credentials expire on {ours['ends']}: `{words}` renews them")
-    lines += _how_to_rotate(rooted, spec, target)
-    following = {pod: {"behind_s": node.behind, "left_s": node.left} for pod, node in chains.items()}
-    run = now.to_dict() if now else None
+        lines.append(f"Vault's certificate expires on {expires_on}; `apply` renews it from {renewed}")
+    if credential_dates and credential_dates["renewed_from"] <= f"{datetime.now(UTC):%Y-%m-%d}":
+        command = Asked().command(str(spec), target)
+        lines.append(
+            f"the Talos and Kubernetes credentials expire on {credential_dates['ends']}: `{command}` renews them"
+        )
+    lines += _how_to_rotate(ca_expiries, spec, target)
+    chain_lag = {pod: {"behind_s": node.behind, "left_s": node.left} for pod, node in chains.items()}
+    run = run_status.to_dict() if run_status else None
     document = {
         "run": run,
-        "machines": up,
+        "machines": machine_states,
         **_component_document(assessment),
         "alarms": alarms,
-        "at_work_elsewhere": other or None,
-        "chains": following,
-        "clocks_ahead_s": {name: one.ahead for name, one in troubles.items() if one.ahead is not None},
-        "volumes_used": {name: one.used for name, one in troubles.items()},
-        "authorities_end": rooted,
+        "at_work_elsewhere": remote_run or None,
+        "chains": chain_lag,
+        "clocks_ahead_s": {
+            name: health.ahead for name, health in node_health.items() if health.ahead is not None
+        },
+        "volumes_used": {name: health.used for name, health in node_health.items()},
+        "authorities_end": ca_expiries,
         "vault_certificate": certificate,
-        "access": ours,
+        "access": credential_dates,
     }
     return answer(document, as_json, "\n".join(lines))
 
@@ -137,49 +145,49 @@ def _pending_stops(now: Standing) -> str:
 
 
 def _how_to_go_on(begun: Plan, spec: Path, where: Target, target: str, stops: str = "") -> str:
-    """Names the command that goes on with exactly this run: of the spec, or of what this was when the run was begun."""
+    """Suggest the command that resumes exactly this run, with the current spec or the copy saved at its start."""
     from meshlab.model.spec import load
     from meshlab.provision.plan.draft import CannotPlan, Mode
     from meshlab.provision.state.workspace import Workspace
 
-    asked = Asked()
+    request = Asked()
     mode: Mode = "omni" if begun.mode == "omni" else "direct"
     for file in (spec, Workspace.of(where, begun.cluster).run(begun.run).topology):
-        with suppress(InputError, CannotPlan):  # what the run was begun with may not be a spec any more
+        with suppress(InputError, CannotPlan):  # the saved copy may no longer be a valid spec
             topology = load(file)
-            asked = Asked.of(begun, topology)
-            if asked.plan(topology, where, mode, looked=False).run == begun.run:
-                return f"to continue: {asked.command(str(file), target)}{stops}"
+            request = Asked.of(begun, topology)
+            if request.plan(topology, where, mode, looked=False).run == begun.run:
+                return f"to continue: {request.command(str(file), target)}{stops}"
     return (
         "this run was started from Python or by another meshlab version and cannot be resumed here:"
-        f" `{asked.command(str(spec), target)}` makes a new plan"
+        f" `{request.command(str(spec), target)}` makes a new plan"
     )
 
 
 def _how_to_rotate(ends: dict[str, str], spec: Path, target: str) -> list[str]:
-    """Names the command that replaces a certificate authority in its last year."""
-    soon = f"{datetime.now(UTC) + LAST_YEAR:%Y-%m-%d}"
+    """Suggest the rotation command for each CA that expires within a year."""
+    threshold = f"{datetime.now(UTC) + LAST_YEAR:%Y-%m-%d}"
     return [
-        f"the {of.capitalize()} CA expires on {day}, which locks out all clients: rotate it with"
-        f" `{Asked(rotate_ca=of).command(str(spec), target)}`"  # type: ignore[arg-type]
-        for of, day in ends.items()
-        if day <= soon
+        f"the {system.capitalize()} CA expires on {day}, which locks out all clients: rotate it with"
+        f" `{Asked(rotate_ca=system).command(str(spec), target)}`"  # type: ignore[arg-type]
+        for system, day in ends.items()
+        if day <= threshold
     ]
 
 
 def _troubles(topology: Topology, where: Target) -> dict[str, Troubles]:
     from meshlab.provision.observed_state import situation_of
 
-    with situation_of(topology, where) as now:
+    with situation_of(topology, where) as observed:
         try:
-            return now.troubles
+            return observed.troubles
         except MeshlabError as error:
             say(f"could not check clocks and volumes: {error}")
             return {}
 
 
 def _chains(topology: Topology, where: Target) -> dict[str, Following]:
-    """Gives how far each chain node is behind its network, by its pod; nothing without credentials or an API."""
+    """Return each blockchain pod's lag behind its network; empty without credentials or a Kubernetes API."""
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.provision.state.secret_store import StrongboxError
     from meshlab.provision.systems.chains.following import following
@@ -216,13 +224,13 @@ def _machine_states(assessment: Assessment) -> dict[str, dict[str, str]] | None:
     inventory = assessment.inventory
     if "talos" not in inventory.contacted:
         return None
-    found = {}
+    states = {}
     for name in assessment.machines:
         responds = inventory.snapshot.covers("TalosMachine", name)
-        found[name] = {"talos": "up" if responds else "unreachable"}
+        states[name] = {"talos": "up" if responds else "unreachable"}
         for group, state in assessment.groups.items():
-            found[name][group] = _participation(state.members.get(name), responds)
-    return found
+            states[name][group] = _participation(state.members.get(name), responds)
+    return states
 
 
 def _participation(member: Reading | None, machine_responds: bool) -> str:
@@ -249,13 +257,18 @@ def _show_components(assessment: Assessment, as_json: bool) -> None:
 
 def _component_document(assessment: Assessment) -> dict[str, object]:
     readings = assessment.all_readings
-    return {"components": {name: one._asdict() for name, one in readings.items()}, "notes": assessment.notes}
+    return {
+        "components": {name: reading._asdict() for name, reading in readings.items()},
+        "notes": assessment.notes,
+    }
 
 
 def _component_lines(assessment: Assessment) -> list[str]:
     """Count the components and applications that are up, and list the others."""
     readings = assessment.all_readings
-    rows = [[name, one.state, one.detail] for name, one in readings.items() if one.state != "up"]
+    rows = [
+        [name, reading.state, reading.detail] for name, reading in readings.items() if reading.state != "up"
+    ]
     rows.sort(key=lambda row: row[1] == "unknown")
     title = f"{len(readings) - len(rows)} of {len(readings)} components and applications are up"
     return [table(title, ["component", "state", "detail"], rows) if rows else title, *assessment.notes]

@@ -1,1 +1,4 @@
-"""The first job: availability, latency, room, cost, designs explored, the report."""
+"""Capacity-planning commands: availability, latency, capacity, cost, explore, report and site.
+
+`cost` is the shortest example. `inputs` and `search` define the shared options.
+"""

@@ -1,4 +1,4 @@
-"""The availability command: a design's services, or fault trees of others, answered exactly."""
+"""The `availability` command: exact results for a spec's services or for Open-PSA fault trees."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 _SAY_EVERY_S = 10.0
 _INDENT_UP_TO = 100
-"""Services. Indented JSON takes several times as long to write."""
+"""Larger results are printed as compact JSON, because indenting takes several times as long."""
 
 
 def availability(
@@ -102,8 +102,8 @@ def availability(
     """Compute each service's availability and what limits it. Example: `meshlab availability cluster.yaml`"""
     if open_psa:
         # Options that take several values stop at the first one: `--open-psa a.xml b.xml` puts b.xml into SPEC.
-        more = [path for path in (spec, *(files or [])) if path]
-        _fault_trees([*open_psa, *more], top, mission, not no_cut_sets, timeout, as_json)
+        extra_files = [path for path in (spec, *(files or [])) if path]
+        _fault_trees([*open_psa, *extra_files], top, mission, not no_cut_sets, timeout, as_json)
         return
     if spec is None:
         raise InputError.single("availability", "no input given", "specify SPEC or --open-psa FILE")
@@ -112,9 +112,9 @@ def availability(
     if export:
         _export(spec, service, export, as_json)
         return
-    asked = sampling.Asked(samples, half_width, seed, workers, scheduler)
-    asked.check()
-    _services(spec, service, mission, asked, AskedCrews(crews, repair_order, inspection), as_json)
+    sampling_options = sampling.Asked(samples, half_width, seed, workers, scheduler)
+    sampling_options.check()
+    _services(spec, service, mission, sampling_options, AskedCrews(crews, repair_order, inspection), as_json)
 
 
 def _services(
@@ -131,41 +131,41 @@ def _services(
     from meshlab.views.shortlist import most_affected, omitted
 
     topology = topology_of(spec)
-    of_topology = crews.of(topology)
-    seconds = span("--mission", mission, "for example 30d, 12h") if mission is not None else None
+    repair_crews = crews.of(topology)
+    mission_s = span("--mission", mission, "for example 30d, 12h") if mission is not None else None
     start = time.perf_counter()
     with errors_as_options(), working("solving the fault trees"):
-        result = Availability(topology, service, asked.seed, mission_s=seconds)
+        result = Availability(topology, service, asked.seed, mission_s=mission_s)
     for note in (*assumed(topology, "the failure rates", "fails"), *result.warnings):
         say(note)
-    answers = result.services
-    services = {name: a.to_dict() for name, a in answers.items()}
+    results = result.services
+    services = {name: exact.to_dict() for name, exact in results.items()}
     scope = result.coverage
     notes = list(result.model_notes)
-    if result.includes_applications and (of_topology.count or (asked and seconds is not None)):
+    if result.includes_applications and (repair_crews.count or (asked and mission_s is not None)):
         notes.append("Figures for repair crews and sampled missions exclude the eviction delay.")
     if not as_json:
-        shown = most_affected(topology, {name: a.unavailability for name, a in answers.items()})
-        notes[:0] = omitted(len(answers) - len(shown), "--json or --service NAME")
-        answers = {name: answers[name] for name in shown}
-    text = "" if as_json else _told(topology.name, answers, notes)
+        shown = most_affected(topology, {name: exact.unavailability for name, exact in results.items()})
+        notes[:0] = omitted(len(results) - len(shown), "--json or --service NAME")
+        results = {name: results[name] for name in shown}
+    text = "" if as_json else _told(topology.name, results, notes)
     if scope.missing:
         text = f"{PARTIAL_RESULT}\n{text}"
-    if of_topology.count:
-        waiting = with_crews(topology, list(answers), of_topology, seconds, asked.how(), now_and_then)
-        for name, repaired in waiting.items():
+    if repair_crews.count:
+        crew_results = with_crews(topology, list(results), repair_crews, mission_s, asked.how(), now_and_then)
+        for name, repaired in crew_results.items():
             services[name]["crews"] = repaired.to_dict()
-        text += "" if as_json else "\n" + told_crews(answers, waiting)
+        text += "" if as_json else "\n" + told_crews(results, crew_results)
     if asked:
-        found = sampling.sampled(topology, list(answers), asked)
-        for name, one in found.items():
-            services[name]["sampled"] = one.to_dict()
-        text += "" if as_json else "\n" + sampling.beside(answers, found)
-        if seconds is not None:
-            told = sampling.missions(topology, list(answers), asked, seconds, of_topology)
-            for name, one_mission in told.items():
-                services[name]["mission"]["sampled"] = one_mission.to_dict()
-            text += "" if as_json else "\n" + sampling.in_time(told)
+        estimates = sampling.sampled(topology, list(results), asked)
+        for name, estimate in estimates.items():
+            services[name]["sampled"] = estimate.to_dict()
+        text += "" if as_json else "\n" + sampling.beside(results, estimates)
+        if mission_s is not None:
+            missions = sampling.missions(topology, list(results), asked, mission_s, repair_crews)
+            for name, mission_estimate in missions.items():
+                services[name]["mission"]["sampled"] = mission_estimate.to_dict()
+            text += "" if as_json else "\n" + sampling.in_time(missions)
     document = {"services": services, "elapsed_s": time.perf_counter() - start, **scope.json_entry()}
     if notes:
         document["notes"] = notes
@@ -176,7 +176,10 @@ def _services(
 
 
 def _told(title: str, answers: dict[str, ServiceAvailability], notes: list[str]) -> str:
-    rows = [[name, *_figures(a), _count(a.cut_set_count), _limit(a)] for name, a in answers.items()]
+    rows = [
+        [name, *_figures(result), _count(result.cut_set_count), _limit(result)]
+        for name, result in answers.items()
+    ]
     columns = [
         "service",
         "available",
@@ -186,30 +189,30 @@ def _told(title: str, answers: dict[str, ServiceAvailability], notes: list[str])
         "cut sets",
         "limited by",
     ]
-    if known := [a for a in answers.values() if a.unavailability and not a.unknown]:
-        worst = max(known, key=lambda a: a.unavailability)
+    if known := [result for result in answers.values() if result.unavailability and not result.unknown]:
+        worst = max(known, key=lambda result: result.unavailability)
         title += f": {worst.service} has the most downtime, {_figures(worst)[2]} minutes per year"
     lines = [table(title, columns, rows), *notes]
-    single = [
-        [name, ", ".join(a.single_points_of_failure) or "none"]
-        for name, a in answers.items()
-        if a.unavailability < 1
+    single_points = [
+        [name, ", ".join(result.single_points_of_failure) or "none"]
+        for name, result in answers.items()
+        if result.unavailability < 1
     ]
-    if single:
-        lines.append("\n" + table("", ["service", "single points of failure"], single))
+    if single_points:
+        lines.append("\n" + table("", ["service", "single points of failure"], single_points))
     if len(answers) > 1:
         lines.append(
             "use --service NAME for the failure combinations (cut sets) and most critical components"
         )
-    for name, a in answers.items():
-        if a.mission and not a.unknown:
-            low, high = a.mission.unreliability
-            days = a.mission.seconds / 86400
+    for name, result in answers.items():
+        if result.mission and not result.unknown:
+            low, high = result.mission.unreliability
+            days = result.mission.seconds / 86400
             lines.append(
                 f"{name}: probability of an outage within {days:g} days, starting healthy: {low:.2g} to {high:.2g}"
             )
-        if len(answers) == 1 and a.unavailability:
-            lines.append(_details(a))
+        if len(answers) == 1 and result.unavailability:
+            lines.append(_details(result))
     return "\n".join(lines)
 
 
@@ -231,7 +234,7 @@ def _figures(a: ServiceAvailability) -> list[str]:
 
 
 def _minutes_between(a: ServiceAvailability) -> str:
-    """Gives the minutes, and their interval where the spec leaves one (`fails-between`)."""
+    """Format yearly downtime in minutes, with its interval if the spec gives a range (`fails-between`)."""
     low, high = (_minutes(end) for end in a.interval)
     return _minutes(a.unavailability) if low == high else f"{_minutes(a.unavailability)} ({low} to {high})"
 
@@ -244,7 +247,7 @@ def _minutes(unavailability: float) -> str:
 
 
 def _percent(a: ServiceAvailability) -> str:
-    """Gives the availability with two digits that are not nines."""
+    """Format availability as a percentage, with two digits after the leading nines."""
     digits = min(13, max(0, int(min(a.nines, 13)))) if a.unavailability else 0
     return f"{100 * (1 - a.unavailability):.{digits}f} %"
 
@@ -262,18 +265,18 @@ def _limit(a: ServiceAvailability) -> str:
 
 def _details(a: ServiceAvailability) -> str:
     cuts = [[" + ".join(c.events), f"{c.probability:.3g}"] for c in a.cut_sets]
-    matters = [
+    importance_rows = [
         [i.component, *(f"{value:.3g}" for value in (i.criticality, i.birnbaum, i.raw, i.rrw, i.shapley))]
         for i in a.importance[:10]
     ]
-    shown = f"the {len(cuts)} most probable of {_count(a.cut_set_count)} minimal cut sets"
+    title = f"the {len(cuts)} most probable of {_count(a.cut_set_count)} minimal cut sets"
     return "\n".join(
         [
-            table(shown, ["down together", "probability"], cuts),
+            table(title, ["down together", "probability"], cuts),
             table(
                 "component importance (criticality equals the exact Fussell-Vesely measure)",
                 ["component", "criticality", "birnbaum", "raw", "rrw", "shapley"],
-                matters,
+                importance_rows,
             ),
         ]
     )
@@ -314,28 +317,28 @@ def _fault_trees(
     trees = fault_trees(files, top, hours, timeout)
     if mission is None and any(tree.mission_hours for tree in trees):
         say(f"system-mission-time defaults to one year ({hours:,.0f} hours); set it with --mission")
-    answers = []
+    results = []
     for tree in trees:
         if not as_json and len(trees) > 1:
             say(f"{tree.file}: {tree.top} …")
-        answers.append(solve(tree, tree.file, cut_sets, timeout, progress=now_and_then(tree.top)))
-    document: dict[str, Any] = {"models": [one.to_dict() for one in answers]}
+        results.append(solve(tree, tree.file, cut_sets, timeout, progress=now_and_then(tree.top)))
+    document: dict[str, Any] = {"models": [result.to_dict() for result in results]}
     columns = ["file", "top", "probability", "minimal cut sets", "most critical", "seconds", "status"]
-    text = table("fault trees", columns, [_row(one) for one in answers])
-    if any(one.coherent is False and one.cut_set_count is not None for one in answers):
+    text = table("fault trees", columns, [_row(result) for result in results])
+    if any(result.coherent is False and result.cut_set_count is not None for result in results):
         text += "\n* non-coherent tree (has NOT logic): cut sets omit events that must not occur"
-    text += "".join(f"\n{Path(one.file).name}: {one.note}" for one in answers if one.note)
+    text += "".join(f"\n{Path(result.file).name}: {result.note}" for result in results if result.note)
     answer(document, as_json, text)
 
 
 def now_and_then(name: str) -> Callable[[str, int], None]:
-    """Says how far the work is, ten seconds after the last time."""
-    said = time.monotonic()
+    """Return a callback that prints the solver's progress at most every ten seconds."""
+    last_printed = time.monotonic()
 
     def progress(what: str, nodes: int) -> None:
-        nonlocal said
-        if time.monotonic() - said >= _SAY_EVERY_S:
-            said = time.monotonic()
+        nonlocal last_printed
+        if time.monotonic() - last_printed >= _SAY_EVERY_S:
+            last_printed = time.monotonic()
             say(f"{name}: {what}" + (f", {nodes:,} nodes" if nodes else ""))
 
     return progress
@@ -343,13 +346,14 @@ def now_and_then(name: str) -> Callable[[str, int], None]:
 
 def _row(one: ModelAnswer) -> list[str]:
     low, high = one.bounds
+    cut_sets = ""
+    if one.cut_set_count is not None:
+        cut_sets = f"{one.cut_set_count:,}" + ("*" if one.coherent is False else "")
     return [
         Path(one.file).name,
         one.top,
         f"{one.probability:.6g}" if one.probability is not None else f"{low:.6g} to {high:.6g}",
-        ""
-        if one.cut_set_count is None
-        else f"{one.cut_set_count:,}" + ("*" if one.coherent is False else ""),
+        cut_sets,
         one.importance[0].component if one.importance else "",
         f"{one.elapsed_s:.2f}",
         one.status,

@@ -64,9 +64,9 @@ def cost(
     ]
     title = "the cost is unknown, because nothing in the spec has a price"
     if not all(item["missing"] for item in bill["items"]):
-        least = "at least " if bill["total_is_at_least"] else ""
-        rows.append(["total", "", least + _dollars(bill["total"]), "sum per sample" if sources else ""])
-        title = f"{least}{bill['total']['mid']:,.0f} USD per month"
+        prefix = "at least " if bill["total_is_at_least"] else ""
+        rows.append(["total", "", prefix + _dollars(bill["total"]), "sum per sample" if sources else ""])
+        title = f"{prefix}{bill['total']['mid']:,.0f} USD per month"
     answer(
         bill,
         as_json,

@@ -1,4 +1,4 @@
-"""What `meshlab availability` says of few repair crews: `--crews`, `--repair-order` and `--inspection`."""
+"""Limited repair crews in `meshlab availability`: the `--crews`, `--repair-order` and `--inspection` options."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class AskedCrews:
-    """The options of crews as they were given."""
+    """The repair crew options from the command line, not yet validated."""
 
     count: int
     order: str
     inspection: str | None
 
     def of(self, topology: Topology) -> Crews:
-        """Gives the crews; an order of names and kinds is looked up in the topology.
+        """Build the crews, looking up the names and kinds of a priority list in the topology.
 
         Raises
         ------
         InputError
-            An order or an inspection without crews, or a name that is neither a component nor a kind.
+            An order or inspection time is given without crews, or a name is neither a component nor a kind.
         """
         from meshlab.availability.crews import Crews, Order
 
@@ -40,15 +40,15 @@ class AskedCrews:
             order = Order.FIRST_COME if self.order == "first" else Order.RANDOM
             return Crews(self.count, order, inspection)
         ranks: dict[str, int] = {}
-        for rank, word in enumerate(self.order.split(",")):
-            named = [c.name for c in topology if word in (c.name, c.kind)]
-            if not named:
+        for rank, selector in enumerate(self.order.split(",")):
+            matches = [c.name for c in topology if selector in (c.name, c.kind)]
+            if not matches:
                 raise InputError.single(
                     "--repair-order",
-                    f"unknown component or kind {word!r}",
+                    f"unknown component or kind {selector!r}",
                     "give first, random, or names and kinds, the most urgent first: site,zone,machine",
                 )
-            for name in named:
+            for name in matches:
                 ranks.setdefault(name, rank)
         return Crews(self.count, Order.PRIORITY, inspection, ranks)
 
@@ -61,34 +61,34 @@ def with_crews(
     how: dict[str, Any],
     progress: Callable[[str], Callable[[str, int], None]],
 ) -> dict[str, Repaired]:
-    """Answers each service with so many crews, exactly where that can be done."""
+    """Compute each service's availability with limited repair crews, exactly where feasible."""
     from meshlab.availability import structure
     from meshlab.availability.crews import repaired
     from meshlab.availability.trees.formula import failure
 
     formulas = structure(topology)
-    parts = {c.name: c.reliability for c in topology if c.reliability}
-    found = {}
+    reliabilities = {c.name: c.reliability for c in topology if c.reliability}
+    results = {}
     for name in services:
-        told = progress(name)
+        report = progress(name)
         with working(f"{name}: modelling repair crews"):
-            found[name] = repaired(
+            results[name] = repaired(
                 failure(formulas[name]),
-                parts,
+                reliabilities,
                 crews,
                 end=seconds,
-                progress=lambda what, told=told: told(what, 0),  # type: ignore[misc]
+                progress=lambda phase, report=report: report(phase, 0),  # type: ignore[misc]
                 **how,
             )
-    return found
+    return results
 
 
 def told_crews(exact: dict[str, ServiceAvailability], found: dict[str, Repaired]) -> str:
-    """Gives the table of services with so many crews, beside as many as are needed."""
+    """Return a table that compares unavailability with limited and unlimited crews."""
     rows = []
-    for name, one in found.items():
-        steady = one.unavailability
-        mission = one.mission
+    for name, result in found.items():
+        steady = result.unavailability
+        mission = result.mission
         rows.append(
             [
                 name,
@@ -99,19 +99,23 @@ def told_crews(exact: dict[str, ServiceAvailability], found: dict[str, Repaired]
                     if mission
                     else []
                 ),
-                f"{one.method}: {one.why}",
+                f"{result.method}: {result.why}",
             ]
         )
     first = next(iter(found.values()))
     crews = first.crews
     mission = first.mission
     title = f"repair crews: {crews.count}, order: {crews.order.value}; each service is modelled separately"
-    over = [f"unavailability over {mission.seconds / 86400:g} days", "chance of an outage"] if mission else []
-    return table(title, ["service", "unavailability", "with unlimited crews", *over, "method"], rows)
+    mission_columns = (
+        [f"unavailability over {mission.seconds / 86400:g} days", "chance of an outage"] if mission else []
+    )
+    return table(
+        title, ["service", "unavailability", "with unlimited crews", *mission_columns, "method"], rows
+    )
 
 
 def _between(low: float, mid: float, high: float) -> str:
-    """Gives a number, and its interval where that shows in five digits."""
+    """Format a value, with its interval if the bounds differ within five significant digits."""
     if f"{low:.5g}" == f"{high:.5g}":
         return f"{mid:.5g}"
     return f"{mid:.5g} ({low:.5g} to {high:.5g})"

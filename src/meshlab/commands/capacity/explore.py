@@ -1,4 +1,4 @@
-"""The explore command: designs compared, one recommended."""
+"""The `explore` command: compare design variants and recommend one."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def explore(
         selector=selector,
     )
     start = time.perf_counter()
-    found = search.search(
+    exploration = search.search(
         topology,
         vary,
         on,
@@ -66,20 +66,20 @@ def explore(
         samples=samples,
     )
     document = (
-        {**found.to_dict(), "seed": seed, "elapsed_s": time.perf_counter() - start} if as_json else None
+        {**exploration.to_dict(), "seed": seed, "elapsed_s": time.perf_counter() - start} if as_json else None
     )
-    answer(document, as_json, "" if as_json else _told(topology.name, found))
+    answer(document, as_json, "" if as_json else _told(topology.name, exploration))
 
 
 def _told(title: str, found: Exploration) -> str:
     from meshlab.planning.explore import words
 
-    few = words.shown(found)
-    lines = [table(title, words.columns(found), [words.row(one, found) for one in few])]
-    if len(few) < len(found.designs):
-        front = sum(one.front for one in found.designs)
+    shortlist = words.shown(found)
+    lines = [table(title, words.columns(found), [words.row(variant, found) for variant in shortlist])]
+    if len(shortlist) < len(found.designs):
+        optimal_count = sum(variant.front for variant in found.designs)
         lines.append(
-            f"{len(found.designs)} designs, {front} Pareto-optimal. Shown: the current design, single"
+            f"{len(found.designs)} designs, {optimal_count} Pareto-optimal. Shown: the current design, single"
             " changes to it, and those near the recommendation; --json lists all"
         )
     if found.load:

@@ -78,8 +78,8 @@ def capacity(
     ready(plot)
     topology = topology_of(spec)
     day = day_of("--on", on)
-    seconds = ahead(horizon)
-    past = span("--history", history, "for example 90d")
+    horizon_s = ahead(horizon)
+    history_s = span("--history", history, "for example 90d")
     start = time.perf_counter()
     topology = with_inputs(topology, growth=growth, requirements=requirements)
     client = server(prometheus, headers)
@@ -91,12 +91,12 @@ def capacity(
                 usage=files,
                 prometheus=client,
                 selector=selector,
-                history=past,
+                history=history_s,
                 day=day,
                 progress=progress,
             )
     with errors_as_options(), working("forecasting"):
-        result = Capacity(topology, seconds, 1.0, day or today(), samples=samples, seed=seed)
+        result = Capacity(topology, horizon_s, 1.0, day or today(), samples=samples, seed=seed)
         document = result.to_dict() | {"elapsed_s": time.perf_counter() - start}
     if plot:
         figure: Any = result.plot()
@@ -108,63 +108,77 @@ def capacity(
 def _lines(found: Document, horizon: str, verbose: bool) -> Iterator[str]:
     from meshlab.planning.report.formatting import DAYS, MOST_YEARS
 
-    def section(title: str, columns: list[str], rows: list[list[str]]) -> Iterator[str]:
+    def format_section(title: str, columns: list[str], rows: list[list[str]]) -> Iterator[str]:
         if rows:
             yield "\n" + table(title, columns, rows if verbose else rows[:MAX_ROWS])
         if len(rows) > MAX_ROWS and not verbose:
             yield f"{len(rows) - MAX_ROWS} more rows: --verbose shows them"
 
     headline = found["headroom"]["summary"]
-    cutoff = max(MOST_YEARS * DAYS, found["horizon_s"] / 86_400)
-    resources = sorted(found["resources"], key=lambda r: (_days(r)[1], r["subject"], r["resource"]))
-    soon = [r for r in resources if verbose or _days(r)[0] <= cutoff]
+    cutoff_days = max(MOST_YEARS * DAYS, found["horizon_s"] / 86_400)
+    resources = sorted(
+        found["resources"],
+        key=lambda resource: (_days(resource)[1], resource["subject"], resource["resource"]),
+    )
+    soon = [resource for resource in resources if verbose or _days(resource)[0] <= cutoff_days]
     yield headline
     yield from [f"does not fit: {problem}" for problem in found["shortages"]] or [found["verdict"]]
-    own = [r for r in soon if not r["generic"]]
-    if own and (days := _days(own[0])[1]) <= min(cutoff, (date.max - date.fromisoformat(found["day"])).days):
-        when = date.fromisoformat(found["day"]) + timedelta(days)
-        yield f"first to run out: {own[0]['resource']} of {own[0]['subject']}, {_period(own[0])}, around {when}"
+    specific = [resource for resource in soon if not resource["generic"]]
+    if specific:
+        first = specific[0]
+        median_days = _days(first)[1]
+        start = date.fromisoformat(found["day"])
+        if median_days <= min(cutoff_days, (date.max - start).days):
+            when = start + timedelta(median_days)
+            yield f"first to run out: {first['resource']} of {first['subject']}, {_period(first)}, around {when}"
     for label, key in (("unknown", "not_known"), ("warning", "to_look_at"), ("note", "notes")):
         yield from (f"{label}: {text}" for text in found[key] if text != headline)
     columns = ["component", "resource", "runs out in (90 %)", f"within {horizon}", "growth", "consequence"]
     rows = [
         [
-            r["subject"],
-            r["resource"],
-            _period(r),
-            f"{r['within_horizon']:.1%}",
-            r["rests_on"],
-            r["consequence"],
+            resource["subject"],
+            resource["resource"],
+            _period(resource),
+            f"{resource['within_horizon']:.1%}",
+            resource["rests_on"],
+            resource["consequence"],
         ]
-        for r in soon
+        for resource in soon
     ]
-    yield from section("", columns, rows)
+    yield from format_section("", columns, rows)
     if hidden := len(resources) - len(soon):
-        yield f"{hidden} more resources last over {cutoff / DAYS:.0f} years: --verbose shows them"
-    losses = [x for x in found["n_plus_one"] if verbose or x["survives"] is False or x["unavailable"]]
-    rows = [
-        [f"{x['domain']} {x['name']}", str(x["moved"]), x["reason"] or "recovers"]
-        for x in sorted(losses, key=lambda x: x["survives"] is not False)
+        yield f"{hidden} more resources last over {cutoff_days / DAYS:.0f} years: --verbose shows them"
+    losses = [
+        loss for loss in found["n_plus_one"] if verbose or loss["survives"] is False or loss["unavailable"]
     ]
-    yield from section("single losses today", ["lost", "pods moved", "result"], rows)
+    rows = [
+        [f"{loss['domain']} {loss['name']}", str(loss["moved"]), loss["reason"] or "recovers"]
+        for loss in sorted(losses, key=lambda loss: loss["survives"] is not False)
+    ]
+    yield from format_section("single losses today", ["lost", "pods moved", "result"], rows)
     use = "current use" if all(row["pattern"] == "current" for row in found["usage"]) else "7-day peak"
     columns = ["component", "resource", "requested", use, "limit", "total growth per day", "history"]
-    yield from section(
+    yield from format_section(
         "measured use (requests and peaks of workloads are per pod)",
         columns,
         list(map(_usage, found["usage"])),
     )
     columns = ["workload", "client", "cores", "memory", f"storage on {found['day']}", "source"]
-    yield from section("minimum requirements", columns, list(map(_requirement, found["needs"])))
-    rows = [[r["workload"], r["after"], _interval(r["seconds"]), r["way"]] for r in found["recoveries"]]
-    yield from section("recovery time", ["workload", "after", "caught up in (90 %)", "method"], rows)
+    yield from format_section("minimum requirements", columns, list(map(_requirement, found["needs"])))
+    rows = [
+        [resource["workload"], resource["after"], _interval(resource["seconds"]), resource["way"]]
+        for resource in found["recoveries"]
+    ]
+    yield from format_section("recovery time", ["workload", "after", "caught up in (90 %)", "method"], rows)
 
 
 def _usage(row: Document) -> list[str]:
-    values = (row[key] for key in ("requested", "peak", "limit", "growth_per_day"))
-    cells = [
-        "-" if v is None else size(round(v)) if row["unit"] == "B" else f"{round(v, 4):.3g}" for v in values
-    ]
+    def format_amount(value: float | None) -> str:
+        if value is None:
+            return "-"
+        return size(round(value)) if row["unit"] == "B" else f"{round(value, 4):.3g}"
+
+    cells = [format_amount(row[key]) for key in ("requested", "peak", "limit", "growth_per_day")]
     history = (
         "one sample" if row["pattern"] == "current" else f"{row['history_days']:.0f} d, {row['pattern']}"
     )
@@ -173,7 +187,10 @@ def _usage(row: Document) -> list[str]:
 
 def _requirement(node: Document) -> list[str]:
     cores, *sizes = (node[resource]["least"] for resource in ("cores", "memory", "storage"))
-    amounts = [f"{cores:g}" if cores else "unknown", *(size(one) if one else "unknown" for one in sizes)]
+    amounts = [
+        f"{cores:g}" if cores else "unknown",
+        *(size(size_bytes) if size_bytes else "unknown" for size_bytes in sizes),
+    ]
     return [node["workload"], node["runs"], *amounts, "; ".join(dict.fromkeys(_citations(node["sources"])))]
 
 
@@ -197,10 +214,12 @@ def _days(resource: Document) -> list[float]:
 
 
 def _period(resource: Document) -> str:
-    def text(days: float) -> str:
+    def format_days(days: float) -> str:
         if days < 365:
             return f"{days:.0f} d" if days else "now"
-        return "never" if days == float("inf") else f"{days / 365.25:.1f} y" if days < 36_525 else "> 100 y"
+        if days == float("inf"):
+            return "never"
+        return f"{days / 365.25:.1f} y" if days < 36_525 else "> 100 y"
 
-    low, mid, high = map(text, _days(resource))
+    low, mid, high = map(format_days, _days(resource))
     return low if low in (high, "> 100 y") else f"{mid} ({low} to {high})"

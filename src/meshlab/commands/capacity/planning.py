@@ -53,45 +53,50 @@ def latency(
     from meshlab.planning.assumed import assumed
     from meshlab.planning.latency import choices, stretched, tunnel_cost
 
-    spec_says = topology_of(spec)
-    for note in assumed(spec_says, "the latency", "latency"):
+    original = topology_of(spec)
+    for note in assumed(original, "the latency", "latency"):
         say(note)
-    far = {
+    round_trips_s = {
         "masters": _round_trip("--control-plane-rtt", stretch),
         "workers": _round_trip("--worker-rtt", away),
     }
-    topology = stretched(spec_says, **far)
+    topology = stretched(original, **round_trips_s)
     down = [name.strip() for name in without.split(",") if name.strip()]
-    changed = bool(down) or any(far.values())
+    changed = bool(down) or any(round_trips_s.values())
     start = time.perf_counter()
     with errors_as_options(fail="--without"), working("estimating latency"):
-        found = Latencies(
+        latencies = Latencies(
             topology, (), request or None, load, down, samples=samples, seed=seed, relayed=relay
         ).requests
-        before: tuple[Latency, ...] = ()
+        baseline: tuple[Latency, ...] = ()
         if changed:
-            before = Latencies(spec_says, (), request or None, load, (), samples=samples, seed=seed).requests
-        tunnels = [tunnel_cost(topology, one.request, samples=samples, seed=seed) for one in found]
-        timed = []
+            baseline = Latencies(original, (), request or None, load, (), samples=samples, seed=seed).requests
+        tunnels = [
+            tunnel_cost(topology, estimate.request, samples=samples, seed=seed) for estimate in latencies
+        ]
+        timer_choices = []
         for group in topology.raft_groups:
             if group.engine == "etcd":
-                timed.append((group, choices(topology, group, seed=seed) if far["masters"] else ()))
-    told = [_timers_of(topology, group, tried) for group, tried in timed]
+                timer_choices.append(
+                    (group, choices(topology, group, seed=seed) if round_trips_s["masters"] else ())
+                )
+    timer_reports = [_timers_of(topology, group, candidates) for group, candidates in timer_choices]
     document = {
         "load_per_s": load,
         "without": down,
         "relayed": relay,
-        "round_trips_s": far,
+        "round_trips_s": round_trips_s,
         "requests": [
-            {**one.to_dict(), "tunnel": tunnel.to_dict()} for one, tunnel in zip(found, tunnels, strict=True)
+            {**estimate.to_dict(), "tunnel": tunnel.to_dict()}
+            for estimate, tunnel in zip(latencies, tunnels, strict=True)
         ],
-        "before": [one.to_dict() for one in before],
-        "timers": told,
+        "before": [estimate.to_dict() for estimate in baseline],
+        "timers": timer_reports,
         "elapsed_s": time.perf_counter() - start,
     }
-    text = _latency_told(found, before, tunnels)
-    for (group, tried), one in zip(timed, told, strict=True):
-        text += "\n" + (_choices_told(group.name, tried) if tried else _timers_told(one))
+    text = _latency_told(latencies, baseline, tunnels)
+    for (group, candidates), report in zip(timer_choices, timer_reports, strict=True):
+        text += "\n" + (_choices_told(group.name, candidates) if candidates else _timers_told(report))
     answer(document, as_json, text)
 
 
@@ -105,40 +110,43 @@ def _round_trip(option: str, text: str) -> float:
 def _timers_of(topology: Topology, group: RaftGroup, tried: tuple[Choice, ...]) -> dict[str, Any]:
     from meshlab.planning.latency import advised, timers
 
-    now = timers(topology, group, group.heartbeat, group.election)
-    better = timers(topology, group, *advised(topology, group))
+    current = timers(topology, group, group.heartbeat, group.election)
+    recommended = timers(topology, group, *advised(topology, group))
     return {
         "group": group.name,
-        "now": now.to_dict(),
-        "advised": better.to_dict(),
+        "now": current.to_dict(),
+        "advised": recommended.to_dict(),
         "choices": [choice.to_dict() for choice in tried],
     }
 
 
 def _timers_told(one: dict[str, Any]) -> str:
-    now = one["now"]
-    better = one["advised"]
-    pair = f"{_time(now['heartbeat'])} / {_time(now['election'])}"
+    current = one["now"]
+    recommended = one["advised"]
+    pair = f"{_time(current['heartbeat'])} / {_time(current['election'])}"
     text = (
-        f"{one['group']} heartbeat / election timeout: {pair}; an election starts {_time(now['failover'])}"
-        f" after the leader fails (mean), at most {now['false_elections']:.2g} spurious elections per day"
+        f"{one['group']} heartbeat / election timeout: {pair}; an election starts {_time(current['failover'])}"
+        f" after the leader fails (mean), at most {current['false_elections']:.2g} spurious elections per day"
     )
-    if (now["heartbeat"], now["election"]) == (better["heartbeat"], better["election"]):
+    if (current["heartbeat"], current["election"]) == (recommended["heartbeat"], recommended["election"]):
         return text + "; matches etcd's tuning guide"
-    return text + f"; etcd's tuning guide suggests {_time(better['heartbeat'])} / {_time(better['election'])}"
+    return (
+        text
+        + f"; etcd's tuning guide suggests {_time(recommended['heartbeat'])} / {_time(recommended['election'])}"
+    )
 
 
 def _choices_told(group: str, tried: tuple[Choice, ...]) -> str:
     rows = [
         [
-            f"{_time(one.heartbeat)} / {_time(one.election)}",
-            _interval(one.elected),
-            _time(one.slowest),
-            f"{one.split:.1%}",
-            f"{one.false_elections:.2g}",
-            "recommended" if one.chosen else one.against,
+            f"{_time(choice.heartbeat)} / {_time(choice.election)}",
+            _interval(choice.elected),
+            _time(choice.slowest),
+            f"{choice.split:.1%}",
+            f"{choice.false_elections:.2g}",
+            "recommended" if choice.chosen else choice.against,
         ]
-        for one in tried
+        for choice in tried
     ]
     columns = [
         "heartbeat / election",
@@ -153,23 +161,25 @@ def _choices_told(group: str, tried: tuple[Choice, ...]) -> str:
 
 def _latency_told(found: tuple[Latency, ...], before: tuple[Latency, ...], tunnels: list[TunnelCost]) -> str:
     rows = []
-    was = {one.request: one for one in before}
-    for one, tunnel in zip(found, tunnels, strict=True):
-        trouble = [f"saturated: {one.saturated}"] if one.saturated else []
-        trouble += [f"{one.failing:.0%} have no route"] if one.failing and not one.saturated else []
+    baseline_by_request = {estimate.request: estimate for estimate in before}
+    for estimate, tunnel in zip(found, tunnels, strict=True):
+        problems = [f"saturated: {estimate.saturated}"] if estimate.saturated else []
+        problems += (
+            [f"{estimate.failing:.0%} have no route"] if estimate.failing and not estimate.saturated else []
+        )
         rows.append(
             [
-                one.request,
-                *(_time(quantile.value) for quantile in (one.p50, one.p95, one.p99)),
-                *([_time(was[one.request].p99.value)] if before else []),
-                one.dominant,
-                f"{_time(tunnel.seconds)} ({tunnel.share:.1%})" if one.failing < 1 else "",
-                f"{one.most:,.0f}" if one.most < 1e9 else "",
-                "; ".join(trouble),
+                estimate.request,
+                *(_time(quantile.value) for quantile in (estimate.p50, estimate.p95, estimate.p99)),
+                *([_time(baseline_by_request[estimate.request].p99.value)] if before else []),
+                estimate.dominant,
+                f"{_time(tunnel.seconds)} ({tunnel.share:.1%})" if estimate.failing < 1 else "",
+                f"{estimate.most:,.0f}" if estimate.most < 1e9 else "",
+                "; ".join(problems),
             ]
         )
     columns = ["request", "p50", "p95", "p99", *(["p99 before"] if before else [])]
-    slowest = max(found, key=lambda one: one.p99.value, default=None)
+    slowest = max(found, key=lambda estimate: estimate.p99.value, default=None)
     title = f"highest p99 latency: {_time(slowest.p99.value)} ({slowest.request})" if slowest else ""
     return table(title, [*columns, "slowest hop", "WireGuard (mean)", "max requests/s", "note"], rows)
 

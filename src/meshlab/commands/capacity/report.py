@@ -1,4 +1,4 @@
-"""The report command: the capacity plan as a page, with a search over designs where it is asked for."""
+"""The `report` command: write the capacity plan as HTML or Markdown, optionally with a design comparison."""
 
 from __future__ import annotations
 
@@ -70,13 +70,13 @@ def report(
     check_output(output)
     ready(output)
     topology = topology_of(spec)
-    seconds = search.ahead(horizon)
+    horizon_s = search.ahead(horizon)
     growth = arguments.number("--growth", growth)
     load = arguments.number("--load", load)
     _need_a_search(
         vary, {"--budget": budget, "--min-availability": least, "--max-latency": most, "--service": service}
     )
-    given = {
+    input_options = {
         "prices": prices,
         "growth": growth_table,
         "requirements": requirements,
@@ -84,15 +84,17 @@ def report(
         "prometheus": inputs.server(prometheus, headers),
         "selector": selector,
     }
-    topology = search.with_options(topology, on, **given)
-    others = {path.stem: search.with_options(topology_of(path), on, **given) for path in against or []}
-    found = None
+    topology = search.with_options(topology, on, **input_options)
+    others = {
+        path.stem: search.with_options(topology_of(path), on, **input_options) for path in against or []
+    }
+    exploration = None
     if vary:
-        found = search.search(
+        exploration = search.search(
             topology,
             vary,
             on,
-            horizon_s=seconds,
+            horizon_s=horizon_s,
             budget=budget,
             min_availability=least or [],
             max_latency=most or [],
@@ -105,9 +107,9 @@ def report(
         result = CapacityReport(
             topology,
             [output],
-            seconds,
+            horizon_s,
             others,
-            found,
+            exploration,
             samples=samples,
             seed=seed,
             growth=growth,
@@ -125,16 +127,16 @@ def report(
         "answer": written.answer,
         "n_plus_one": result.sizing and result.sizing.to_dict(),
     }
-    told = [*result.sizing.lines, ""] if result.sizing else []
-    told += [f"{question} {verdict}: {line}" for question, verdict, line in written.answer]
-    answer(document, as_json, "\n".join([*told, "", *(f"wrote {path}" for path in written.files)]))
+    lines = [*result.sizing.lines, ""] if result.sizing else []
+    lines += [f"{question} {verdict}: {line}" for question, verdict, line in written.answer]
+    answer(document, as_json, "\n".join([*lines, "", *(f"wrote {path}" for path in written.files)]))
 
 
 def _need_a_search(vary: list[str] | None, given: dict[str, object]) -> None:
-    """Refuses limits on designs where none are searched: they would be without effect."""
+    """Reject design limits without ``--vary``, because they would have no effect."""
     from meshlab.model.errors import InputError, Problem
 
-    alone = [option for option, value in given.items() if value not in (None, [], "")]
-    if alone and not vary:
+    passed = [option for option, value in given.items() if value not in (None, [], "")]
+    if passed and not vary:
         hint = "add --vary all, or --vary masters=3,5"
-        raise InputError([Problem(name, 0, 0, "requires --vary", hint) for name in alone])
+        raise InputError([Problem(name, 0, 0, "requires --vary", hint) for name in passed])

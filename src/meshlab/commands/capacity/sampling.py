@@ -1,4 +1,4 @@
-"""What `meshlab availability` does when it is asked to sample: the same services, the same circuits, another way."""
+"""Monte Carlo cross-checks for `meshlab availability`, on the same fault trees as the exact solution."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Asked:
-    """The options of sampling as they were given."""
+    """The sampling options from the command line. True if sampling was requested."""
 
     samples: int | None
     half_width: str | None
@@ -31,7 +31,6 @@ class Asked:
         return self.samples is not None or self.half_width is not None
 
     def how(self) -> dict[str, Any]:
-        """Gives the options as the samplers take them."""
         from meshlab.availability.sampling import HalfWidth
 
         width = HalfWidth.parse(self.half_width) if self.half_width is not None else None
@@ -44,7 +43,7 @@ class Asked:
         }
 
     def check(self) -> None:
-        """Raises where the options do not fit together."""
+        """Raise `InputError` if the options conflict."""
         if self.samples is not None and self.half_width is not None:
             raise InputError.single(
                 "--half-width", "cannot be combined with --samples", "use only one of them"
@@ -56,38 +55,45 @@ class Asked:
 
 
 def sampled(topology: Topology, services: list[str], asked: Asked) -> dict[str, Sampled]:
-    """Samples each service's structure function, with progress on a terminal."""
+    """Sample each service's steady-state unavailability, with progress on a terminal."""
     from meshlab.availability import structure
     from meshlab.availability.sampling import Program, sample
     from meshlab.availability.trees.formula import failure
     from meshlab.availability.trees.rates import rates, steady
 
     formulas = structure(topology, only=services)
-    down = steady(rates(topology))
-    found = {}
+    unavailabilities = steady(rates(topology))
+    results = {}
     for name in services:
-        with _progress(name, " samples") as told:
-            found[name] = sample(Program.of(failure(formulas[name]), down), progress=told, **asked.how())
-    return found
+        with _progress(name, " samples") as update:
+            results[name] = sample(
+                Program.of(failure(formulas[name]), unavailabilities), progress=update, **asked.how()
+            )
+    return results
 
 
 def missions(
     topology: Topology, services: list[str], asked: Asked, seconds: float, crews: Crews
 ) -> dict[str, MissionSampled]:
-    """Samples each service over a mission from all well, with as many repair crews as were asked for."""
+    """Sample each service over a mission that starts with all components healthy."""
     from meshlab.availability import structure
     from meshlab.availability.sampling import sample_mission
     from meshlab.availability.trees.formula import failure
 
     formulas = structure(topology, only=services)
-    parts = {c.name: c.reliability for c in topology if c.reliability}
-    found = {}
+    reliabilities = {c.name: c.reliability for c in topology if c.reliability}
+    results = {}
     for name in services:
-        with _progress(name, " replicates") as told:
-            found[name] = sample_mission(
-                failure(formulas[name]), parts, end=seconds, crews=crews, progress=told, **asked.how()
+        with _progress(name, " replicates") as update:
+            results[name] = sample_mission(
+                failure(formulas[name]),
+                reliabilities,
+                end=seconds,
+                crews=crews,
+                progress=update,
+                **asked.how(),
             )
-    return found
+    return results
 
 
 @contextmanager
@@ -97,28 +103,28 @@ def _progress(name: str, unit: str) -> Iterator[Callable[[int, float, tuple[floa
     quiet = not sys.stderr.isatty()
     with tqdm(desc=name, unit=unit, unit_scale=True, file=sys.stderr, disable=quiet, leave=False) as bar:
 
-        def told(done: int, estimate: float, interval: tuple[float, float]) -> None:
+        def update(done: int, estimate: float, interval: tuple[float, float]) -> None:
             bar.update(done - bar.n)
             bar.set_postfix_str(f"{estimate:.3g} ({interval[0]:.3g} to {interval[1]:.3g})", refresh=False)
 
-        yield told
+        yield update
 
 
 def beside(exact: dict[str, ServiceAvailability], found: dict[str, Sampled]) -> str:
-    """Gives the table of exact beside sampled."""
+    """Return a table that compares exact and sampled unavailability."""
     rows = []
-    for name, one in found.items():
-        low, high = one.interval
+    for name, result in found.items():
+        low, high = result.interval
         inside = low <= exact[name].unavailability <= high
         rows.append(
             [
                 name,
                 f"{exact[name].unavailability:.4g}",
-                f"{one.unavailability:.4g}",
+                f"{result.unavailability:.4g}",
                 f"{low:.4g} to {high:.4g}",
                 "inside" if inside else "outside",
-                f"{one.samples:,}",
-                one.method,
+                f"{result.samples:,}",
+                result.method,
             ]
         )
     title = "exact and sampled unavailability (1 in 20 intervals is expected to miss the exact value)"
@@ -127,22 +133,22 @@ def beside(exact: dict[str, ServiceAvailability], found: dict[str, Sampled]) -> 
 
 
 def in_time(found: dict[str, MissionSampled]) -> str:
-    """Gives the table of sampled missions."""
+    """Return the table of sampled missions."""
     rows = []
-    for name, one in found.items():
-        low, high = one.interval
-        least, most = one.unreliability_interval
+    for name, result in found.items():
+        low, high = result.interval
+        outage_low, outage_high = result.unreliability_interval
         rows.append(
             [
                 name,
-                f"{one.unavailability:.3g} ({low:.3g} to {high:.3g})",
-                f"{one.unreliability:.3g} ({least:.3g} to {most:.3g})",
-                f"{one.outages:.3g}",
-                f"{one.samples:,}",
+                f"{result.unavailability:.3g} ({low:.3g} to {high:.3g})",
+                f"{result.unreliability:.3g} ({outage_low:.3g} to {outage_high:.3g})",
+                f"{result.outages:.3g}",
+                f"{result.samples:,}",
             ]
         )
-    one = next(iter(found.values()))
-    crews = f"repair crews: {one.crews.count or 'as many as needed'}"
-    title = f"sampled over {one.end / 86400:g} days, starting healthy, {crews} (95 % intervals)"
+    result = next(iter(found.values()))
+    crews = f"repair crews: {result.crews.count or 'as many as needed'}"
+    title = f"sampled over {result.end / 86400:g} days, starting healthy, {crews} (95 % intervals)"
     columns = ["service", "unavailability", "chance of an outage", "outages", "replicates"]
     return table(title, columns, rows)

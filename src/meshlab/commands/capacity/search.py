@@ -1,4 +1,4 @@
-"""What explore and report share: the options of a search over designs, how they are read, and the search."""
+"""The design search options that `explore` and `report` share, and helpers that apply them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from meshlab.planning.explore import Exploration
 
 ALL = "all"
-"""As the only word of ``--vary``: everything that applies."""
+"""As the only value of ``--vary``, selects the default set of applicable dimensions."""
 
 Vary = Annotated[
     list[str] | None,
@@ -48,13 +48,7 @@ Load = Annotated[
 
 
 def ahead(horizon: str) -> float:
-    """Gives the seconds of a ``--horizon``.
-
-    Raises
-    ------
-    InputError
-        It is no duration, or none ahead.
-    """
+    """Parse ``--horizon`` to seconds, raising `InputError` unless it is a positive duration."""
     return span("--horizon", horizon, "for example 24mo, 3y, 90d")
 
 
@@ -74,13 +68,13 @@ def search(topology: Topology, vary: Sequence[str] | None, on: str, **options: A
     from meshlab.api.analysis.designs import search_designs
     from meshlab.planning.reference_date import day_of
 
-    last = -1.0
+    last_printed = -1.0
 
     def progress(done: int, count: int, name: str) -> None:
-        nonlocal last
+        nonlocal last_printed
         now = time.perf_counter()
-        if done < count and (done == 0 or now - last >= 1):
-            last = now
+        if done < count and (done == 0 or now - last_printed >= 1):
+            last_printed = now
             say(f"design {done + 1} of {count}: {name}")
 
     varied = [] if not vary or list(vary) == [ALL] else vary

@@ -1,4 +1,4 @@
-"""The site command: a design as one page to show to somebody who has nothing installed."""
+"""The `site` command: write a design as a self-contained web page, which needs only a browser to view."""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""Commands about what happened: watch it, read what people saved of it, find its cause."""
+"""Incident commands: record a cluster, import saved logs, and diagnose the cause.
+
+Start with `group`, which registers the `incident` subcommands, and `evidence`, which has `triage`.
+"""

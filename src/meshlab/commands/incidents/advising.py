@@ -1,4 +1,4 @@
-"""`advise`: what not to do now, and the safest way out."""
+"""The `advise` command: the safest recovery steps, and the actions to avoid."""
 
 from __future__ import annotations
 
@@ -63,24 +63,24 @@ def advise(
     if incident and target:
         raise InputError.single("--target", "cannot be combined with --incident", "use only one of them")
     topology = topology_of(spec)
-    told = Condition.of(filter(None, map(str.strip, down.split(","))), _states(state, topology))
+    condition = Condition.of(filter(None, map(str.strip, down.split(","))), _states(state, topology))
     # Check the names before probing, which takes seconds.
     with errors_as_options(fail="--down"):
-        failable(topology, told.down)
-    arguments.names(topology, told.states)
-    doubts: tuple[str, ...] = ()
+        failable(topology, condition.down)
+    arguments.names(topology, condition.states)
+    caveats: tuple[str, ...] = ()
     if not incident and not target:
-        told = told.joined(Condition.of(topology.not_ready, {}))
+        condition = condition.joined(Condition.of(topology.not_ready, {}))
     if incident:
         from meshlab.incident.look import at_the_end
 
-        seen, doubts = at_the_end(incident, topology)
-        told = told.joined(seen)
+        observed, caveats = at_the_end(incident, topology)
+        condition = condition.joined(observed)
     if target:
-        seen, doubts = _look(topology, target, span("--for", seconds, "for example 6s"))
-        told = told.joined(seen)
-    result = RecoveryOptions(topology, told, doubts)
-    sections = ["\n".join([_read(told), *doubts])] if incident or target else []
+        observed, caveats = _look(topology, target, span("--for", seconds, "for example 6s"))
+        condition = condition.joined(observed)
+    result = RecoveryOptions(topology, condition, caveats)
+    sections = ["\n".join([_read(condition), *caveats])] if incident or target else []
     sections.append(_people(result.contacts))
     for fix in result.fixes:
         warning = f"\n  {fix['never']}" if fix["never"] else ""
@@ -93,40 +93,44 @@ def _look(topology: Topology, target: str, seconds: float) -> tuple[Condition, t
     from meshlab.incident.look import look
     from meshlab.live.omni.reach import management_call
 
-    where = target_of(target, topology)
-    return look(topology, where, seconds, omni=management_call(where))
+    live_target = target_of(target, topology)
+    return look(topology, live_target, seconds, omni=management_call(live_target))
 
 
 def _states(text: str, topology: Topology) -> list[tuple[str, str]]:
-    """Gives what ``--state`` says: NAME=STATE, separated by commas. A group that is sealed is so on all its voters."""
+    """Parse the comma-separated NAME=STATE pairs of ``--state``. A sealed group expands to all its voters."""
     from meshlab.incident.advise.condition import DEAD, STATES
 
-    groups = {one.name: one.voters for one in topology.raft_groups}
-    found = []
+    groups = {group.name: group.voters for group in topology.raft_groups}
+    states = []
     for part in filter(None, map(str.strip, text.split(","))):
-        name, _, said = part.partition("=")
-        what, _, count = said.partition(":") if said.startswith(f"{DEAD}:") else (said, "", "1")
-        if what not in STATES:
-            hint = next(iter(near_names(what, STATES)), "|".join(STATES))
+        name, _, value = part.partition("=")
+        state, _, count = value.partition(":") if value.startswith(f"{DEAD}:") else (value, "", "1")
+        if state not in STATES:
+            hint = next(iter(near_names(state, STATES)), "|".join(STATES))
             raise InputError.single("--state", f"unknown or missing state in {part!r}", f"{name}={hint}")
-        if what == DEAD and (name not in groups or count not in map(str, range(1, MOST_DEAD + 1))):
+        if state == DEAD and (name not in groups or count not in map(str, range(1, MOST_DEAD + 1))):
             problem = f"expected a Raft group and a count from 1 to {MOST_DEAD}, got {part!r}"
             raise InputError.single("--state", problem, f"{next(iter(groups), 'etcd')}={DEAD}:2")
-        names = groups.get(name, (name,)) if what == "sealed" else (name,) * int(count)
-        found += [(one, what) for one in names]
-    return found
+        names = groups.get(name, (name,)) if state == "sealed" else (name,) * int(count)
+        states += [(component, state) for component in names]
+    return states
 
 
 def _read(told: Condition) -> str:
-    """Gives what the advice goes by, in the words of the options: who knows better can tell it so."""
-    states = (f"{name}={what}" + f":{n}" * (n > 1) for (name, what), n in Counter(told.every).items())
+    """Format the observed condition as command-line options, so that the user can correct it and rerun."""
+    states = (
+        f"{name}={state}" + f":{count}" * (count > 1) for (name, state), count in Counter(told.every).items()
+    )
     options = {"--down": ",".join(told.down), "--state": ",".join(states)}
-    said = " ".join(f"{option} {value}" for option, value in options.items() if value)
-    return f"based on: {said or 'no failed or unhealthy components'}"
+    arguments = " ".join(f"{option} {value}" for option, value in options.items() if value)
+    return f"based on: {arguments or 'no failed or unhealthy components'}"
 
 
 def _people(people: Sequence[Wake]) -> str:
-    return "\n".join(f"{'page' if one.at_once else 'notify'} {one.who}: {one.why}" for one in people)
+    return "\n".join(
+        f"{'page' if contact.at_once else 'notify'} {contact.who}: {contact.why}" for contact in people
+    )
 
 
 def _told(advice: Advice) -> str:

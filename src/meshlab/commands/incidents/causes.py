@@ -1,4 +1,4 @@
-"""`incident FOLDER`: the likeliest cause, by simulation where somebody watched, else by what lines say; the report."""
+"""The `incident explain` command: rank the causes of a recording or of imported logs, and write the report."""
 
 from __future__ import annotations
 
@@ -61,17 +61,17 @@ def explain(
     if not incident.samples:
         if spec:
             say("--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC")
-        known = gathered_in(folder)
-        assert known is not None
-        summary = episode_at(known, selection_time(at, episode), episode)
+        log_summary = gathered_in(folder)
+        assert log_summary is not None
+        summary = episode_at(log_summary, selection_time(at, episode), episode)
         _explain_logs(incident, summary, report, seed, as_json)
         return
     if at or episode:
         raise InputError.single(
             "--at, --episode", "a recording is analysed as a whole", "use `meshlab triage FOLDER --at TIME`"
         )
-    with Counting("candidates") as count:
-        result = post_mortem(incident, seed=seed, progress=count)
+    with Counting("candidates") as progress:
+        result = post_mortem(incident, seed=seed, progress=progress)
     if report:
         from meshlab.incident.report.markdown import markdown
         from meshlab.views.plots.report_figures import report_figures, report_page
@@ -90,24 +90,24 @@ def _explain_logs(
     from meshlab.incident.report.from_logs.impact import impacts
     from meshlab.incident.report.from_logs.simulated import episode_of, simulated
 
-    more = {}
+    extra_keys = {}
     if report or as_json:
         with working("simulating the most likely cause"):
-            played = simulated(incident, known, seed)
-        more = {
-            "impact": {one.service: one.to_dict() for one in impacts(episode_of(incident, known))},
-            "simulation": played.to_dict(),
+            simulation = simulated(incident, known, seed)
+        extra_keys = {
+            "impact": {impact.service: impact.to_dict() for impact in impacts(episode_of(incident, known))},
+            "simulation": simulation.to_dict(),
         }
     if report:
         from meshlab.views.plots.log_report import render_log_report
 
         assert incident.folder is not None
-        _write(report, *render_log_report(incident.folder, known, report.parent, played, links=links))
-    show(known, as_json, **more)
+        _write(report, *render_log_report(incident.folder, known, report.parent, simulation, links=links))
+    show(known, as_json, **extra_keys)
 
 
 def _write(file: Path, html: str, markdown: str) -> None:
-    """Writes a page, and the same as Markdown beside it."""
+    """Write the HTML report, and a Markdown copy next to it."""
     write(file, html)
     write(file.with_suffix(".md"), markdown)
     say(f"wrote {file} and {file.with_suffix('.md')}")

@@ -1,4 +1,4 @@
-"""`incident collect`: everything that the live systems still hold of an incident, before they forget it."""
+"""The `incident collect` command: save logs and state from the live systems before they are rotated away."""
 
 from __future__ import annotations
 
@@ -52,10 +52,10 @@ def collect(
     from meshlab.incident.collect.collection import collect as gather
     from meshlab.incident.collect.systems import reached
 
-    begin = moment("--since", since)
+    start = moment("--since", since)
     client = server(prometheus, headers, selector)
     topology = topology_of(spec)
-    where = target_of(target, topology)
+    live_target = target_of(target, topology)
     if output.is_dir() and any(output.iterdir()):
         hint = "choose a new directory"
         raise InputError.single(
@@ -64,7 +64,7 @@ def collect(
     require("boto3", "grpc")
     ready(output, folder=True)
     with (
-        reached(topology, where, begin, prometheus=client or "", given=tuple(given or ())) as sources,
+        reached(topology, live_target, start, prometheus=client or "", given=tuple(given or ())) as sources,
         working("collecting"),
     ):
         collected = gather(sources, output)
@@ -74,19 +74,19 @@ def collect(
 
 
 def _said(collected: Collected, spec: Path) -> str:
-    """Gives the manifest in short: a row for each who was asked, and for each other way in which a question ended."""
+    """Summarize the manifest, with one row per source, outcome and reason."""
     from meshlab.incident.collect.collection import Outcome
 
-    holders = list(dict.fromkeys(one.holder for one in collected.results))
+    sources = list(dict.fromkeys(result.holder for result in collected.results))
     outcomes = list(Outcome)
     groups: dict[tuple[str, str, str], list[int]] = defaultdict(list)
-    for one in sorted(
-        collected.results, key=lambda one: (holders.index(one.holder), outcomes.index(one.outcome))
+    for result in sorted(
+        collected.results, key=lambda result: (sources.index(result.holder), outcomes.index(result.outcome))
     ):
-        groups[one.holder, one.outcome.value, one.why].append(one.size)
+        groups[result.holder, result.outcome.value, result.why].append(result.size)
     rows = [
-        [holder, outcome, str(len(sizes)), size(sum(sizes)) if any(sizes) else "", why]
-        for (holder, outcome, why), sizes in groups.items()
+        [source, outcome, str(len(sizes)), size(sum(sizes)) if any(sizes) else "", reason]
+        for (source, outcome, reason), sizes in groups.items()
     ]
     return "\n".join(
         [

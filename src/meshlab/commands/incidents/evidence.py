@@ -1,4 +1,4 @@
-"""`triage`, `incident ingest`, `incident events`: what people saved of an incident, on one clock."""
+"""The `triage`, `incident ingest` and `incident events` commands, which read saved logs into one timeline."""
 
 from __future__ import annotations
 
@@ -84,9 +84,9 @@ def triage(
     first = Path(paths[0])
     summary = gathered_in(first) if len(paths) == 1 and first.is_dir() and not options else None
     if summary is None:
-        with temporary_folder() as made, _progress() as progress:
+        with temporary_folder() as folder, _progress() as progress:
             _, summary = open_incident(
-                list(map(Path, paths)), made, reuse=False, progress=progress, **options
+                list(map(Path, paths)), folder, reuse=False, progress=progress, **options
             )
     show(episode_at(summary, time, episode), as_json)
 
@@ -104,8 +104,8 @@ def episode_at(summary: Summary, time: float | None, number: int | None = None) 
     from meshlab.incident.report.from_logs.summary import period
 
     if number:
-        if number > (found := len(summary["episodes"])):
-            raise InputError.single("--episode", f"there is no episode {number}", f"these logs have {found}")
+        if number > (total := len(summary["episodes"])):
+            raise InputError.single("--episode", f"there is no episode {number}", f"these logs have {total}")
         return select(summary, index=number - 1)
     if time is None:
         return summary
@@ -126,21 +126,23 @@ def _progress() -> Iterator[Callable[[str], None]]:
 
 @contextmanager
 def temporary_folder() -> Iterator[Path]:
-    """Gives a folder that is gone afterwards, also where the command is ended or its terminal closed."""
+    """Yield a temporary directory that is deleted afterwards, even on SIGTERM or SIGHUP."""
 
-    def end(number: int, _: object) -> None:
+    def exit_on_signal(number: int, _: object) -> None:
         raise SystemExit(128 + number)
 
-    # What nohup or a parent has set stays as it is.
-    ending = [one for one in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(one) is signal.SIG_DFL]
-    for one in ending:
-        signal.signal(one, end)
+    # Leave signals alone if nohup or a parent process has changed their handling.
+    handled_signals = [
+        signum for signum in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(signum) is signal.SIG_DFL
+    ]
+    for signum in handled_signals:
+        signal.signal(signum, exit_on_signal)
     try:
         with TemporaryDirectory(prefix="meshlab-") as folder:
             yield Path(folder) / "incident"
     finally:
-        for one in ending:
-            signal.signal(one, signal.SIG_DFL)
+        for signum in handled_signals:
+            signal.signal(signum, signal.SIG_DFL)
 
 
 def ingest(
@@ -182,11 +184,11 @@ def events(
 
     from meshlab.incident.pipeline import read_incident
     from meshlab.incident.record import SAMPLES
-    from meshlab.incident.store.events import events as said
+    from meshlab.incident.store.events import events as read_events
 
     if (folder / SAMPLES).exists():
         read_incident(folder)
-    for event in said(folder):
+    for event in read_events(folder):
         if as_json:
             print(json.dumps(event, ensure_ascii=False))
             continue
@@ -218,9 +220,11 @@ def _options(
 
 
 def _named(given: Sequence[str]) -> dict[str, str]:
-    """Gives what `--map` says."""
-    pairs = [one.partition("=") for one in given]
-    for name, sign, machine in pairs:
-        if not (name and sign and machine):
-            raise InputError.single("--map", f"invalid mapping {name + sign + machine!r}", "NAME=MACHINE")
+    """Parse the NAME=MACHINE values of ``--map``."""
+    pairs = [mapping.partition("=") for mapping in given]
+    for name, separator, machine in pairs:
+        if not (name and separator and machine):
+            raise InputError.single(
+                "--map", f"invalid mapping {name + separator + machine!r}", "NAME=MACHINE"
+            )
     return {name: machine for name, _, machine in pairs}

@@ -1,4 +1,4 @@
-"""`meshlab incident`: a folder by itself is explained, as it always was; other words are commands beside that."""
+"""The `meshlab incident` command group. `incident FOLDER` is short for `incident explain FOLDER`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ USUAL = "explain"
 
 
 class FolderOrCommand(Group):
-    """A group in which what is no command is the argument of the usual one."""
+    """A group that runs `DEFAULT_COMMAND` if the first argument is not a command name."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if args and args[0] not in self.commands and args[0] not in ("--help", "-h"):

@@ -31,5 +31,8 @@ def inject(
         with redirect_stdout(io.StringIO()) as output:
             command.invoke(command.make_context(name, [*arguments, "--json"], parent=group))
         results.append({"command": " ".join((name, *arguments)), **json.loads(output.getvalue())})
-    lines = [f"injected {fault} ({fidelity})", *(f"  {one.get('text', one['command'])}" for one in results)]
+    lines = [
+        f"injected {fault} ({fidelity})",
+        *(f"  {result.get('text', result['command'])}" for result in results),
+    ]
     answer({"fault": fault, "fidelity": fidelity, "steps": results}, as_json, "\n".join(lines))

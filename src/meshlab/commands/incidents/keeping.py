@@ -1,4 +1,4 @@
-"""`incident keep`, `incident recheck`: an incident as a scenario, and as a case that later answers are held against."""
+"""The `incident keep` and `incident recheck` commands, which save incidents as regression cases and rerun them."""
 
 from __future__ import annotations
 
@@ -30,10 +30,11 @@ def keep(
     """
     from meshlab.incident import cases
 
-    judged, scenario = cases.keep(folder, [cases.truth_of(one) for one in causes])
-    played = f"; simulation scenario: {scenario}" if scenario else "; no scenario was saved"
-    said = f"saved; rank of the confirmed cause: {_rank(judged)}; top diagnosis: {judged.first}{played}"
-    answer({**asdict(judged), "scenario": str(scenario) if scenario else None}, as_json, said)
+    evaluation, scenario = cases.keep(folder, [cases.truth_of(cause) for cause in causes])
+    scenario_note = f"; simulation scenario: {scenario}" if scenario else "; no scenario was saved"
+    rank = _rank(evaluation)
+    message = f"saved; rank of the confirmed cause: {rank}; top diagnosis: {evaluation.first}{scenario_note}"
+    answer({**asdict(evaluation), "scenario": str(scenario) if scenario else None}, as_json, message)
 
 
 def recheck(
@@ -51,31 +52,33 @@ def recheck(
         raise InputError.single(
             paths[0], "no saved cases found", "save one with: meshlab incident keep FOLDER --cause …"
         )
-    found = []
+    results = []
     for number, folder in enumerate(folders, 1):
         say(f"{number} of {len(folders)}: {folder}")
-        found.append((folder, *cases.recheck(folder, accept=accept)))
+        results.append((folder, *cases.recheck(folder, accept=accept)))
     rows = [
         [
             str(folder),
-            ", ".join(map(str, truths)),
+            ", ".join(map(str, confirmed)),
             f"{_rank(old)} → {_rank(new)}",
             "" if new.rank == 1 else new.first,
         ]
-        for folder, truths, old, new in found
+        for folder, confirmed, old, new in results
     ]
-    first, three = (sum(0 < (new.rank or 0) <= most for *_, new in found) for most in (1, 3))
+    ranks = [new.rank for *_, new in results if new.rank]
+    top_one = ranks.count(1)
+    top_three = sum(rank <= 3 for rank in ranks)
     text = table("saved cases", ["incident", "cause", "rank", "ranked first instead"], rows)
-    told = [
-        {"incident": str(folder), "causes": list(map(str, truths)), "old": asdict(old), "new": asdict(new)}
-        for folder, truths, old, new in found
+    entries = [
+        {"incident": str(folder), "causes": list(map(str, confirmed)), "old": asdict(old), "new": asdict(new)}
+        for folder, confirmed, old, new in results
     ]
     answer(
-        {"incidents": told},
+        {"incidents": entries},
         as_json,
-        f"{text}\nof {len(found)} confirmed causes: {first} ranked first, {three} in the top three",
+        f"{text}\nof {len(results)} confirmed causes: {top_one} ranked first, {top_three} in the top three",
     )
-    if not accept and (worse := [str(folder) for folder, _, old, new in found if new.is_worse(old)]):
+    if not accept and (worse := [str(folder) for folder, _, old, new in results if new.is_worse(old)]):
         raise CheckFailed(
             f"the confirmed cause now ranks lower in: {', '.join(worse)}; --accept saves the new ranks"
         )

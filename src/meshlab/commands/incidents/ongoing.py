@@ -1,4 +1,4 @@
-"""An incident while it goes on: a terminal shows how it stands, a file or a program gets a line for each change."""
+"""The output of `incident watch`: a status screen on a terminal, and one line per change otherwise."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ EVERY_S = 1.0
 
 
 class Ongoing:
-    """Shows how a watched incident stands; called by the watch, as `Progress` is."""
+    """A progress callback for the recorder that displays the latest analysis of the incident."""
 
     def __init__(self, folder: Path, *, as_json: bool) -> None:
         self._folder = folder
@@ -45,7 +45,7 @@ class Ongoing:
         if now < self._due:
             return
         self._due = now + EVERY_S
-        if self._judge is None:  # only now the folder holds this watch, and not the one before
+        if self._judge is None:  # start late: until now, the folder may contain an earlier recording
             self._judge = self._opened.enter_context(LiveAnalysis(self._folder))
         latest = self._judge.latest
         if sys.stdout.isatty() and not self._as_json:
@@ -64,23 +64,23 @@ class Ongoing:
 
 
 def changes(before: Known | None, now: Known) -> Iterator[dict[str, Any]]:
-    """Gives what is different from before, each as one document with the words for it."""
+    """Yield one JSON object, with a ``text`` description, for each difference between two analyses."""
     old = before or {"not_well": {}, "silent_since": None, "ranking": None, "do": [], "never": []}
     if now["silent_since"] != old["silent_since"]:
         since = now["silent_since"]
         text = f"no machine answers: {OWN_WAY}" if since else "machines answer again"
         yield {"at": since or now["at"], "change": "silence", "silent": bool(since), "text": text}
     for name in sorted({*old["not_well"], *now["not_well"]}):
-        was = old["not_well"].get(name)
-        is_ = now["not_well"].get(name)
-        if (was and was["state"]) != (is_ and is_["state"]):
-            one = is_ or {"state": "up", "since": now["at"], "why": ""}
-            text = f"{name} is {one['state']}" + (f": {one['why']}" if one["why"] else "")
+        old_health = old["not_well"].get(name)
+        new_health = now["not_well"].get(name)
+        if (old_health and old_health["state"]) != (new_health and new_health["state"]):
+            entry = new_health or {"state": "up", "since": now["at"], "why": ""}
+            text = f"{name} is {entry['state']}" + (f": {entry['why']}" if entry["why"] else "")
             yield {
-                "at": one["since"],
+                "at": entry["since"],
                 "change": "state",
                 "component": name,
-                "state": one["state"],
+                "state": entry["state"],
                 "text": text,
             }
     if now["ranking"] and _order(now["ranking"]) != _order(old["ranking"]):
@@ -90,27 +90,26 @@ def changes(before: Known | None, now: Known) -> Iterator[dict[str, Any]]:
             **now["ranking"],
             "text": "; ".join(cause(now["ranking"])),
         }
-    for part in ("do", "never"):
-        if now[part] != old[part]:
-            text = "; ".join(one[part] for one in now[part]) or "nothing"
-            yield {"at": now["at"], "change": part, part: now[part], "text": text}
+    for section in ("do", "never"):
+        if now[section] != old[section]:
+            text = "; ".join(entry[section] for entry in now[section]) or "nothing"
+            yield {"at": now["at"], "change": section, section: now[section], "text": text}
 
 
 def ended(folder: Path) -> dict[str, Any]:
-    """Gives the last change of all: the watch is over, and where the incident is."""
+    """Return the last JSON object of the stream, which reports where the recording was saved."""
     return {"change": "over", "incident": str(folder), "text": kept(folder)}
 
 
 def kept(folder: Path) -> str:
-    """Says where an incident is."""
     return f"the incident is in {folder}: meshlab incident {folder}"
 
 
 def _order(ranking: Known | None) -> object:
-    """Gives what of a ranking is worth telling anew: who is first, whether that is settled."""
+    """Return the parts of a ranking whose change is reported: its stability, and its top cause."""
     if ranking is None:
         return None
-    return ranking["settled"], [one["name"] for one in ranking["causes"][:1]], _known(ranking)
+    return ranking["settled"], [candidate["name"] for candidate in ranking["causes"][:1]], _known(ranking)
 
 
 def _known(ranking: Known) -> bool:
@@ -119,13 +118,12 @@ def _known(ranking: Known) -> bool:
 
 
 def line(change: Known) -> str:
-    """Gives a change as a line for people."""
     label = {"causes": "cause: ", "do": "to do: ", "never": "never: "}.get(change["change"], "")
     return f"{change['at'][11:19]}  {label}{change['text']}"
 
 
 def cause(ranking: Known | None) -> Iterator[str]:
-    """Gives what is known of the cause; while the ranking moves that it is not known, and what is first so far."""
+    """Yield the top cause or, while the ranking may still change, the leading candidates."""
     from meshlab.incident.report.formatting import UNKNOWN_CAUSE, percent
     from meshlab.incident.report.from_logs.summary import MIN_PROBABILITY
 
@@ -142,47 +140,62 @@ def cause(ranking: Known | None) -> Iterator[str]:
             yield f"indistinguishable from: {', '.join(best['alike'])}"
         return
     yield "not known yet: the ranking may still change"
-    shares = [(one["probability"], one["name"]) for one in ranking["causes"]]
-    shares += [(ranking["none_of_these"], UNKNOWN_CAUSE), (ranking["nothing_failed"], "nothing failed")]
-    yield from (f"{percent(share)}  {name}" for share, name in shares if share >= MIN_PROBABILITY)
+    candidates = [(candidate["probability"], candidate["name"]) for candidate in ranking["causes"]]
+    candidates += [(ranking["none_of_these"], UNKNOWN_CAUSE), (ranking["nothing_failed"], "nothing failed")]
+    yield from (
+        f"{percent(probability)}  {name}"
+        for probability, name in candidates
+        if probability >= MIN_PROBABILITY
+    )
 
 
 def _silent(told: str) -> str:
-    """Gives the first of what is silent now, and how many more there are."""
+    """Shorten a comma-separated list to its first names and a count of the rest."""
     from meshlab.incident.detect.formatting import first
 
     return first(told.split(", "), MOST_SILENT)
 
 
 def screen(known: Known | None, now: float, silent: str, gone: Sequence[str] = ()) -> str:
-    """Gives one screen: what is not well, the cause as far as it is known, what to do and never to do, the history."""
+    """Render the unhealthy components, the likely cause, the advice and the recent events."""
     from meshlab.commands.incidents.screen import MOST, labelled
 
-    room = shutil.get_terminal_size().lines - 1
+    height = shutil.get_terminal_size().lines - 1
     head = [f"{duration(round(now))} watched; Ctrl-C stops and collects logs, a second Ctrl-C skips the logs"]
     if silent:
         head += labelled("no response", [_silent(silent)])
-    head += labelled("warning", (f"analysis of the {what} stopped; recording continues" for what in gone))
+    head += labelled(
+        "warning", (f"analysis of the {subject} stopped; recording continues" for subject in gone)
+    )
     if known is None:
         return "\n".join([*head, "no results yet"])
-    behind = now - known["watched_s"]
-    since = f", analysed {duration(round(behind))} ago" if behind >= 1 else ""
-    head.append(f"status at {known['at'][11:19]} UTC{since}:")
+    lag_s = now - known["watched_s"]
+    lag_note = f", analysed {duration(round(lag_s))} ago" if lag_s >= 1 else ""
+    head.append(f"status at {known['at'][11:19]} UTC{lag_note}:")
     if known["silent_since"]:
         head += labelled("unreachable", [f"all machines since {known['silent_since'][11:19]}: {OWN_WAY}"])
     head += labelled("note", known["notes"])
-    rows = [[name, one["state"], one["since"][11:19], one["why"]] for name, one in known["not_well"].items()]
-    well = f"all {known['parts']} probed components are healthy" if known["parts"] else "no results yet"
-    decide = known["ranking"]["decide_by"] if known["ranking"] else ()
+    rows = [
+        [name, entry["state"], entry["since"][11:19], entry["why"]]
+        for name, entry in known["not_well"].items()
+    ]
+    healthy_text = (
+        f"all {known['parts']} probed components are healthy" if known["parts"] else "no results yet"
+    )
+    checks = known["ranking"]["decide_by"] if known["ranking"] else ()
     body = [
         "",
-        *(table("unhealthy", ["component", "state", "since", "why"], rows).split("\n") if rows else [well]),
+        *(
+            table("unhealthy", ["component", "state", "since", "why"], rows).split("\n")
+            if rows
+            else [healthy_text]
+        ),
         "",
         *labelled("cause", cause(known["ranking"])),
-        *labelled("to confirm", (one["command"] for one in decide)),
-        *labelled("to do", (f"{one['do']} ({one['why']})" for one in known["do"])),
-        *labelled("never", (one["never"].removeprefix("do not ") for one in known["never"])),
+        *labelled("to confirm", (entry["command"] for entry in checks)),
+        *labelled("to do", (f"{entry['do']} ({entry['why']})" for entry in known["do"])),
+        *labelled("never", (entry["never"].removeprefix("do not ") for entry in known["never"])),
     ]
-    left = min(MOST, max(LEAST_HAPPENED, room - len(head) - len(body) - 1))
-    happened = [f"{one['at'][11:19]}  {one['component']}  {one['text']}" for one in known["happened"]]
-    return "\n".join([*head, *body, "", *labelled("happened", happened[-left:])])
+    history_limit = min(MOST, max(LEAST_HAPPENED, height - len(head) - len(body) - 1))
+    history = [f"{entry['at'][11:19]}  {entry['component']}  {entry['text']}" for entry in known["happened"]]
+    return "\n".join([*head, *body, "", *labelled("happened", history[-history_limit:])])

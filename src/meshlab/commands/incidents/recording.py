@@ -1,4 +1,4 @@
-"""What the incident commands tell: the watch and the search in one line, and the answer before everything else."""
+"""Progress lines for recording and analysing an incident, and the text of its diagnosis."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SAY_EVERY_S = 20.0
 
 
 class _Line:
-    """A line on stderr that is written over; a file gets one now and then instead."""
+    """A line on stderr that is overwritten in place. If stderr is not a terminal, it is logged periodically."""
 
     def __init__(self) -> None:
         self._said = time.monotonic()
@@ -37,15 +37,15 @@ class _Line:
 
 
 class Watching(_Line):
-    """How long it has watched, and what is silent."""
+    """Displays the time recorded so far and the unresponsive components."""
 
     def __call__(self, now: float, end: float, silent: str) -> None:
-        far = f"{now:.0f} s, until Ctrl-C" if isinf(end) else f"{now:.0f} of {end:.0f} s"
-        self.show(far + (f"  no response: {silent}" if silent else ""))
+        elapsed = f"{now:.0f} s, until Ctrl-C" if isinf(end) else f"{now:.0f} of {end:.0f} s"
+        self.show(elapsed + (f"  no response: {silent}" if silent else ""))
 
 
 class Counting(_Line):
-    """How many candidates were simulated."""
+    """Displays the number of candidate causes simulated so far."""
 
     def __init__(self, what: str) -> None:
         super().__init__()
@@ -56,7 +56,7 @@ class Counting(_Line):
 
 
 def found(result: PostMortem, every: bool) -> str:
-    """Gives the answer: cause, outages, what to do now, the likeliest causes."""
+    """Format the top cause, the outages, the urgent actions and the table of likely causes."""
     from meshlab.incident.collect.observe.observed import about_the_observer
     from meshlab.incident.report import formatting
 
@@ -64,22 +64,27 @@ def found(result: PostMortem, every: bool) -> str:
     notable = [cause for cause in causes[:SHOWN] if cause.probability >= formatting.NOTABLE]
     shown = causes if every else notable or causes[:1]
     ranked = [
-        (c.probability, [c.name, formatting.percent(c.probability), f"{c.score:.1f}", ", ".join(c.alike)])
-        for c in shown
+        (
+            cause.probability,
+            [cause.name, formatting.percent(cause.probability), f"{cause.score:.1f}", ", ".join(cause.alike)],
+        )
+        for cause in shown
     ]
-    named = [one for one in result.explanation.named if every or one.probability >= formatting.NOTABLE]
+    unsimulated = [
+        entry for entry in result.explanation.named if every or entry.probability >= formatting.NOTABLE
+    ]
     ranked += [
-        (one.probability, [one.name, formatting.percent(one.probability), "not simulated", ""])
-        for one in named
+        (entry.probability, [entry.name, formatting.percent(entry.probability), "not simulated", ""])
+        for entry in unsimulated
     ]
-    rows = [row for _, row in sorted(ranked, key=lambda one: -one[0])]
-    if none := formatting.unknown_share(result.explanation):
-        rows.append([formatting.UNKNOWN_CAUSE, none, "", ""])
+    rows = [row for _, row in sorted(ranked, key=lambda entry: -entry[0])]
+    if unknown_share := formatting.unknown_share(result.explanation):
+        rows.append([formatting.UNKNOWN_CAUSE, unknown_share, "", ""])
     lines = [
         formatting.answer_line(result.explanation),
         *(
-            one.text
-            for one in formatting.outage_lines(result.replay.outages, foreseen=result.explanation.known)
+            entry.text
+            for entry in formatting.outage_lines(result.replay.outages, foreseen=result.explanation.known)
         ),
         *(
             f"{action.kind}: {action.text} ({action.why})"
@@ -94,7 +99,7 @@ def found(result: PostMortem, every: bool) -> str:
     ]
     discarded = result.explanation.discarded
     if every and discarded:
-        lines += ["", table("ruled out", ["candidate", "reason"], [list(one) for one in discarded])]
+        lines += ["", table("ruled out", ["candidate", "reason"], [list(entry) for entry in discarded])]
     elif len(shown) < len(causes) or discarded:
         lines.append(
             f"{len(causes) - len(shown)} less likely causes, {len(discarded)} ruled out: --all shows them"

@@ -24,13 +24,12 @@ from meshlab.model.sanitize import plain
 from meshlab.views.terminal import told, width
 
 MOST = 12
-"""Entries under one label."""
 LABEL = 12
 ELSEWHERE = "causes are ranked by `meshlab incident FOLDER`, which compares the recording with simulations"
 
 
 def show(summary: Summary, as_json: bool, **more: Any) -> None:
-    """Print the screen, or the JSON document with `more` keys."""
+    """Print the screen, or the JSON document extended with `extra_keys`."""
     if as_json:
         answer(document(summary) | more, as_json, "")
     else:
@@ -73,32 +72,40 @@ def screen(summary: Summary) -> str:
             "missing": limited([Entry(text) for text in missing(summary)], 4),
         },
     ]
-    blocks = (
-        "\n".join(line for label, entries in one.items() for line in _rendered(label, entries))
-        for one in paragraphs
-    )
+    blocks = []
+    for paragraph in paragraphs:
+        lines = []
+        for label, entries in paragraph.items():
+            lines += _rendered(label, entries)
+        blocks.append("\n".join(lines))
     return "\n\n".join(filter(None, [told(summary["headline"]), *blocks]))
 
 
 def labelled(label: str, texts: Iterable[str]) -> list[str]:
-    """Return texts wrapped beside one label."""
+    """Wrap texts into lines, with a label in the left margin."""
     return _rendered(label, limited([Entry(text) for text in texts], MOST))
 
 
 def _rendered(label: str, entries: Sequence[Entry]) -> list[str]:
     """Only prose is wrapped, so that quotes can be searched for and commands pasted."""
-    room = max(width() - LABEL, LABEL)
+    text_width = max(width() - LABEL, LABEL)
     lines = []
     for entry in entries:
-        text = plain(entry.text + "".join(f" [{place}]" for place in entry.evidence[:1]))
-        lines += wrap(text, room, subsequent_indent="  ", break_on_hyphens=False, break_long_words=False)
+        text = plain(entry.text + "".join(f" [{location}]" for location in entry.evidence[:1]))
+        lines += wrap(
+            text, text_width, subsequent_indent="  ", break_on_hyphens=False, break_long_words=False
+        )
         lines += [f"  | {quote.text}  [{quote.place}]" for quote in entry.quotes]
         lines += [f"    {command}" for command in entry.commands]
     return [f"{'' if number else label:{LABEL}}{plain(line, line=True)}" for number, line in enumerate(lines)]
 
 
 def _episode_count(summary: Summary) -> Iterator[Entry]:
-    others = [one["resolved"] for index, one in enumerate(summary["episodes"]) if index != summary["episode"]]
+    others = [
+        episode["resolved"]
+        for index, episode in enumerate(summary["episodes"])
+        if index != summary["episode"]
+    ]
     if others:
         counts = ", ".join(f"{others.count(key)} {word}" for key, word in STATUS.items() if key in others)
         yield Entry(f"other episodes: {counts}; select one with --episode N or --at TIME")
@@ -107,9 +114,9 @@ def _episode_count(summary: Summary) -> Iterator[Entry]:
 def _findings(summary: Summary) -> Iterator[Entry]:
     """Yield the selected episode's findings that are not already listed as changes."""
     times = Times(summary)
-    listed = {one.evidence for one in content.changes(summary)}
-    quoted = {(quote.place,) for one in content.causes(summary) for quote in one.quotes}
-    for one in numbered(summary).values():
-        if (place := tuple(one["proof"][:1])) not in listed:
-            when = ", ".join(filter(None, (times.since(one) or "time unknown", lasted(one))))
-            yield Entry(f"{when}: {excerpt(one['text'], 160 if place in quoted else 400)}", place)
+    listed = {change.evidence for change in content.changes(summary)}
+    quoted = {(quote.place,) for cause in content.causes(summary) for quote in cause.quotes}
+    for finding in numbered(summary).values():
+        if (location := tuple(finding["proof"][:1])) not in listed:
+            when = ", ".join(filter(None, (times.since(finding) or "time unknown", lasted(finding))))
+            yield Entry(f"{when}: {excerpt(finding['text'], 160 if location in quoted else 400)}", location)

@@ -49,8 +49,8 @@ async def _until_stopped(cluster: SavedCluster, output: Path, port: int) -> None
         private_file.write(output, yaml_text.dump(cluster.kubeconfig(address)))
         try:
             stopped = asyncio.Event()
-            for ending in (signal.SIGINT, signal.SIGTERM):
-                asyncio.get_running_loop().add_signal_handler(ending, stopped.set)
+            for signum in (signal.SIGINT, signal.SIGTERM):
+                asyncio.get_running_loop().add_signal_handler(signum, stopped.set)
             say(f"serving the incident at {address}; press Ctrl-C to stop")
             say(f"kubectl --kubeconfig {output} get events -A")
             await stopped.wait()

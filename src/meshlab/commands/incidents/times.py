@@ -1,4 +1,4 @@
-"""Instants as people type them."""
+"""Parse time options, which take a timestamp or a duration before now."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ def moment(option: str, text: str, *, logged: bool = False) -> float:
     hint = "for example 2h, 90m, or 2026-11-28T03:00:00Z"
     now = time.time()
     try:
-        ago = parse(text, "duration")
-        if ago <= 0:
+        ago_s = parse(text, "duration")
+        if ago_s <= 0:
             raise InputError.single(option, f"must be a positive duration, got {text}", hint)
-        return now - ago
+        return now - ago_s
     except UnitError:
-        stamp = rfc3339(text)
-    if stamp is None:
+        timestamp = rfc3339(text)
+    if timestamp is None:
         raise InputError.single(option, f"{text!r} is not a duration or timestamp", hint)
-    if stamp.lacks and not logged:
+    if timestamp.lacks and not logged:
         raise InputError.single(option, f"{text!r} has no time zone", hint)
-    if stamp.seconds > now and not logged:
+    if timestamp.seconds > now and not logged:
         raise InputError.single(option, f"{text} is in the future", hint)
-    return stamp.seconds
+    return timestamp.seconds
 
 
 def window(since: str, until: str) -> tuple[float, float]:
-    """Gives from when to when, in Unix time; an end that is not given is infinite."""
+    """Return ``--since`` and ``--until`` as Unix times. An omitted bound is infinite."""
     begin = moment("--since", since) if since else -math.inf
     end = moment("--until", until) if until else math.inf
     if end <= begin:

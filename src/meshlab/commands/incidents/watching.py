@@ -1,4 +1,4 @@
-"""`observe` and `incident watch`: watch the live cluster and write it down; the latter says meanwhile how it stands."""
+"""The `observe` and `incident watch` commands. Both record a live cluster; `watch` also analyses it as it runs."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ def observe(
 
     Ctrl-C stops and saves the recording.
     """
-    with Watching() as shown:
-        timeline = _watched(spec, seconds, output, interval, target, shown)
+    with Watching() as progress:
+        timeline = _watched(spec, seconds, output, interval, target, progress)
     answer(timeline.to_dict(), as_json, _seen(timeline, output))
 
 
@@ -55,8 +55,8 @@ def watch(
 
     Works even if the whole cluster is unreachable. Ctrl-C stops and saves the recording.
     """
-    with Ongoing(output, as_json=as_json) as shown:
-        timeline = _watched(spec, seconds, output, interval, target, shown, anyway=True)
+    with Ongoing(output, as_json=as_json) as progress:
+        timeline = _watched(spec, seconds, output, interval, target, progress, anyway=True)
     if as_json:
         print(json.dumps(ended(output)))
     else:
@@ -77,31 +77,31 @@ def _watched(
     from meshlab.incident.watch import watch as watch_live
     from meshlab.live.omni.reach import management_call
 
-    longest = inf if seconds is None else span("--for", seconds, "for example 90s, 10min")
-    every = span("--interval", interval, "for example 500ms")
+    duration_s = inf if seconds is None else span("--for", seconds, "for example 90s, 10min")
+    interval_s = span("--interval", interval, "for example 500ms")
     topology = topology_of(spec)
-    where = target_of(target, topology)
+    live_target = target_of(target, topology)
     ready(output, folder=True)
     try:
         return watch_live(
             topology,
-            where,
+            live_target,
             output,
-            seconds=longest,
-            interval_s=every,
-            omni=management_call(where),
+            seconds=duration_s,
+            interval_s=interval_s,
+            omni=management_call(live_target),
             anyway=anyway,
             progress=shown,
         ).timeline.shifted(0.0)
     except KeyboardInterrupt:
-        # The second one, while logs are collected; or the first, before anything was seen.
+        # Either a second Ctrl-C during log collection, or a first one before any sample was taken.
         if (output / SAMPLES).exists():
             say(kept(output))
         raise
 
 
 def _seen(timeline: Timeline, output: Path) -> str:
-    """Gives what was not up, and where all of it is kept."""
+    """List the unhealthy periods and the location of the recording."""
     from meshlab.incident.collect.observe.observed import about_the_observer
 
     rows = [

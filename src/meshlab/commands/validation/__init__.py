@@ -1,1 +1,1 @@
-"""Holding the model against the real thing: validate and calibrate."""
+"""Commands that compare the model with real systems: see `validation` and `calibration`."""

@@ -1,4 +1,4 @@
-"""The command that learns from what was measured: calibrate."""
+"""The `calibrate` command: fit model parameters to measurements."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def calibrate(
     ready(output)
     evidence = gather(sources or (), topology)
     base = Parameters.embedded() if evidence.embedded else Parameters.defaults()
-    found = fit(
+    calibration = fit(
         topology,
         histories=evidence.histories,
         scrapes=evidence.scrapes,
@@ -60,23 +60,27 @@ def calibrate(
         say(f"{evidence.embedded[0]} comes from an emulated cluster: the results do not apply to real ones")
     if output is not None:
         parameters = output if output.suffix == ".json" else output.with_suffix(".calibration.json")
-        write(parameters, found.to_json() + "\n")
+        write(parameters, calibration.to_json() + "\n")
         say(f"wrote {parameters}")
         if output.suffix != ".json":
-            write(output, dump(calibrated(topology, found)))
+            write(output, dump(calibrated(topology, calibration)))
             say(f"wrote {output}")
     rows = [
         [f.name, f"{f.bounded} {f.interval} {f.unit}", _was(f.replaced), str(f.count), _where(f.evidence)]
-        for f in found.fits
+        for f in calibration.fits
     ]
     columns = ["parameter", "fitted (90 %)", "previous", "n", "evidence"]
     text = table(f"{topology.name}, calibrated", columns, rows) if rows else "no parameters were fitted"
-    for missing in found.not_learnt:
+    for missing in calibration.not_learnt:
         text += f"\nnot fitted: {missing.name}: {missing.reason}" + (
             f" [{missing.place}]" if missing.place else ""
         )
-    profile = "embedded" if evidence.embedded else "live" if evidence.live else ""
-    answer(found.to_dict() | {"read": evidence.files, "measured_on": profile}, as_json, text)
+    profile = ""
+    if evidence.embedded:
+        profile = "embedded"
+    elif evidence.live:
+        profile = "live"
+    answer(calibration.to_dict() | {"read": evidence.files, "measured_on": profile}, as_json, text)
 
 
 def _was(row: Parameter | None) -> str:
@@ -87,5 +91,5 @@ def _was(row: Parameter | None) -> str:
 
 def _where(evidence: tuple[Evidence, ...]) -> str:
     first = evidence[0]
-    place = f"{first.file}:{first.line}" if first.line else first.file
-    return place + (f" +{len(evidence) - 1}" if len(evidence) > 1 else "")
+    location = f"{first.file}:{first.line}" if first.line else first.file
+    return location + (f" +{len(evidence) - 1}" if len(evidence) > 1 else "")

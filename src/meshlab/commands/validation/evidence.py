@@ -1,4 +1,4 @@
-"""What `meshlab calibrate` reads: incidents, timelines, runs, and scrapes of etcd, each known by what is in it."""
+"""Load the inputs of `meshlab calibrate`: incidents, timelines, run journals and etcd metrics scrapes."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ SCRAPES = (".prom", ".metrics", ".txt")
 
 @dataclass
 class Evidence:
-    """All that was given: histories, scrapes (one by one, then differences), executed steps, the names of the files.
+    """The measurements that were loaded, and the names of their files.
 
-    ``embedded`` are those that say that they were measured on an embedded cluster, ``live`` on a real one.
+    ``embedded`` and ``live`` list the sources known to come from an emulated and from a real cluster. After
+    loading, ``scrapes`` has one entry per machine.
     """
 
     histories: list[History] = field(default_factory=list)
@@ -37,86 +38,88 @@ class Evidence:
 
 
 def gather(given: Iterable[str], topology: Topology) -> Evidence:
-    """Reads every file or folder given.
+    """Read the files and directories passed to ``--from``.
 
-    A folder is an incident (``incident.json`` in it), a run (``plan.json``), or holds timelines (``*.json``) and
-    scrapes (``*.prom``, ``*.metrics``, ``*.txt``). A scrape belongs to the machine that its name begins with
-    (``master-1.prom``, ``master-1-later.prom``), or that is said: ``master-1=metrics.txt``. Two scrapes of one
-    machine are taken for before and after.
+    A directory is an incident (with ``incident.json``), a run (with ``plan.json``), or a set of timelines
+    (``*.json``) and scrapes (``*.prom``, ``*.metrics``, ``*.txt``). A scrape's machine is the prefix of its
+    file name (``master-1-later.prom``), or is given explicitly (``master-1=metrics.txt``). Two scrapes of one
+    machine are treated as before and after.
 
     Raises
     ------
     InputError
-        Something cannot be read, or is none of these.
+        A source is unreadable or unrecognised, or emulated and real measurements are mixed.
     """
-    found = Evidence()
+    inputs = Evidence()
     for text in given:
         machine, _, rest = text.partition("=")
         if rest and machine in topology and not Path(text).exists():
-            found.files.append(rest)
-            _scrape(Path(rest), topology, found, machine)
+            inputs.files.append(rest)
+            _scrape(Path(rest), topology, inputs, machine)
             continue
         path = Path(text)
-        found.files.append(text)
+        inputs.files.append(text)
         if path.is_dir():
-            _folder(path, topology, found)
+            _folder(path, topology, inputs)
         elif path.exists():
-            _file(path, topology, found)
+            _file(path, topology, inputs)
         else:
             raise InputError.single(path, "no such file or directory", "check the path after --from")
-    found.scrapes = list(_differences(found.scrapes))
-    if found.embedded and found.live:
+    inputs.scrapes = list(_differences(inputs.scrapes))
+    if inputs.embedded and inputs.live:
         raise InputError.single(
-            found.embedded[0],
-            f"comes from an emulated cluster and {found.live[0]} from a real one; their timings are not comparable",
+            inputs.embedded[0],
+            f"comes from an emulated cluster and {inputs.live[0]} from a real one; their timings are not comparable",
             "calibrate them separately",
         )
-    return found
+    return inputs
 
 
 def _folder(folder: Path, topology: Topology, found: Evidence) -> None:
     from meshlab.parameters.calibration.timeline_file import read_history
 
     if (folder / "incident.json").exists():
-        about = _about(folder / "incident.json")
-        if about.get("gathered"):
+        metadata = _about(folder / "incident.json")
+        if metadata.get("gathered"):
             message = "this incident was imported from logs, which cannot show when components were healthy"
             raise InputError.single(folder, message, "use a recording from `meshlab observe`")
         found.histories.append(read_history(folder / "timeline.json"))
-        _measured_on(str(about.get("profile", "")), str(folder), found)
+        _measured_on(str(metadata.get("profile", "")), str(folder), found)
         return
     if (folder / "plan.json").exists():
         _run(folder, topology, found)
         return
-    inside = sorted(path for path in folder.iterdir() if path.suffix in (".json", *SCRAPES))
-    if not inside:
+    files = sorted(path for path in folder.iterdir() if path.suffix in (".json", *SCRAPES))
+    if not files:
         raise InputError.single(
             folder,
             "no measurements found in this directory",
             "it needs an incident (incident.json), a run (plan.json), timelines (*.json) or scrapes (*.prom)",
         )
-    for path in inside:
+    for path in files:
         _file(path, topology, found)
 
 
 def _about(path: Path) -> dict[str, Any]:
-    """Gives what an incident's record says of it: the profile that it was watched with, if it was watched."""
+    """Return the ``about`` section of an incident record. For a recording, it includes the timing profile."""
     from meshlab.model.parsing import read_json
 
     data = read_json(path)
-    about = data.get("about", {}) if isinstance(data, dict) else None
-    if not isinstance(about, dict):
+    metadata = data.get("about", {}) if isinstance(data, dict) else None
+    if not isinstance(metadata, dict):
         raise InputError.single(
             path,
             "invalid incident record: `about` must be a mapping",
             "record it again with `meshlab observe`",
         )
-    return about
+    return metadata
 
 
 def _measured_on(profile: str, name: str, found: Evidence) -> None:
-    if profile in ("embedded", "live"):
-        (found.embedded if profile == "embedded" else found.live).append(name)
+    if profile == "embedded":
+        found.embedded.append(name)
+    elif profile == "live":
+        found.live.append(name)
 
 
 def _file(path: Path, topology: Topology, found: Evidence) -> None:
@@ -144,18 +147,18 @@ def _scrape(path: Path, topology: Topology, found: Evidence, machine: str) -> No
 
 
 def _differences(scrapes: Iterable[Scrape]) -> Iterator[Scrape]:
-    """Gives for each machine its only scrape, or what was counted between its first and its last."""
+    """Yield each machine's only scrape, or the difference between its last and first scrapes."""
     by_machine: dict[str, list[Scrape]] = {}
     for scrape in scrapes:
         by_machine.setdefault(scrape.machine, []).append(scrape)
-    for of_one in by_machine.values():
-        for before, after in pairwise(of_one):
-            after.minus(before)  # each pair has to be of one run of the server
-        yield of_one[0] if len(of_one) == 1 else of_one[-1].minus(of_one[0])
+    for series in by_machine.values():
+        for before, after in pairwise(series):
+            after.minus(before)  # raises if the server restarted between the two
+        yield series[0] if len(series) == 1 else series[-1].minus(series[0])
 
 
 def _run(folder: Path, topology: Topology, found: Evidence) -> None:
-    """Reads a run's journal: the executed timeline, and each step that was done in one attempt."""
+    """Read the executed timeline and the step durations from a run's journal."""
     from meshlab.parameters.calibration.histories import History
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.histories import executed
@@ -177,22 +180,24 @@ def _run(folder: Path, topology: Topology, found: Evidence) -> None:
 
 
 def step_runs(plan: Plan, records: Iterable[Record], file: str) -> Iterator[StepRun]:
-    """Gives the steps of a run that were done in one go: one intent, and the result of the same life after it.
+    """Yield the steps that succeeded on the first attempt: one intent, then a result from the same runner process.
 
-    A step that was adopted was made by somebody else, and one that failed in between, or was resolved after a
-    crash, took longer than it takes.
+    Other steps would distort the durations. An adopted step was not executed here, and a step that was retried
+    or resolved after a crash took longer than usual.
     """
     from meshlab.parameters.calibration.steps import StepRun
     from meshlab.provision.state.records import Kind
 
-    kinds = {step.id: step for step in plan}
-    rows: dict[str, list[Record]] = {}
+    steps = {step.id: step for step in plan}
+    records_by_step: dict[str, list[Record]] = {}
     for record in records:
-        if record.step in kinds and record.kind not in (Kind.PROGRESS, Kind.RUN):
-            rows.setdefault(record.step, []).append(record)
-    for name, found in sorted(rows.items()):
-        if [record.kind for record in found] != [Kind.INTENT, Kind.RESULT] or found[0].life != found[1].life:
+        if record.step in steps and record.kind not in (Kind.PROGRESS, Kind.RUN):
+            records_by_step.setdefault(record.step, []).append(record)
+    for name, entries in sorted(records_by_step.items()):
+        if [record.kind for record in entries] != [Kind.INTENT, Kind.RESULT] or entries[0].life != entries[
+            1
+        ].life:
             continue
-        step = kinds[name]
-        start, end = found
+        step = steps[name]
+        start, end = entries
         yield StepRun(step.operation, start.time, end.time, file, end.seq, step.duration)

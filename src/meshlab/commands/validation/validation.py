@@ -1,4 +1,4 @@
-"""The command that holds the simulator against real processes: validate."""
+"""The `validate` command: compare the simulator with real processes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class System(StrEnum):
-    """What can be asked for."""
+    """The systems that can be compared with their models."""
 
     etcd = "etcd"
     vault = "vault"
@@ -78,7 +78,7 @@ def validate(
     from meshlab.validation.requests import setting_of
     from meshlab.validation.tables import COLUMNS, remarks, rows
 
-    setting = setting_of(
+    experiment = setting_of(
         system.value,
         members=members,
         link_delay=link_delay,
@@ -96,14 +96,16 @@ def validate(
         seed=seed,
     )
     ready(output, folder=True)
-    say(f"{setting.slug}: benchmarking this host, then running {setting.repeats} trials on real processes")
-    document = ctrl_c.run(real_side(setting, progress=sys.stderr.isatty()))
-    if output is not None:  # what was measured is kept whatever becomes of the rest
-        _keep(document, setting, output)
+    say(
+        f"{experiment.slug}: benchmarking this host, then running {experiment.repeats} trials on real processes"
+    )
+    document = ctrl_c.run(real_side(experiment, progress=sys.stderr.isatty()))
+    if output is not None:  # save the measurements now, in case the simulation fails
+        _keep(document, experiment, output)
     with working("simulating the same trials"):
         document = with_simulation(document, simulations)
     if output is not None:
-        _keep(document, setting, output)
+        _keep(document, experiment, output)
     text = "\n".join([table("", COLUMNS, rows(document)), *remarks(document)])
     answer(document, as_json, text)
 

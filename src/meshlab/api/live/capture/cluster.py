@@ -25,8 +25,8 @@ def open_connections(target: Target, cluster: str, timeout_s: float) -> Iterator
     """Open read-only connections whose calls fit within a timeout."""
     if isinstance(timeout_s, bool) or not isinstance(timeout_s, (int, float)) or not 0 < timeout_s <= 3600:
         raise MeshlabError(f"timeout must be a number of seconds between 0 and 3600, got {timeout_s!r}")
-    patience = replace(target.patience, call=min(timeout_s / 3, _MAX_CALL_S), read_lag=0.0, retries=1.0)
-    with Connections.read_only(replace(target, patience=patience), cluster) as connections:
+    timeouts = replace(target.patience, call=min(timeout_s / 3, _MAX_CALL_S), read_lag=0.0, retries=1.0)
+    with Connections.read_only(replace(target, patience=timeouts), cluster) as connections:
         yield connections
 
 

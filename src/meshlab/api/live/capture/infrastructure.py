@@ -23,12 +23,16 @@ def read_instances(topology: Topology, target: Target, region: str) -> Iterator[
     from meshlab.live.aws.session import AwsSession
 
     machines = [topology.machine(name) for name in aws_regions(topology)]
-    wanted = sorted({address for machine in machines for address in addresses(machine)})
+    cluster_addresses = sorted({address for machine in machines for address in addresses(machine)})
     with closing(AwsSession.to(replace(target, region=region or target.region), attempts=2)) as aws:
-        for start in range(0, len(wanted), _FILTER_VALUES):
-            filters = [{"Name": "private-ip-address", "Values": wanted[start : start + _FILTER_VALUES]}]
+        for start in range(0, len(cluster_addresses), _FILTER_VALUES):
+            filters = [
+                {"Name": "private-ip-address", "Values": cluster_addresses[start : start + _FILTER_VALUES]}
+            ]
             for reservation in aws.rows("ec2", "describe_instances", "Reservations", Filters=filters):
-                yield from (_instance(one, region or target.region) for one in reservation["Instances"])
+                yield from (
+                    _instance(instance, region or target.region) for instance in reservation["Instances"]
+                )
 
 
 def _instance(instance: dict[str, Any], region: str) -> Record:
@@ -50,13 +54,13 @@ def _instance(instance: dict[str, Any], region: str) -> Record:
 
 def read_omni_machines(topology: Topology, connections: Connections) -> Iterator[Record]:
     """Read the machines that have this cluster's name or one of its addresses."""
-    wanted = {address for machine in topology.machines for address in addresses(machine)}
+    cluster_addresses = {address for machine in topology.machines for address in addresses(machine)}
     with connections.omni() as client:
         machines = client.machines()
     for machine in machines:
         spec = machine.spec
         machine_addresses = [address.partition("/")[0] for address in spec.network.addresses]
-        if spec.cluster == topology.name or wanted.intersection(machine_addresses):
+        if spec.cluster == topology.name or cluster_addresses.intersection(machine_addresses):
             health = Health("up", "connected") if spec.connected else Health("down", "disconnected from Omni")
             status = {"cluster": spec.cluster, "connected": spec.connected, "addresses": machine_addresses}
             yield system_record("OmniMachine", machine.id, health, "Omni", **status)

@@ -72,7 +72,10 @@ class MachineReader:
                 self._start("EtcdMember", self._etcd_status)
                 self._start("EtcdMember", _etcd_members)
             check = service.health
-            result = "?" if check.unknown else "OK" if check.healthy else "Fail"
+            if check.unknown:
+                result = "?"
+            else:
+                result = "OK" if check.healthy else "Fail"
             yield service_record(name, service.state, result, SOURCE, node=self.machine.name)
 
     def _peers(self, client: Any) -> Iterator[Record]:
