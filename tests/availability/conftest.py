@@ -1,4 +1,4 @@
-"""Data of others that the availability tests check themselves against."""
+"""Fixtures for the third-party reference data of the availability tests."""
 
 from __future__ import annotations
 

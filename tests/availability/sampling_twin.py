@@ -1,4 +1,4 @@
-"""The sampling kernels written to be read: one world at a time, plain integers, lists and networkx."""
+"""Plain Python reference implementations of the sampling kernels, which process one sample at a time."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def mixed(z: int) -> int:
 
 
 class Stream:
-    """A counter that is stepped and scrambled."""
+    """A SplitMix64 random stream."""
 
     def __init__(self, state: int) -> None:
         self.state = int(state)
@@ -40,7 +40,7 @@ class Stream:
         return (self.word() >> 11) * 2.0**-53
 
     def exponential(self) -> float:
-        """Minus the logarithm of 2^-(zeros + 1) (1 + f): zeros at the low end of 12 bits, f of the 52 above them."""
+        """Return -log(2^-(zeros + 1) (1 + f)), with the trailing zeros of the low 12 bits and f from the high 52."""
         word = self.word()
         low = word & 0xFFF
         zeros = 0
@@ -52,50 +52,51 @@ class Stream:
 
 
 def losses(stream: Stream, p: float, worlds: int) -> set[int]:
-    """The worlds in which something with probability p is lost, by geometric skips."""
-    found: set[int] = set()
+    """Return the indices of the samples in which an event of probability `p` occurs, by geometric skips."""
+    indices: set[int] = set()
     if p <= 0:
-        return found
-    at = -1
+        return indices
+    position = -1
     while True:
-        at += 1 + (int(min(stream.exponential() / -log1p(-p), 1e18)) if p < 1 else 0)
-        if at >= worlds:
-            return found
-        found.add(at)
+        position += 1 + (int(min(stream.exponential() / -log1p(-p), 1e18)) if p < 1 else 0)
+        if position >= worlds:
+            return indices
+        indices.add(position)
 
 
 def lost_worlds(
     names: tuple[str, ...], p: list[float], seed: int, label: str, chunk: int, worlds: int
 ) -> list[set[int]]:
     states = streams(seed, label, chunk, names)
-    return [losses(Stream(int(state)), one, worlds) for state, one in zip(states, p, strict=True)]
+    return [
+        losses(Stream(int(state)), probability, worlds) for state, probability in zip(states, p, strict=True)
+    ]
 
 
 def failed_worlds(circuit: Circuit, down: dict[str, float], seed: int, chunk: int, worlds: int) -> int:
-    """How many worlds of a chunk fail, each asked by itself."""
+    """Count a chunk's failures by evaluating the circuit on each sample."""
     names = circuit.used_events()
     lost = lost_worlds(names, [down[n] for n in names], seed, "worlds", chunk, worlds)
     return sum(
-        circuit.holds(n for n, where in zip(names, lost, strict=True) if world in where)
-        for world in range(worlds)
+        circuit.holds(n for n, failed_in in zip(names, lost, strict=True) if sample in failed_in)
+        for sample in range(worlds)
     )
 
 
 def failed_meshes(mesh: MeshModel, seed: int, chunk: int, worlds: int) -> int:
-    """How many worlds of a chunk fail: a networkx graph for each, its components, and what is in them."""
+    """Count a chunk's failures by building a networkx graph for each sample."""
     names = tuple(sorted(c for c in used_causes(mesh) if mesh.down[c] > 0))
     tile = 64 * meshes.TILE
-    lost = [
-        {
-            first + world
-            for first in range(0, worlds, tile)
-            for world in losses(Stream(int(state) + (first // tile << 32) * GOLDEN), mesh.down[name], tile)
-        }
-        for name, state in zip(names, streams(seed, "worlds", chunk, names), strict=True)
-    ]
+    lost = []
+    for name, state in zip(names, streams(seed, "worlds", chunk, names), strict=True):
+        indices: set[int] = set()
+        for first in range(0, worlds, tile):
+            stream = Stream(int(state) + (first // tile << 32) * GOLDEN)
+            indices.update(first + sample for sample in losses(stream, mesh.down[name], tile))
+        lost.append(indices)
     return sum(
-        not serves(mesh, {n for n, where in zip(names, lost, strict=True) if world in where})
-        for world in range(worlds)
+        not serves(mesh, {n for n, failed_in in zip(names, lost, strict=True) if sample in failed_in})
+        for sample in range(worlds)
     )
 
 
@@ -112,44 +113,44 @@ def serves(mesh: MeshModel, lost: set[str]) -> bool:
         if a in graph and b in graph and not lost.intersection(causes)
     )
     return any(
-        all(len(piece.intersection(need.members)) >= need.k for need in mesh.needs)
-        for piece in nx.connected_components(graph)
+        all(len(partition.intersection(need.members)) >= need.k for need in mesh.needs)
+        for partition in nx.connected_components(graph)
     )
 
 
 def weights_of(
     circuit: Circuit, task: Weighted, chunk: int, tiles: int, bounds: list[int]
 ) -> Iterator[float]:
-    """The weights of a chunk's failed worlds: true probability over that of the mixture, both as products."""
+    """Yield each failed sample's true probability divided by its mixture probability, using direct products."""
     program = task.program
     cuts = task.cuts
     names = program.events
     q = program.q
-    chooser = Stream(int(streams(task.seed, task.label, chunk, ["which cut set"])[0]))
-    sets = [cuts.events[a:b] for a, b in pairwise(cuts.starts)]
-    running = cuts.running()
-    ways = [*task.tilts, q]
+    cut_stream = Stream(int(streams(task.seed, task.label, chunk, ["which cut set"])[0]))
+    cut_sets = [cuts.events[a:b] for a, b in pairwise(cuts.starts)]
+    cdf = cuts.running()
+    proposals = [*task.tilts, q]
     first = [*bounds[:-1], 0]
     width = [b - a for a, b in pairwise(bounds)] + [bounds[0]]
     lost = [
-        lost_worlds(names, list(way), task.seed, f"{task.label}/{j}", chunk, tiles * width[j] * 64)
-        for j, way in enumerate(ways)
+        lost_worlds(names, list(proposal), task.seed, f"{task.label}/{j}", chunk, tiles * width[j] * 64)
+        for j, proposal in enumerate(proposals)
     ]
     for tile in range(tiles):
         chosen = [
-            sets[int(np.searchsorted(running, chooser.uniform(), "right"))] for _ in range(64 * bounds[0])
+            cut_sets[int(np.searchsorted(cdf, cut_stream.uniform(), "right"))] for _ in range(64 * bounds[0])
         ]
         for word in range(bounds[-1]):
-            j = next(j for j in range(len(ways)) if first[j] <= word < first[j] + width[j])
+            j = next(j for j in range(len(proposals)) if first[j] <= word < first[j] + width[j])
             for bit in range(64):
-                at = (tile * width[j] + word - first[j]) * 64 + bit
-                x = np.array([at in one for one in lost[j]])
-                if j == len(ways) - 1:
+                position = (tile * width[j] + word - first[j]) * 64 + bit
+                x = np.array([position in indices for indices in lost[j]])
+                if j == len(proposals) - 1:
                     x[chosen[64 * word + bit]] = True
-                if circuit.holds(n for n, gone in zip(names, x, strict=True) if gone):
+                if circuit.holds(n for n, is_down in zip(names, x, strict=True) if is_down):
                     p = np.prod(np.where(x, q, 1 - q))
-                    held = sum(bool(x[one].all()) for one in sets)
-                    mixture = bounds[0] * held * p / sum(exp(log_p) for log_p in cuts.logs)
-                    for n, way in enumerate(task.tilts):
-                        mixture += width[n] * np.prod(np.where(x, way, 1 - way))
+                    failed_cut_sets = sum(bool(x[indices].all()) for indices in cut_sets)
+                    mixture = bounds[0] * failed_cut_sets * p / sum(exp(log_p) for log_p in cuts.logs)
+                    for n, proposal in enumerate(task.tilts):
+                        mixture += width[n] * np.prod(np.where(x, proposal, 1 - proposal))
                     yield float(p * bounds[-1] / mixture)

@@ -1,4 +1,4 @@
-"""SCRAM, the reference tool for Open-PSA fault trees, asked for the same."""
+"""Run SCRAM, the reference tool for Open-PSA fault trees."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from support.clock import PATIENCE_S
 
 
 def scram(*files: Path) -> dict[str, float]:
-    """Gives the exact probability of each top gate of the files, which are one model to it."""
+    """Return SCRAM's exact probability for each top gate. It treats all the files as one model."""
     if shutil.which("scram") is None:
         needs.skip("SCRAM")
     command = ["scram", "--bdd", "--probability", "1", "--ccf", "1", *map(str, files)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
-    assert done.returncode == 0, done.stderr
-    found = re.findall(r'<sum-of-products name="([^"]+)"[^>]* probability="([^"]+)"', done.stdout)
-    assert found, done.stdout
-    return {name: float(probability) for name, probability in found}
+    process = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert process.returncode == 0, process.stderr
+    matches = re.findall(r'<sum-of-products name="([^"]+)"[^>]* probability="([^"]+)"', process.stdout)
+    assert matches, process.stdout
+    return {name: float(probability) for name, probability in matches}

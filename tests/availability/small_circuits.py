@@ -1,4 +1,4 @@
-"""What the availability tests share: random circuits, and every world listed as the second way to a number."""
+"""Random small circuits, and brute-force enumeration as a test oracle."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ def circuits(draw: st.DrawFn, coherent: bool = True) -> Circuit:
 
 
 def worlds(circuit: Circuit) -> Iterator[frozenset[str]]:
-    for up in product((False, True), repeat=len(circuit.events)):
-        yield frozenset(name for name, lost in zip(circuit.events, up, strict=True) if lost)
+    for states in product((False, True), repeat=len(circuit.events)):
+        yield frozenset(name for name, is_down in zip(circuit.events, states, strict=True) if is_down)
 
 
 def by_listing(circuit: Circuit, down: dict[str, float]) -> float:
-    """The top's probability, summed over every world."""
+    """Return the top-event probability, summed over all component states."""
     return sum(
-        prod(down[name] if name in world else 1 - down[name] for name in circuit.events)
-        for world in worlds(circuit)
-        if circuit.holds(world)
+        prod(down[name] if name in failed else 1 - down[name] for name in circuit.events)
+        for failed in worlds(circuit)
+        if circuit.holds(failed)
     )

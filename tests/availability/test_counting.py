@@ -1,4 +1,4 @@
-"""The model counter's formula and process, and what is answered where diagrams are too large."""
+"""Tests for the CNF encoding, the model counter process, and the fallback for trees too large for BDDs."""
 
 from __future__ import annotations
 
@@ -29,35 +29,37 @@ ANY = st.one_of(circuits(), circuits(coherent=False))
 
 
 def ring(pairs: int) -> Circuit:
-    """Each event with its next: too many nodes for a budget of ten, easy for everything else."""
+    """Return an OR of adjacent event pairs. It is easy to solve, but needs more than ten BDD nodes."""
     builder = CircuitBuilder([f"e{i}" for i in range(pairs)])
     events = [builder.event(f"e{i}") for i in range(pairs)]
     return builder.circuit(builder.any_of([builder.all_of([a, b]) for a, b in pairwise(events)]))
 
 
 def tangle(events: int, sets: int) -> Circuit:
-    """Random triples: no order and no decomposition is narrow, so that a counter takes minutes."""
+    """Return an OR of random triples. Its treewidth is so high that the counter takes minutes."""
     rng = np.random.default_rng(3)
     builder = CircuitBuilder([f"e{i}" for i in range(events)])
     literal = [builder.event(f"e{i}") for i in range(events)]
     chosen = [rng.choice(events, 3, replace=False) for _ in range(sets)]
-    return builder.circuit(builder.any_of([builder.all_of([literal[i] for i in one]) for one in chosen]))
+    return builder.circuit(
+        builder.any_of([builder.all_of([literal[i] for i in triple]) for triple in chosen])
+    )
 
 
 def satisfied(made: Formula, events: int, world: tuple[bool, ...]) -> bool:
-    """Whether the events' values satisfy the formula: what they imply is worked out, and must be everything."""
-    value = {i + 1: held for i, held in enumerate(world)}
+    """Evaluate the CNF by unit propagation, which must determine every gate variable."""
+    value = {i + 1: is_true for i, is_true in enumerate(world)}
     changed = True
     while changed:
         changed = False
         for clause in made.clauses:
-            open_ = [one for one in clause if abs(one) not in value]
-            if any(value.get(abs(one)) == (one > 0) for one in clause):
+            unassigned = [literal for literal in clause if abs(literal) not in value]
+            if any(value.get(abs(literal)) == (literal > 0) for literal in clause):
                 continue
-            if not open_:
+            if not unassigned:
                 return False
-            if len(open_) == 1:
-                value[abs(open_[0])] = open_[0] > 0
+            if len(unassigned) == 1:
+                value[abs(unassigned[0])] = unassigned[0] > 0
                 changed = True
     assert len(value) == made.variables
     return True
@@ -68,29 +70,29 @@ def satisfied(made: Formula, events: int, world: tuple[bool, ...]) -> bool:
 def test_a_formula_holds_in_the_worlds_in_which_its_circuit_does(circuit: Circuit) -> None:
     split = Split(circuit)
     for root in split.roots:
-        core = split.core(root)
-        made = formula(core)
-        for world in product((False, True), repeat=len(core.events)):
-            failed = [name for name, lost in zip(core.events, world, strict=True) if lost]
-            assert satisfied(made, len(core.events), world) == core.holds(failed)
+        module = split.core(root)
+        cnf = formula(module)
+        for assignment in product((False, True), repeat=len(module.events)):
+            failed = [name for name, lost in zip(module.events, assignment, strict=True) if lost]
+            assert satisfied(cnf, len(module.events), assignment) == module.holds(failed)
 
 
 @pytest.mark.parametrize("k", range(1, 6))
 def test_at_least_k_of_five_holds_where_k_do(k: int) -> None:
-    made = Formula(5)
-    made.clauses.append([made.at_least(k, [1, 2, 3, 4, 5])])
-    for world in product((False, True), repeat=5):
-        assert satisfied(made, 5, world) == (sum(world) >= k)
+    cnf = Formula(5)
+    cnf.clauses.append([cnf.at_least(k, [1, 2, 3, 4, 5])])
+    for assignment in product((False, True), repeat=5):
+        assert satisfied(cnf, 5, assignment) == (sum(assignment) >= k)
 
 
 @pytest.fixture
 def only_counter(monkeypatch: pytest.MonkeyPatch) -> None:
     needs.package("pyganak", "pyganak")
 
-    def too_many(*_: object) -> None:
+    def raise_too_many_nodes(*_: object) -> None:
         raise TooManyNodes("as if")
 
-    monkeypatch.setattr(counting, "module_diagram", too_many)
+    monkeypatch.setattr(counting, "module_diagram", raise_too_many_nodes)
 
 
 @settings(max_examples=8, deadline=None, derandomize=True)
@@ -111,20 +113,20 @@ def test_the_counter_gives_what_the_diagrams_of_published_models_give(
 ) -> None:
     needs.package("pyganak", "pyganak")
     monkeypatch.setattr(counting, "_EASY_NODES", 40)
-    asked: list[int] = []
-    by_counter = counting._counted
+    counted_sizes: list[int] = []
+    run_counter = counting._counted
 
-    def told(core: Circuit, q: list[float], limits: Limits) -> float:
-        asked.append(len(core.events))
-        return by_counter(core, q, limits)
+    def record_call(core: Circuit, q: list[float], limits: Limits) -> float:
+        counted_sizes.append(len(core.events))
+        return run_counter(core, q, limits)
 
-    monkeypatch.setattr(counting, "_counted", told)
+    monkeypatch.setattr(counting, "_counted", record_call)
     tree = read_open_psa(aralia / f"{name}.xml")
     down = tree.events
     circuit = tree.circuit()
     exact = probabilities(compiled(circuit), np.array([[down[event]] for event in circuit.events]))[0]
     assert counted(circuit, down, Limits()) == pytest.approx(float(exact), rel=1e-12)
-    assert max(asked, default=0) > 24, "nothing was left for the counter"
+    assert max(counted_sizes, default=0) > 24, "nothing was left for the counter"
 
 
 @pytest.mark.usefixtures("only_counter")
@@ -139,7 +141,7 @@ def test_the_counter_gives_rare_events_to_all_digits() -> None:
 def test_a_formula_that_fits_into_no_pipe_reaches_the_counter_whole(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In the counter's place, slow to begin: what says how many weights it was given."""
+    """The fake counter starts slowly and prints the number of weights that it received."""
     (tmp_path / "tells_how_many.py").write_text(
         "import json, sys, time; time.sleep(0.5); print(len(json.load(sys.stdin)['q']))"
     )
@@ -152,7 +154,7 @@ def test_a_formula_that_fits_into_no_pipe_reaches_the_counter_whole(
 @pytest.mark.usefixtures("only_counter")
 @pytest.mark.nightly
 def test_a_wide_gate_does_not_make_a_narrow_formula_wide() -> None:
-    """Neighbours in a row of 120; by hand, step by step: nobody beside one who is down is down."""
+    """The expected value comes from the recurrence for "no two neighbours out of 120 are both down"."""
     q = 1e-3
     up = 1.0
     down = 0.0
@@ -160,8 +162,10 @@ def test_a_wide_gate_does_not_make_a_narrow_formula_wide() -> None:
         up, down = (up + down) * (1 - q), up * q
     circuit = ring(120)
     assert max(len(clause) for clause in formula(circuit).clauses) <= 21
-    found = counted(circuit, dict.fromkeys(circuit.events, q), Limits(deadline=time.monotonic() + PATIENCE_S))
-    assert found == pytest.approx(1 - (up + down), rel=1e-9)
+    result = counted(
+        circuit, dict.fromkeys(circuit.events, q), Limits(deadline=time.monotonic() + PATIENCE_S)
+    )
+    assert result == pytest.approx(1 - (up + down), rel=1e-9)
 
 
 @pytest.mark.usefixtures("only_counter")
@@ -169,7 +173,9 @@ def test_a_counter_that_takes_too_long_is_ended_with_its_process() -> None:
     circuit = tangle(120, 260)
     with pytest.raises(Stopped):
         counted(circuit, dict.fromkeys(circuit.events, 0.3), Limits(deadline=time.monotonic() + 1.5))
-    assert not [one for one in psutil.Process().children() if "counter_process" in " ".join(one.cmdline())]
+    assert not [
+        child for child in psutil.Process().children() if "counter_process" in " ".join(child.cmdline())
+    ]
 
 
 @pytest.mark.usefixtures("only_counter")
@@ -185,10 +191,10 @@ TREE = """<opsa-mef><define-fault-tree name="t"><define-gate name="top"><or>{pai
 
 @pytest.fixture
 def tree(tmp_path) -> FaultTree:  # type: ignore[no-untyped-def]
-    """All pairs of ten events, and a chain of thirty more: not one module, not a diagram of ten nodes."""
+    """All pairs of six events plus a chain of thirty, which needs more than ten BDD nodes."""
     names = [f"e{i}" for i in range(30)]
-    both = [*combinations(names[:6], 2), *pairwise(names)]
-    pairs = "".join(f'<and><basic-event name="{a}"/><basic-event name="{b}"/></and>' for a, b in both)
+    event_pairs = [*combinations(names[:6], 2), *pairwise(names)]
+    pairs = "".join(f'<and><basic-event name="{a}"/><basic-event name="{b}"/></and>' for a, b in event_pairs)
     events = "".join(
         f'<define-basic-event name="{n}"><float value="0.01"/></define-basic-event>' for n in names
     )
@@ -204,10 +210,10 @@ def test_what_no_diagram_holds_is_counted_and_must_lie_within_the_bounds(
     needs.package("pyganak", "pyganak")
     monkeypatch.setattr(counting, "_EASY_NODES", 10)
     exact = solve.solve(tree)
-    answer = solve.solve(tree, timeout=PATIENCE_S, most_nodes=10)
-    assert (exact.status, answer.status) == ("exact", "exact, probability only")
-    assert answer.probability == pytest.approx(exact.probability, rel=1e-12)
-    assert answer.to_dict()["importance"] == []
+    result = solve.solve(tree, timeout=PATIENCE_S, most_nodes=10)
+    assert (exact.status, result.status) == ("exact", "exact, probability only")
+    assert result.probability == pytest.approx(exact.probability, rel=1e-12)
+    assert result.to_dict()["importance"] == []
     monkeypatch.setattr(solve, "counted", lambda *_: 2.0)
     with pytest.raises(MeshlabError, match="outside the proven bounds"):
         solve.solve(tree, timeout=PATIENCE_S, most_nodes=10)
@@ -217,18 +223,18 @@ def test_without_a_counter_bounds_are_given_and_how_to_get_one(
     tree: FaultTree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(solve, "installed", lambda: False)
-    answer = solve.solve(tree, timeout=PATIENCE_S, most_nodes=10)
-    assert answer.status == "bounds"
-    assert "meshlab[counting]" in answer.to_dict()["note"]
+    result = solve.solve(tree, timeout=PATIENCE_S, most_nodes=10)
+    assert result.status == "bounds"
+    assert "meshlab[counting]" in result.to_dict()["note"]
 
 
 def test_a_counter_without_an_answer_leaves_the_bounds_and_says_so(
     tree: FaultTree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def failing(*_: object) -> float:
+    def fail(*_: object) -> float:
         raise counting.CounterFailed("the model counter ended without an answer: killed")
 
     monkeypatch.setattr(solve, "installed", lambda: True)
-    monkeypatch.setattr(solve, "counted", failing)
-    answer = solve.solve(tree, timeout=PATIENCE_S, most_nodes=10)
-    assert (answer.status, answer.note) == ("bounds", "the model counter ended without an answer: killed")
+    monkeypatch.setattr(solve, "counted", fail)
+    result = solve.solve(tree, timeout=PATIENCE_S, most_nodes=10)
+    assert (result.status, result.note) == ("bounds", "the model counter ended without an answer: killed")

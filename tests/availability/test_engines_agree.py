@@ -121,12 +121,14 @@ def simulated(topology: Topology, down: tuple[str, ...], at: float) -> dict[str,
 
 def disagreements(topology: Topology, most: int, engine) -> list[tuple[tuple[str, ...], str]]:
     formulas = structure(topology, complete=True)
-    found = []
+    mismatches = []
     for down in failures(topology, most):
         states = engine(topology, down)
         works = dict.fromkeys(down, False)
-        found += [(down, s) for s in topology.service_names if states[s].serving != holds(formulas[s], works)]
-    return found
+        mismatches += [
+            (down, s) for s in topology.service_names if states[s].serving != holds(formulas[s], works)
+        ]
+    return mismatches
 
 
 @pytest.mark.parametrize("name", SHAPES)
@@ -201,11 +203,11 @@ def test_workloads_of_the_same_shape_keep_their_own_names_and_rates() -> None:
     formulas = structure(topology)
     down = steady(rates(topology))
     for i in range(12):
-        answer = exact[f"web{i}"]
+        result = exact[f"web{i}"]
         diagrams = service_diagrams(formulas[f"web{i}"])
         separately = probabilities(diagrams, np.array([[down.get(event, 0.0)] for event in diagrams.events]))
-        assert answer.unavailability == pytest.approx(separately[0], rel=1e-9)
-        assert answer.importance[0].component == answer.cut_sets[0].events[0] == f"w{i}"
+        assert result.unavailability == pytest.approx(separately[0], rel=1e-9)
+        assert result.importance[0].component == result.cut_sets[0].events[0] == f"w{i}"
 
 
 def rated(topology: Topology) -> Topology:

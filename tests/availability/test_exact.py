@@ -1,4 +1,4 @@
-"""Exact availability of a design against closed forms, and the settled state of the simulator's rules."""
+"""Compare exact service availability with closed forms and with the simulator's steady state."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def unavailability(formula: Formula, down: dict[str, float]) -> float:
 
 @pytest.mark.parametrize(("k", "n"), [(1, 1), (2, 3), (3, 5), (4, 7), (13, 25)])
 def test_k_of_n_is_the_binomial_tail(k: int, n: int) -> None:
-    """Facts I.kofn: sum over i >= k of C(n,i) a^i (1-a)^(n-i)."""
+    """Availability is the sum over i >= k of C(n,i) a^i (1-a)^(n-i)."""
     u = 0.001
     formula = at_least(k, tuple(Works(str(i)) for i in range(n)))
     expected = sum(comb(n, i) * u**i * (1 - u) ** (n - i) for i in range(n - k + 1, n + 1))
@@ -40,25 +40,25 @@ def test_two_of_three_voters_at_three_nines() -> None:
 
 
 def test_every_service_of_the_reference_has_an_answer_inside_its_interval() -> None:
-    answers = availability(reference())
-    assert tuple(answers) == SERVICES
-    for answer in answers.values():
-        low, high = answer.interval
-        assert 0 < low < answer.unavailability < high < 1
-        assert len(answer.cut_sets) == min(10, answer.cut_set_count)
-        assert sum(one.shapley for one in answer.importance) == pytest.approx(1.0)
+    results = availability(reference())
+    assert tuple(results) == SERVICES
+    for result in results.values():
+        low, high = result.interval
+        assert 0 < low < result.unavailability < high < 1
+        assert len(result.cut_sets) == min(10, result.cut_set_count)
+        assert sum(measure.shapley for measure in result.importance) == pytest.approx(1.0)
 
 
 def test_the_region_is_the_most_probable_way_to_lose_etcd() -> None:
-    answer = availability(reference(), "etcd")["etcd"]
-    assert answer.cut_sets[0].events == ("us-east-1",)
-    assert answer.importance[0].component == "us-east-1"
-    assert answer.nines == pytest.approx(4.9, abs=0.01)
+    result = availability(reference(), "etcd")["etcd"]
+    assert result.cut_sets[0].events == ("us-east-1",)
+    assert result.importance[0].component == "us-east-1"
+    assert result.nines == pytest.approx(4.9, abs=0.01)
 
 
 def test_taking_a_voter_away_makes_etcd_less_available() -> None:
-    whole = availability(reference(), "etcd")["etcd"].unavailability
-    assert availability(reference().without("master-3"), "etcd")["etcd"].unavailability > 5 * whole
+    baseline = availability(reference(), "etcd")["etcd"].unavailability
+    assert availability(reference().without("master-3"), "etcd")["etcd"].unavailability > 5 * baseline
 
 
 def test_a_chain_node_does_not_need_the_control_plane() -> None:
@@ -87,7 +87,7 @@ def broken(cluster: Topology, name: str, per_year: float = 1.0) -> Topology:
     ],
 )
 def test_what_all_members_share_is_a_cut_set_by_itself(shared: str, service: str) -> None:
-    """Common software, one operator's change to a whole group, the overlay: a cause of its own once it can fail."""
+    """Shared software, a machine group or the overlay becomes a failure cause once it has a rate."""
     before = availability(reference(), service)[service]
     after = availability(broken(reference(), shared), service)[service]
     assert after.cut_set_count == before.cut_set_count + 1
@@ -101,19 +101,19 @@ def test_the_formula_and_the_simulators_settled_state_agree_on_every_loss_of_thr
     formulas = structure(cluster)
     parts = [*events(formulas["kubernetes-api"]), "vault-server", "dc-1", "worker-1"]
     for lost in combinations(dict.fromkeys(parts), 3):
-        settled = standing(cluster, lost)
+        states = standing(cluster, lost)
         for service in ("etcd", "vault", "kubernetes-api", "solana"):
-            up = settled[service] in (State.UP, State.DEGRADED)
+            up = states[service] in (State.UP, State.DEGRADED)
             assert holds(formulas[service], dict.fromkeys(lost, False)) == up, (lost, service)
 
 
 def test_the_interval_has_the_ends_of_the_one_uncertain_rate() -> None:
-    """Management is Omni alone: its 5 % and 95 % points are those of its rate."""
+    """Management depends only on Omni, so its 5th and 95th percentiles follow from Omni's rate."""
     cluster = reference()
-    answer = availability(cluster, "management")["management"]
+    result = availability(cluster, "management")["management"]
     r = cluster["omni"].reliability
     assert r is not None
-    for bound, rate in zip(answer.interval, (r.low, r.high), strict=True):
+    for bound, rate in zip(result.interval, (r.low, r.high), strict=True):
         load = rate * r.repair.mean
         assert bound == pytest.approx(load / (1 + load), rel=0.01)
 
@@ -128,28 +128,28 @@ def test_what_is_not_known_of_like_parts_is_one_draw_and_the_same_every_time() -
 
 
 def test_a_mission_of_one_part_is_the_two_state_markov_chain() -> None:
-    one = Rates(fails=1e-4, repairs=1e-2)
+    rate = Rates(fails=1e-4, repairs=1e-2)
     diagrams = compiled(failure(Works("a")))
-    found = mission(diagrams, {"a": one}, 500.0)
-    assert found.unavailability == pytest.approx(one.fails / 0.0101 * (1 - exp(-0.0101 * 500)))
-    low, high = found.unreliability
+    result = mission(diagrams, {"a": rate}, 500.0)
+    assert result.unavailability == pytest.approx(rate.fails / 0.0101 * (1 - exp(-0.0101 * 500)))
+    low, high = result.unreliability
     assert low < 1 - exp(-1e-4 * 500) < high
     assert high == pytest.approx(0.05, rel=0.01)
 
 
 def test_a_long_mission_ends_in_the_steady_state() -> None:
-    answer = availability(reference(), "etcd", mission_seconds=3e8)["etcd"]
-    assert answer.mission is not None
-    assert answer.mission.unavailability == pytest.approx(answer.unavailability, rel=1e-9)
+    result = availability(reference(), "etcd", mission_seconds=3e8)["etcd"]
+    assert result.mission is not None
+    assert result.mission.unavailability == pytest.approx(result.unavailability, rel=1e-9)
 
 
 def test_outages_of_two_of_three_come_at_the_textbook_rate() -> None:
-    """System failure frequency of 2-of-3: 6 q (1-q) x rate x (1-q) / 1, Birnbaum 2 q (1-q) for each of three."""
-    one = Rates(fails=1e-5, repairs=1e-3)
-    q = one.steady
+    """Each of the three components has Birnbaum importance 2 q (1-q) and failure frequency rate x (1-q)."""
+    rate = Rates(fails=1e-5, repairs=1e-3)
+    q = rate.steady
     formula = at_least(2, tuple(map(Works, "abc")))
-    found = outages_per_second(compiled(failure(formula)), dict.fromkeys("abc", one))
-    assert found == pytest.approx(3 * 2 * q * (1 - q) * one.fails * (1 - q), rel=1e-12)
+    result = outages_per_second(compiled(failure(formula)), dict.fromkeys("abc", rate))
+    assert result == pytest.approx(3 * 2 * q * (1 - q) * rate.fails * (1 - q), rel=1e-12)
 
 
 def test_a_part_is_down_the_share_of_time_that_its_repair_takes() -> None:

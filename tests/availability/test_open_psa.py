@@ -1,4 +1,4 @@
-"""Fault trees of others read and compared with what is published, with SCRAM and with CUDD; our own exported."""
+"""Compare imported and exported fault trees with published results, SCRAM and CUDD."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ from meshlab.model.spec import reference
 from support import needs
 from support.clock import PATIENCE_S
 
-# Published with the models (../shared/data/README.md), but for das9204: three engines agree on 2.16942e-11.
+# Cut set counts and probabilities published with the Aralia trees. The exception is das9204, for which three
+# engines agree on 2.16942e-11.
 PUBLISHED = {
     "baobab2": (4805, 7.13018e-04),
     "chinese": (392, 1.17058e-03),
@@ -43,33 +44,32 @@ PUBLISHED = {
 def test_probability_and_number_of_cut_sets_are_those_published(model: str, aralia: Path) -> None:
     count, probability = PUBLISHED[model]
     tree = read_open_psa(aralia / f"{model}.xml")
-    answer = solve(tree)
-    assert answer.status == "exact"
-    assert answer.probability == pytest.approx(probability, rel=5e-6)
-    assert answer.cut_set_count == count
-    assert len(answer.importance) == len(tree.events)
-    assert sum(one.shapley for one in answer.importance) == pytest.approx(1.0)
+    result = solve(tree)
+    assert result.status == "exact"
+    assert result.probability == pytest.approx(probability, rel=5e-6)
+    assert result.cut_set_count == count
+    assert len(result.importance) == len(tree.events)
+    assert sum(measure.shapley for measure in result.importance) == pytest.approx(1.0)
 
 
 @pytest.mark.parametrize("model", ["chinese", "das9204", "isp9605"])
 def test_scram_gives_the_same_probability_for_a_published_tree(model: str, aralia: Path) -> None:
     tree = read_open_psa(aralia / f"{model}.xml")
-    ours = solve(tree, cut_sets=False).probability
-    assert {tree.top: ours} == pytest.approx(scram(aralia / f"{model}.xml"), rel=5e-6)
+    actual = solve(tree, cut_sets=False).probability
+    assert {tree.top: actual} == pytest.approx(scram(aralia / f"{model}.xml"), rel=5e-6)
 
 
 @pytest.mark.parametrize("service", ["etcd", "kubernetes-api", "mesh", "solana", "management"])
 def test_scram_gives_the_same_probability_for_a_service(service: str, tmp_path: Path) -> None:
-    """Issue 4, point 2: to six digits."""
     cluster = reference()
     file = tmp_path / "service.xml"
     file.write_text(open_psa(structure(cluster)[service], steady(rates(cluster)), service))
-    ours = availability(cluster, service)[service].unavailability
-    assert [ours] == pytest.approx(list(scram(file).values()), rel=5e-6)
+    actual = availability(cluster, service)[service].unavailability
+    assert [actual] == pytest.approx(list(scram(file).values()), rel=5e-6)
 
 
 def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) -> None:
-    """A second engine (dd with CUDD), with an order and a traversal of its own."""
+    """CUDD, through the dd package, uses an independent variable order and traversal."""
     cudd = needs.package("dd.cudd", "dd with CUDD")
     tree = read_open_psa(aralia / "isp9603.xml")
     circuit = tree.circuit()
@@ -77,34 +77,34 @@ def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) 
     manager = cudd.BDD()
     manager.configure(reordering=True)
     manager.declare(*circuit.events)
-    made = [None, manager.true, *(manager.var(name) for name in circuit.events)]
+    functions = [None, manager.true, *(manager.var(name) for name in circuit.events)]
     for gate in circuit.gates:
-        held = manager.true
+        conjunction = manager.true
         for arg in gate.args:
-            held &= made[arg] if arg > 0 else ~made[-arg]
-        made.append(held)
-    root = made[circuit.top] if circuit.top > 0 else ~made[-circuit.top]
+            conjunction &= functions[arg] if arg > 0 else ~functions[-arg]
+        functions.append(conjunction)
+    root = functions[circuit.top] if circuit.top > 0 else ~functions[-circuit.top]
 
-    def probability(node: object, q: dict[str, float]) -> float:
-        known: dict[int, float] = {}
+    def compute_probability(node: object, q: dict[str, float]) -> float:
+        cache: dict[int, float] = {}
 
-        def of(edge: object) -> float:
+        def visit(edge: object) -> float:
             if edge == manager.true or edge == manager.false:
                 return float(edge == manager.true)
-            if int(edge) not in known:
+            if int(edge) not in cache:
                 p = q[edge.var]
                 low, high = (~edge.low, ~edge.high) if edge.negated else (edge.low, edge.high)
-                known[int(edge)] = (1 - p) * of(low) + p * of(high)
-            return known[int(edge)]
+                cache[int(edge)] = (1 - p) * visit(low) + p * visit(high)
+            return cache[int(edge)]
 
-        return of(node)
+        return visit(node)
 
     total, measures = importances(compiled(circuit), down)
-    assert total == pytest.approx(probability(root, down), rel=1e-9)
-    for one in measures[:5]:
-        always = probability(root, {**down, one.component: 1.0})
-        never = probability(root, {**down, one.component: 0.0})
-        assert one.birnbaum == pytest.approx(always - never, rel=1e-7)
+    assert total == pytest.approx(compute_probability(root, down), rel=1e-9)
+    for measure in measures[:5]:
+        u1 = compute_probability(root, {**down, measure.component: 1.0})
+        u0 = compute_probability(root, {**down, measure.component: 0.0})
+        assert measure.birnbaum == pytest.approx(u1 - u0, rel=1e-7)
 
 
 @pytest.mark.long
@@ -113,9 +113,9 @@ def test_the_cut_sets_of_a_large_tree_that_is_not_coherent_are_counted_as_publis
     aralia: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("meshlab.availability.exact.solve._FOR_HULL_S", PATIENCE_S)
-    answer = solve(read_open_psa(aralia / "das9701.xml"), timeout=2 * PATIENCE_S)
-    assert answer.probability == pytest.approx(7.44694e-02, rel=1e-5)
-    assert answer.cut_set_count == 26_299_506
+    result = solve(read_open_psa(aralia / "das9701.xml"), timeout=2 * PATIENCE_S)
+    assert result.probability == pytest.approx(7.44694e-02, rel=1e-5)
+    assert result.cut_set_count == 26_299_506
 
 
 @pytest.mark.long
@@ -124,12 +124,12 @@ def test_a_model_too_hard_for_its_budget_gives_bounds_that_hold(
 ) -> None:
     monkeypatch.setattr("meshlab.availability.exact.solve.installed", lambda: False)
     exact = 2.09977e-02  # published; 75,000 nodes in the best order we know
-    answer = solve(read_open_psa(aralia / "edfpa14r.xml"), most_nodes=60_000, timeout=PATIENCE_S)
-    assert answer.status == "bounds"
-    assert answer.probability is None
-    low, high = answer.bounds
+    result = solve(read_open_psa(aralia / "edfpa14r.xml"), most_nodes=60_000, timeout=PATIENCE_S)
+    assert result.status == "bounds"
+    assert result.probability is None
+    low, high = result.bounds
     assert 0.95 * exact < low < exact < high < 10 * exact
-    assert answer.to_dict()["bounds"] == [low, high]
+    assert result.to_dict()["bounds"] == [low, high]
 
 
 def test_names_that_the_format_does_not_allow_become_different_identifiers() -> None:
@@ -143,5 +143,5 @@ def test_an_exported_tree_read_again_has_the_same_cut_sets(tmp_path: Path) -> No
     formula = structure(reference())["mesh"]
     file = tmp_path / "mesh.xml"
     file.write_text(open_psa(formula, {}, "mesh"))
-    again = minimal_cut_sets(compiled(read_open_psa(file).circuit()))
-    assert again.count() == availability(reference(), "mesh")["mesh"].cut_set_count
+    reloaded = minimal_cut_sets(compiled(read_open_psa(file).circuit()))
+    assert reloaded.count() == availability(reference(), "mesh")["mesh"].cut_set_count

@@ -1,4 +1,7 @@
-"""Failures and repairs in time against closed forms: the machine repairman, the long run, a mission's first outage."""
+"""Compare sampled failure and repair histories with closed forms.
+
+Statistical checks allow five standard errors, so each fails by chance with probability 6e-7.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ def lost(k: int) -> Circuit:
 
 
 def repairman(crews: int) -> np.ndarray:
-    """M/M/c//N: the probability of n machines down, from the balance of births and deaths."""
+    """Return the M/M/c//N distribution of the number of failed machines, from the birth-death balance equations."""
     weights = [1.0]
     for n in range(len(NAMES)):
         weights.append(weights[-1] * (len(NAMES) - n) * FAILS / (min(n + 1, crews) * REPAIRS))
@@ -38,16 +41,16 @@ def repairman(crews: int) -> np.ndarray:
 @pytest.mark.parametrize("crews", [1, 2, 6])
 @pytest.mark.parametrize("k", [1, 2, 3])
 def test_a_few_crews_are_the_machine_repairman(crews: int, k: int) -> None:
-    """The long run from 200 repair times on; five standard errors: a false alarm has probability 6e-7 for each.
+    """Sample the steady state after a warm-up of 200 repair times.
 
     Takacs, Introduction to the theory of queues, 1962, chapter 5.
     """
-    found = sample_mission(
+    result = sample_mission(
         lost(k), PARTS, begin=200, end=1200, crews=Crews(crews), samples=4096, seed=3, workers=2
     )
-    half = (found.interval[1] - found.interval[0]) / 2
-    assert abs(found.unavailability - repairman(crews)[k:].sum()) < 5 / 1.96 * half
-    assert half < 0.05 * found.unavailability
+    half_width = (result.interval[1] - result.interval[0]) / 2
+    assert abs(result.unavailability - repairman(crews)[k:].sum()) < 5 / 1.96 * half_width
+    assert half_width < 0.05 * result.unavailability
 
 
 @pytest.mark.parametrize(
@@ -63,70 +66,70 @@ def test_a_few_crews_are_the_machine_repairman(crews: int, k: int) -> None:
 def test_as_many_crews_as_needed_are_the_exact_steady_state_whatever_repairs_take(
     repair: Distribution,
 ) -> None:
-    """Of alternating renewals only the mean repair counts; five standard errors, 6e-7 for each kind."""
+    """The steady state of an alternating renewal process depends on the repair time only through its mean."""
     circuit = failure(any_of([all_of([Works("a"), Works("b")]), all_of([Works("c"), Works("d")])]))
     parts = {
         name: Reliability(rate, repair) for name, rate in zip("abcd", (1e-3, 2e-3, 3e-3, 5e-4), strict=True)
     }
     diagrams = compiled(circuit)
     q = np.array([[parts[name].unavailability] for name in diagrams.events])
-    u = float(probabilities(diagrams, q)[0])
-    found = sample_mission(circuit, parts, begin=5_000, end=105_000, samples=2048, seed=5, workers=2)
-    half = (found.interval[1] - found.interval[0]) / 2
-    assert abs(found.unavailability - u) < 5 / 1.96 * half
-    assert half < 0.03 * u
+    expected = float(probabilities(diagrams, q)[0])
+    result = sample_mission(circuit, parts, begin=5_000, end=105_000, samples=2048, seed=5, workers=2)
+    half_width = (result.interval[1] - result.interval[0]) / 2
+    assert abs(result.unavailability - expected) < 5 / 1.96 * half_width
+    assert half_width < 0.03 * expected
 
 
 def test_the_first_outage_of_one_part_is_exponential() -> None:
-    """Five standard errors of 16,384 histories: 6e-7."""
     parts = {"a": Reliability(1e-3, Distribution.exponential(50.0))}
-    found = sample_mission(failure(Works("a")), parts, end=500, samples=1 << 14)
+    result = sample_mission(failure(Works("a")), parts, end=500, samples=1 << 14)
     p = 1 - exp(-0.5)
-    assert abs(found.unreliability - p) < 5 * (p * (1 - p) / found.samples) ** 0.5
+    assert abs(result.unreliability - p) < 5 * (p * (1 - p) / result.samples) ** 0.5
 
 
 def test_a_mission_lies_within_its_exact_bounds() -> None:
-    """Of three voters, from all well: outages are those expected, and the chance of one is between the bounds."""
     names = "abc"
     circuit = failure(at_least(2, map(Works, names)))
     parts = {name: Reliability(1e-3, Distribution.exponential(20.0)) for name in names}
     bounds = mission(compiled(circuit), dict.fromkeys(names, Rates(1e-3, 1 / 20)), 1000.0)
-    found = sample_mission(circuit, parts, end=1000.0, samples=1 << 15, seed=2)
-    # outages are nearly Poisson: five standard errors, 6e-7
-    assert abs(found.outages - bounds.expected_outages) < 5 * (bounds.expected_outages / found.samples) ** 0.5
+    result = sample_mission(circuit, parts, end=1000.0, samples=1 << 15, seed=2)
+    # The outage count is approximately Poisson.
+    assert (
+        abs(result.outages - bounds.expected_outages) < 5 * (bounds.expected_outages / result.samples) ** 0.5
+    )
     low, high = bounds.unreliability
-    assert low < found.unreliability < high
+    assert low < result.unreliability < high
 
 
 def test_a_component_without_a_rate_never_fails() -> None:
-    found = sample_mission(
+    result = sample_mission(
         failure(any_of([Works("a"), Works("b")])), {"a": PARTS["x0"]}, end=100, samples=256
     )
-    assert found.unavailability == found.unreliability == found.outages == 0
+    assert result.unavailability == result.unreliability == result.outages == 0
 
 
 def test_the_number_of_workers_changes_no_bit_of_a_mission() -> None:
-    answers = [
+    results = [
         sample_mission(
             lost(2), PARTS, end=50, crews=Crews(1), half_width=HalfWidth(0.05, True), workers=workers
         )
         for workers in (1, 3)
     ]
-    assert answers[0] == answers[1]
-    assert answers[0].samples >= 512
+    assert results[0] == results[1]
+    assert results[0].samples >= 512
 
 
 @pytest.mark.parametrize(
-    ("how", "said"),
+    ("options", "message"),
     [
         ({"end": 0.0, "samples": 1}, "time range"),
         ({"end": 5.0, "begin": 9.0, "samples": 1}, "time range"),
         ({"end": 5.0}, "stop rule"),
     ],
 )
-def test_a_mission_that_cannot_be_is_bad_input(how: dict[str, float], said: str) -> None:
-    with pytest.raises(InputError, match=said):
-        sample_mission(lost(2), PARTS, **how)  # type: ignore[arg-type]
+def test_a_mission_that_cannot_be_is_bad_input(options: dict[str, float], message: str) -> None:
+    with pytest.raises(InputError, match=message):
+        sample_mission(lost(2), PARTS, **options)  # type: ignore[arg-type]
 
 
 def test_crews_that_cannot_be_are_bad_input() -> None:

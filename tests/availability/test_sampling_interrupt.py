@@ -1,4 +1,4 @@
-"""Ctrl-C while the command samples: exit code 130, no traceback, whatever the number of threads."""
+"""Ctrl-C during sampling exits with code 130 and no traceback, for any number of threads."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ import pytest
 from meshlab.model.spec import data_file
 from support.clock import PATIENCE_S
 
-# The command, and a progress that says on stdout that worlds have been drawn.
+# Run the CLI with a hook that prints a line once the first chunk has been sampled.
 CODE = """
 import sys
 from meshlab import cli
 from meshlab.availability.sampling import sampled
-first = sampled.wilson
-def told(*given):
+original = sampled.wilson
+def announce(*args):
     print("drawn", flush=True)
-    sampled.wilson = first
-    return first(*given)
-sampled.wilson = told
+    sampled.wilson = original
+    return original(*args)
+sampled.wilson = announce
 cli.main()
 """
 

@@ -1,4 +1,4 @@
-"""Campaigns on a Dask cluster: the same bits as here, and a clear word where there is no cluster."""
+"""Sampling on a Dask cluster gives the same results as a local run, and clear errors if the cluster is unusable."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshlab.simulate import load_scenario, simulate
 from support import needs
 from support.clock import PATIENCE_S
 
-# distributed warns of its own event loops and sockets at shutdown; none of it is ours.
+# distributed emits warnings about its event loops and sockets at shutdown.
 pytestmark = pytest.mark.filterwarnings("ignore")
 
 
@@ -48,23 +48,25 @@ def rare() -> Program:
 
 
 def test_a_cluster_gives_the_bits_of_one_thread(scheduler: str) -> None:
-    for how in ({"samples": 5_000_001}, {"half_width": HalfWidth(0.02, relative=True)}):
-        here = sample(rare(), seed=4, **how)  # type: ignore[arg-type]
-        there = sample(rare(), seed=4, scheduler=scheduler, **how)  # type: ignore[arg-type]
-        assert here == there
+    for options in ({"samples": 5_000_001}, {"half_width": HalfWidth(0.02, relative=True)}):
+        local = sample(rare(), seed=4, **options)  # type: ignore[arg-type]
+        remote = sample(rare(), seed=4, scheduler=scheduler, **options)  # type: ignore[arg-type]
+        assert local == remote
 
 
 def test_a_mesh_on_a_cluster_gives_the_bits_of_one_thread(scheduler: str) -> None:
-    where = {"a": "x", "b": "x", "c": "y"}
-    mesh = MeshModel.full(where, machine_down=0.01, link_down=0.02, needs=(Need(3, ("a", "b", "c")),))
+    site_by_machine = {"a": "x", "b": "x", "c": "y"}
+    mesh = MeshModel.full(
+        site_by_machine, machine_down=0.01, link_down=0.02, needs=(Need(3, ("a", "b", "c")),)
+    )
     assert sample_mesh(mesh, samples=3_000_000) == sample_mesh(mesh, samples=3_000_000, scheduler=scheduler)
 
 
 def test_replicates_on_a_cluster_are_those_of_this_process(scheduler: str) -> None:
     cluster = reference()
-    night = load_scenario(data_file("scenarios/lose-master.yaml"), cluster)
-    here = simulate(cluster, night, replicates=6, seed=2)
-    assert simulate(cluster, night, replicates=6, seed=2, scheduler=scheduler).to_dict() == here.to_dict()
+    scenario = load_scenario(data_file("scenarios/lose-master.yaml"), cluster)
+    local = simulate(cluster, scenario, replicates=6, seed=2)
+    assert simulate(cluster, scenario, replicates=6, seed=2, scheduler=scheduler).to_dict() == local.to_dict()
 
 
 @pytest.fixture

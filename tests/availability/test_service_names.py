@@ -1,4 +1,4 @@
-"""What a cluster serves goes by the names of its own spec, not by those of the reference cluster."""
+"""Service names come from the cluster's spec and are not fixed to those of the reference cluster."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ def test_the_reference_cluster_serves_what_is_documented() -> None:
 
 
 def test_a_chain_of_another_name_is_answered_for() -> None:
-    found = availability(renamed())
-    plain = availability(reference())
-    assert "sol-main" in found and "solana" not in found
-    assert found["sol-main"].unavailability == plain["solana"].unavailability
+    results = availability(renamed())
+    baseline = availability(reference())
+    assert "sol-main" in results and "solana" not in results
+    assert results["sol-main"].unavailability == baseline["solana"].unavailability
 
 
 def test_a_chain_of_another_name_has_its_downtime_in_a_simulation() -> None:
-    told = simulate(renamed(), Scenario(name="quiet", horizon=60.0), replicates=1).services
-    assert "sol-main" in told
+    services = simulate(renamed(), Scenario(name="quiet", horizon=60.0), replicates=1).services
+    assert "sol-main" in services

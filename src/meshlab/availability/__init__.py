@@ -1,4 +1,9 @@
-"""Exact availability: the structure function of every service, its probability, its minimal cut sets, importance."""
+"""Service availability from the failure rates and repair times of components.
+
+Start at `availability` in `exact/services.py`. `trees` defines fault trees, `diagrams` compiles them to binary
+decision diagrams (BDDs), and `exact` computes probabilities and importance measures from those. `sampling`
+provides Monte Carlo estimates, and `crews` models a limited number of repair crews.
+"""
 
 from __future__ import annotations
 

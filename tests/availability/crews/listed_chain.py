@@ -1,4 +1,4 @@
-"""The chain the slow way: every part by its name, every state in a dictionary, dense matrices. No lumping, no limit."""
+"""A brute-force repair-crew Markov chain, with named components, dense matrices, and no lumping or truncation."""
 
 from __future__ import annotations
 
@@ -14,84 +14,86 @@ from meshlab.availability.trees.circuit import Circuit
 from meshlab.model import Reliability
 
 State = tuple[tuple[tuple[str, int], ...], tuple[str, ...]]
-"""Which part is in which stage of its repair; who waits, in the order of arrival."""
+"""The stage of each component in repair, and the queue in order of arrival."""
 
 
 def moves(state: State, parts: Mapping[str, Reliability], crews: Crews) -> Iterator[tuple[float, State]]:
-    """Everything that can happen next, with its rate."""
-    mended = dict(state[0])
-    line = state[1]
+    """Yield (rate, next state) for every transition."""
+    in_repair = dict(state[0])
+    queue = state[1]
     for name, part in parts.items():
-        if name not in mended and name not in line:
-            yield from begun(part.rate, mended, (*line, name), parts, crews)
-    for name, stage in mended.items():
-        law = law_of(parts[name], crews)
-        others = {k: v for k, v in mended.items() if k != name}
-        rate = law.rates[stage]
-        for following, chance in law.onward[stage]:
-            yield rate * chance, (tuple(sorted({**others, name: following}.items())), line)
-        if not law.onward[stage]:
-            yield from begun(rate, others, line, parts, crews)
+        if name not in in_repair and name not in queue:
+            yield from begun(part.rate, in_repair, (*queue, name), parts, crews)
+    for name, stage in in_repair.items():
+        repair = law_of(parts[name], crews)
+        others = {k: v for k, v in in_repair.items() if k != name}
+        rate = repair.rates[stage]
+        for following, probability in repair.onward[stage]:
+            yield rate * probability, (tuple(sorted({**others, name: following}.items())), queue)
+        if not repair.onward[stage]:
+            yield from begun(rate, others, queue, parts, crews)
     if crews.order is Order.SEARCH:
-        for name in line:
-            there = sum(crews.place(other) == crews.place(name) for other in line)
-            rate = (crews.count - len(mended)) / crews.inspection / there
-            yield from started(rate, name, mended, line, parts, crews)
+        for name in queue:
+            colocated = sum(crews.place(other) == crews.place(name) for other in queue)
+            rate = (crews.count - len(in_repair)) / crews.inspection / colocated
+            yield from started(rate, name, in_repair, queue, parts, crews)
 
 
 def begun(rate, mended, line, parts, crews) -> Iterator[tuple[float, State]]:  # type: ignore[no-untyped-def]
-    """A free crew goes to who is next."""
+    """Assign a free crew, if there is one, to the next waiting component."""
     if crews.order is Order.SEARCH or len(mended) >= crews.count or not line:
         yield rate, (tuple(sorted(mended.items())), line)
         return
-    least = min(map(crews.rank, line))
-    next_ones = line[:1] if crews.order is Order.FIRST_COME else [n for n in line if crews.rank(n) == least]
-    for name in next_ones:
-        yield from started(rate / len(next_ones), name, mended, line, parts, crews)
+    best_rank = min(map(crews.rank, line))
+    candidates = (
+        line[:1] if crews.order is Order.FIRST_COME else [n for n in line if crews.rank(n) == best_rank]
+    )
+    for name in candidates:
+        yield from started(rate / len(candidates), name, mended, line, parts, crews)
 
 
 def started(rate, name, mended, line, parts, crews) -> Iterator[tuple[float, State]]:  # type: ignore[no-untyped-def]
-    for stage, chance in enumerate(law_of(parts[name], crews).start):
-        if chance:
-            now = tuple(sorted({**mended, name: stage}.items()))
-            yield rate * chance, (now, tuple(other for other in line if other != name))
+    for stage, probability in enumerate(law_of(parts[name], crews).start):
+        if probability:
+            repairs = tuple(sorted({**mended, name: stage}.items()))
+            yield rate * probability, (repairs, tuple(other for other in line if other != name))
 
 
 def law_of(part: Reliability, crews: Crews):  # type: ignore[no-untyped-def]
-    law = phases(part.repair)
-    return law.after(crews.inspection) if crews.inspection and crews.order is not Order.SEARCH else law
+    repair = phases(part.repair)
+    return repair.after(crews.inspection) if crews.inspection and crews.order is not Order.SEARCH else repair
 
 
 def answers(
     circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews, end: float
 ) -> tuple[float, float, float, float]:
-    """The long run's share of the time down; a mission's share, outages, and chance of one."""
+    """Return the steady-state unavailability and the mission's unavailability, outages and unreliability."""
     numbers: dict[State, int] = {((), ()): 0}
     rates: dict[tuple[int, int], float] = defaultdict(float)
-    found = [((), ())]
-    for state in found:  # grows while it is walked
-        for rate, after in moves(state, parts, crews):
-            if after not in numbers:
-                numbers[after] = len(found)
-                found.append(after)
-            rates[numbers[state], numbers[after]] += rate
-    size = len(found)
+    states = [((), ())]
+    for state in states:  # grows during iteration
+        for rate, target in moves(state, parts, crews):
+            if target not in numbers:
+                numbers[target] = len(states)
+                states.append(target)
+            rates[numbers[state], numbers[target]] += rate
+    size = len(states)
     q = np.zeros((size, size))
     for (a, b), rate in rates.items():
         q[a, b] += rate
     q -= np.diag(q.sum(axis=1))
-    down = np.array([circuit.holds({*dict(mended), *line}) for mended, line in found])
+    down = np.array([circuit.holds({*dict(in_repair), *queue}) for in_repair, queue in states])
     steady = np.linalg.lstsq(np.vstack([q.T, np.ones(size)]), np.eye(size + 1)[size], rcond=None)[0]
-    breaks = np.where(down, 0.0, np.where(down, q, 0.0).sum(axis=1))
-    share, outages = (gathered(q, values, end) for values in (down.astype(float), breaks))
-    stays = np.where(down[:, None], 0.0, q)  # a service that was down once stays so
-    return float(steady[down].sum()), share / end, outages, float(expm(stays * end)[0, down].sum())
+    outage_rates = np.where(down, 0.0, np.where(down, q, 0.0).sum(axis=1))
+    downtime, outages = (gathered(q, values, end) for values in (down.astype(float), outage_rates))
+    absorbing = np.where(down[:, None], 0.0, q)  # down states have no exit
+    return float(steady[down].sum()), downtime / end, outages, float(expm(absorbing * end)[0, down].sum())
 
 
 def gathered(q: np.ndarray, values: np.ndarray, end: float) -> float:
-    """What rewards add up to from state 0 on: one more state that collects them."""
+    """Return the expected total reward from state 0, using an extra state that accumulates it."""
     size = len(q)
-    wider = np.zeros((size + 1, size + 1))
-    wider[:size, :size] = q
-    wider[:size, size] = values
-    return float(expm(wider * end)[0, size])
+    augmented = np.zeros((size + 1, size + 1))
+    augmented[:size, :size] = q
+    augmented[:size, size] = values
+    return float(expm(augmented * end)[0, size])

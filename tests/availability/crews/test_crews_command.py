@@ -1,4 +1,4 @@
-"""`meshlab availability --crews`: what it says, as a table and as JSON."""
+"""Tests for the table and JSON output of `meshlab availability --crews`."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ SPEC = str(Path(__file__).parents[3] / "data" / "reference.yaml")
 
 def run(monkeypatch: pytest.MonkeyPatch, *options: str) -> int:
     monkeypatch.setattr(sys, "argv", ["meshlab", "availability", SPEC, "--service", "solana", *options])
-    with pytest.raises(SystemExit) as left:
+    with pytest.raises(SystemExit) as exit_info:
         cli.main()
-    return int(left.value.code or 0)
+    return int(exit_info.value.code or 0)
 
 
 def test_the_document_says_that_it_is_exact_and_of_how_many_states(
@@ -31,7 +31,7 @@ def test_the_document_says_that_it_is_exact_and_of_how_many_states(
     assert crews["why"].endswith(" states")
     low, high = crews["interval"]
     assert solana["unavailability"] < low <= crews["unavailability"] <= high  # an inspection takes time
-    assert 0 < crews["mission"]["unavailability"] < crews["unavailability"]  # it begins with all well
+    assert 0 < crews["mission"]["unavailability"] < crews["unavailability"]  # a mission starts all up
 
 
 def test_the_table_has_few_crews_beside_enough(

@@ -1,4 +1,4 @@
-"""Parts that wait for crews: the lumped chain against every state listed, closed forms, and sampled histories."""
+"""Compare the lumped repair-crew chain with a brute-force chain, closed forms and sampled histories."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ from meshlab.availability.trees.simplify import without_unused
 from meshlab.model import Distribution, Reliability
 
 EXPONENTIAL = Reliability(0.05, Distribution.exponential(1.0))
-VARIES_LESS = Reliability(0.02, Distribution.uniform(1.0, 5.0))
 VARIES_MORE = Reliability(0.1, Distribution.lognormal(0.5, 1.2))
 ORDERS = [
     Crews(1),
@@ -43,16 +42,16 @@ def lost(k: int) -> Circuit:
 )
 @settings(max_examples=15, deadline=None)
 def test_the_lumped_chain_says_what_every_state_listed_says(
-    circuit: Circuit, crews: Crews, laws: list[Reliability]
+    circuit: Circuit, crews: Crews, reliabilities: list[Reliability]
 ) -> None:
-    parts = {f"e{i}": law for i, law in enumerate(laws)}
+    parts = {f"e{i}": reliability for i, reliability in enumerate(reliabilities)}
     used = {name: parts[name] for name in without_unused(circuit).used_events() if name in parts}
-    steady, share, outages, chance = answers(circuit, used, crews, end=3.0)
-    found = solved(circuit, parts, crews, end=3.0)
-    assert found.mission is not None
-    assert found.unavailability.value == pytest.approx(steady, rel=1e-7, abs=1e-13)
-    assert [one.value for one in found.mission] == pytest.approx(
-        [share, outages, chance], rel=1e-7, abs=1e-13
+    steady, down_fraction, outages, unreliability = answers(circuit, used, crews, end=3.0)
+    result = solved(circuit, parts, crews, end=3.0)
+    assert result.mission is not None
+    assert result.unavailability.value == pytest.approx(steady, rel=1e-7, abs=1e-13)
+    assert [bounded.value for bounded in result.mission] == pytest.approx(
+        [down_fraction, outages, unreliability], rel=1e-7, abs=1e-13
     )
 
 
@@ -65,25 +64,24 @@ def test_alike_parts_are_the_machine_repairman_also_overloaded(crews: int, fails
         weights.append(weights[-1] * (len(SIX) - n) * fails / min(n + 1, crews))
     expected = sum(weights[2:]) / sum(weights)
     parts = dict.fromkeys(SIX, Reliability(fails, Distribution.exponential(1.0)))
-    found = solved(lost(2), parts, Crews(crews))
-    assert found.states <= 7
-    assert found.unavailability.value == pytest.approx(expected, rel=1e-9)
-    assert found.unavailability.low <= expected * (1 + 1e-12) and expected <= found.unavailability.high * (
-        1 + 1e-12
-    )
+    result = solved(lost(2), parts, Crews(crews))
+    assert result.states <= 7
+    assert result.unavailability.value == pytest.approx(expected, rel=1e-9)
+    assert result.unavailability.low <= expected * (1 + 1e-12)
+    assert expected <= result.unavailability.high * (1 + 1e-12)
 
 
 def test_the_interval_holds_what_is_true_although_states_are_left_out() -> None:
-    """Twelve alike, three of them down: the machine repairman has the whole chain."""
+    """The machine repairman model gives the untruncated result for 3 failures out of 12."""
     names = [f"e{i}" for i in range(12)]
     weights = [1.0]
     for n in range(12):
         weights.append(weights[-1] * (12 - n) * 0.01)
     circuit = failure(at_least(10, map(Works, names)))
-    found = solved(circuit, dict.fromkeys(names, Reliability(0.01, Distribution.exponential(1.0))), Crews(1))
-    assert not found.whole
-    assert found.unavailability.low <= sum(weights[3:]) / sum(weights) <= found.unavailability.high
-    assert found.unavailability.high < (1 + 1e-8) * found.unavailability.low
+    result = solved(circuit, dict.fromkeys(names, Reliability(0.01, Distribution.exponential(1.0))), Crews(1))
+    assert not result.whole
+    assert result.unavailability.low <= sum(weights[3:]) / sum(weights) <= result.unavailability.high
+    assert result.unavailability.high < (1 + 1e-8) * result.unavailability.low
 
 
 @pytest.mark.parametrize("crews", ORDERS, ids=lambda crews: crews.order.value)
@@ -92,18 +90,21 @@ def test_sampled_histories_agree_in_every_order(crews: Crews) -> None:
     circuit = failure(any_of([all_of([Works("e0"), Works("e1")]), all_of([Works("e2"), Works("e3")])]))
     parts = dict.fromkeys(SIX, EXPONENTIAL) | {"e3": Reliability(0.1, Distribution.exponential(3.0))}
     exact = solved(circuit, parts, crews, end=40.0)
-    found = sample_mission(circuit, parts, end=40.0, crews=crews, samples=1 << 14, seed=4)
+    result = sample_mission(circuit, parts, end=40.0, crews=crews, samples=1 << 14, seed=4)
     assert exact.mission is not None
-    share, outages, chance = (one.value for one in exact.mission)
-    half = (found.interval[1] - found.interval[0]) / 2
-    assert abs(found.unavailability - share) < 5 / 1.96 * half
-    assert abs(found.unreliability - chance) < 5 * (chance * (1 - chance) / found.samples) ** 0.5
-    assert found.outages == pytest.approx(outages, rel=0.1)
+    down_fraction, outages, unreliability = (bounded.value for bounded in exact.mission)
+    half_width = (result.interval[1] - result.interval[0]) / 2
+    assert abs(result.unavailability - down_fraction) < 5 / 1.96 * half_width
+    assert (
+        abs(result.unreliability - unreliability)
+        < 5 * (unreliability * (1 - unreliability) / result.samples) ** 0.5
+    )
+    assert result.outages == pytest.approx(outages, rel=0.1)
 
 
 def test_what_is_urgent_is_mended_first() -> None:
-    often = Reliability(0.3, Distribution.exponential(2.0))
-    parts = {"e0": EXPONENTIAL, "e1": often, "e2": often}
+    unreliable = Reliability(0.3, Distribution.exponential(2.0))
+    parts = {"e0": EXPONENTIAL, "e1": unreliable, "e2": unreliable}
     circuit = failure(all_of([Works("e0"), any_of([Works("e1"), Works("e2")])]))
     down = {
         rank: solved(
@@ -116,35 +117,34 @@ def test_what_is_urgent_is_mended_first() -> None:
 
 def test_a_chain_that_is_too_large_is_sampled_and_the_answer_says_so() -> None:
     parts = {name: Reliability(0.3 + i / 100, Distribution.exponential(1.0)) for i, name in enumerate(SIX)}
-    found = repaired(lost(3), parts, Crews(1), end=20.0, most_states=100, samples=256)
-    assert found.method == "sampled" and "more than 100 states" in found.why
-    assert found.mission is not None and found.mission.unavailability.confidence == 0.95
+    result = repaired(lost(3), parts, Crews(1), end=20.0, most_states=100, samples=256)
+    assert result.method == "sampled" and "more than 100 states" in result.why
+    assert result.mission is not None and result.mission.unavailability.confidence == 0.95
     steady = repaired(lost(3), parts, Crews(1), most_states=100, samples=256).unavailability
     assert steady is not None
     exact = solved(lost(3), parts, Crews(1)).unavailability.value
-    # five standard errors: 6e-7
+    # Five standard errors: fails by chance with probability 6e-7.
     assert abs(steady.mid - exact) < 5 / 1.96 * (steady.high - steady.low) / 2
     with pytest.raises(TooManyStates):
         solved(lost(3), parts, Crews(1), most_states=100)
 
 
 def test_nothing_that_can_fail_is_never_down() -> None:
-    found = solved(lost(1), {}, Crews(1), end=5.0)
-    assert (found.states, found.unavailability.value, found.unavailability.high) == (1, 0, 0)
+    result = solved(lost(1), {}, Crews(1), end=5.0)
+    assert (result.states, result.unavailability.value, result.unavailability.high) == (1, 0, 0)
 
 
 def test_a_sweep_solves_each_equation_for_itself() -> None:
-    """The kernel beside its readable twin: a chain of four states, two columns."""
     rates = np.array([[0, 2, 0, 0], [3, 0, 1, 0], [0, 3, 0, 1], [1, 0, 2, 0]], float)
     exits = rates.sum(axis=1)
-    given_ = np.array([[1, 0], [1, 2], [1, 0], [1, 5]], float)
+    rewards = np.array([[1, 0], [1, 2], [1, 0], [1, 5]], float)
     expected = np.ones((4, 2))
     expected[0] = 0
-    found = expected.copy()
+    result = expected.copy()
     for s in (1, 2, 3):
-        expected[s] = (given_[s] + rates[s] @ expected) / exits[s]
+        expected[s] = (rewards[s] + rates[s] @ expected) / exits[s]
     starts = np.array([0, 1, 3, 5, 7], np.int32)
     targets = np.nonzero(rates)[1].astype(np.int32)
-    change = sweep(starts, targets, rates[rates > 0], exits, given_, found)
-    assert found == pytest.approx(expected)
+    change = sweep(starts, targets, rates[rates > 0], exits, rewards, result)
+    assert result == pytest.approx(expected)
     assert change == pytest.approx(np.abs(1 / expected[1:] - 1).max())

@@ -1,4 +1,4 @@
-"""A repair time as stages has the moments of the distribution that it stands for."""
+"""Phase-type fits preserve the moments of the repair time distribution."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from meshlab.model import Distribution
 
 
 def moments_of(law: Phases) -> tuple[float, float, float]:
-    """The mean; the means of the square and the cube over its own, from the generator (Neuts 1981, chapter 2)."""
+    """Return the mean and the normalized second and third moments, from the generator (Neuts 1981, chapter 2)."""
     size = len(law.rates)
-    inside = -np.diag(law.rates)
+    generator = -np.diag(law.rates)
     for i, following in enumerate(law.onward):
-        for j, chance in following:
-            inside[i, j] += law.rates[i] * chance
-    left = np.ones(size)
-    found = []
+        for j, probability in following:
+            generator[i, j] += law.rates[i] * probability
+    state_moments = np.ones(size)
+    raw_moments = []
     for n in (1, 2, 3):
-        left = n * np.linalg.solve(-inside, left)
-        found.append(float(np.array(law.start) @ left))
-    return found[0], found[1] / found[0] ** 2, found[2] / found[0] ** 3
+        state_moments = n * np.linalg.solve(-generator, state_moments)
+        raw_moments.append(float(np.array(law.start) @ state_moments))
+    return raw_moments[0], raw_moments[1] / raw_moments[0] ** 2, raw_moments[2] / raw_moments[0] ** 3
 
 
 @pytest.mark.parametrize(
@@ -58,18 +58,18 @@ def test_what_varies_less_keeps_two(repair: Distribution) -> None:
     ids=lambda repair: repair.kind,
 )
 def test_moments_are_those_of_draws(repair: Distribution) -> None:
-    drawn = np.asarray(repair.sample(np.random.default_rng(1), 200_000)) / repair.mean
-    assert ((drawn**2).mean(), (drawn**3).mean()) == pytest.approx(moments(repair), rel=0.05)
+    draws = np.asarray(repair.sample(np.random.default_rng(1), 200_000)) / repair.mean
+    assert ((draws**2).mean(), (draws**3).mean()) == pytest.approx(moments(repair), rel=0.05)
 
 
 def test_a_constant_time_has_as_many_stages_as_there_may_be() -> None:
-    law = phases(Distribution.constant(9.0))
-    assert moments_of(law)[:2] == pytest.approx((9.0, 1 + 1 / MOST_STAGES))
-    assert law.steps == tuple(range(MOST_STAGES, 0, -1))
+    fit = phases(Distribution.constant(9.0))
+    assert moments_of(fit)[:2] == pytest.approx((9.0, 1 + 1 / MOST_STAGES))
+    assert fit.steps == tuple(range(MOST_STAGES, 0, -1))
 
 
 def test_an_inspection_is_one_more_stage() -> None:
-    law = phases(Distribution.lognormal(10.0, 1.2))
-    after = law.after(5.0)
-    assert after.mean == pytest.approx(law.mean + 5)
-    assert len(after.rates) == len(law.rates) + 1
+    fit = phases(Distribution.lognormal(10.0, 1.2))
+    with_inspection = fit.after(5.0)
+    assert with_inspection.mean == pytest.approx(fit.mean + 5)
+    assert len(with_inspection.rates) == len(fit.rates) + 1

@@ -1,6 +1,7 @@
-"""The workstation cluster of the Quantitative Verification Benchmark Set, built of our parts: published digits.
+"""Reproduce the published results for the workstation cluster of the Quantitative Verification Benchmark Set.
 
-ahartmanns/qcomp, benchmarks/ctmc/cluster: property "premium_steady", by Storm in exact arithmetic for N = 2 and 4.
+Source: ahartmanns/qcomp, benchmarks/ctmc/cluster, property "premium_steady". The values for N = 2 and 4 were
+computed by Storm in exact arithmetic.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ BENCHMARKS = Path(__file__).parents[3] / "benchmarks"
 
 @pytest.fixture
 def crews(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
-    """Gives the benchmark that has the model."""
+    """The benchmark module that defines the model."""
     monkeypatch.syspath_prepend(BENCHMARKS)
     return importlib.import_module("crews")
 
@@ -37,18 +38,21 @@ def test_premium_in_the_long_run_is_as_published(n: int, premium: float, crews: 
 
 
 def test_the_intervals_of_sampling_hold_the_exact_answer_though_outages_are_few(crews: ModuleType) -> None:
-    """Five outages a seed. Of 300 intervals of 95 % fewer than 270 hold it with probability 1e-4; normal ones: 243."""
+    """Each seed sees about five outages, for which normal intervals cover the true value only 243 times out of 300.
+
+    With 95 % coverage, a count below 270 has probability 1e-4.
+    """
     circuit, parts, crew = crews.cluster(2)
     exact = solved(circuit, parts, crew).unavailability.value
-    found = [
+    intervals = [
         sample_mission(circuit, parts, begin=200, end=1200, crews=crew, samples=512, seed=seed).interval
         for seed in range(300)
     ]
-    assert sum(low <= exact <= high for low, high in found) >= 270
+    assert sum(low <= exact <= high for low, high in intervals) >= 270
 
 
 def test_histories_without_an_outage_do_not_say_that_there_is_none(crews: ModuleType) -> None:
     circuit, parts, crew = crews.cluster(2)
-    found = sample_mission(circuit, parts, end=0.1, crews=crew, samples=256)
-    assert found.unavailability == 0
-    assert found.interval[1] > 0
+    result = sample_mission(circuit, parts, end=0.1, crews=crew, samples=256)
+    assert result.unavailability == 0
+    assert result.interval[1] > 0

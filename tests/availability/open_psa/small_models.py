@@ -1,4 +1,4 @@
-"""Small Open-PSA documents, and what they are answered with."""
+"""Helpers that build and solve small Open-PSA documents."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ EVENTS = """<model-data>
 
 
 def document(*parts: str) -> str:
-    """Each part begins on a line of its own, the first on the second."""
+    """Return a document in which each part starts on a new line, beginning at line 2."""
     return "\n".join(["<opsa-mef>", *parts, "</opsa-mef>"])
 
 
@@ -41,12 +41,12 @@ def written(folder: Path, text: str, name: str = "tree.xml") -> Path:
 
 
 def answers(*files: Path, top: str | None = None) -> dict[str, float | None]:
-    """Gives the probability of each top gate."""
-    return {one.top: solve(one, cut_sets=False).probability for one in fault_trees(files, top)}
+    """Return the probability of each top gate."""
+    return {model.top: solve(model, cut_sets=False).probability for model in fault_trees(files, top)}
 
 
 def refusal(*files: Path, top: str | None = None, timeout: float = float("inf")) -> tuple[int, str]:
-    """Gives line and message of the first problem."""
+    """Return the line and message of the first problem."""
     with pytest.raises(InputError) as caught:
         fault_trees(files, top, timeout=timeout)
     return caught.value.problems[0].line, caught.value.problems[0].message

@@ -1,4 +1,4 @@
-"""Common-cause groups: machines of a kind that fail together."""
+"""Tests for Open-PSA common-cause failure groups."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ MEMBERS = "".join(f'<basic-event name="{pump}"/>' for pump in PUMPS)
 
 
 def group(model: str, factors: dict[int, float], total: float = 0.04) -> str:
-    said = "".join(f'<factor level="{k}"><float value="{value}"/></factor>' for k, value in factors.items())
+    xml = "".join(f'<factor level="{k}"><float value="{value}"/></factor>' for k, value in factors.items())
     return (
         f'<define-CCF-group name="pumps" model="{model}"><members>{MEMBERS}</members>'
-        f'<distribution><float value="{total}"/></distribution><factors>{said}</factors></define-CCF-group>'
+        f'<distribution><float value="{total}"/></distribution><factors>{xml}</factors></define-CCF-group>'
     )
 
 
@@ -27,9 +27,9 @@ def all_fail(folder: Path, said: str) -> float | None:
 
 
 def test_a_beta_factor_is_the_share_of_the_cause_that_takes_all(tmp_path: Path) -> None:
-    """0.036 each alone and 0.004 all at once."""
-    found = all_fail(tmp_path, group("beta-factor", {3: 0.1}))
-    assert found == pytest.approx(1 - (1 - 0.004) * (1 - 0.036**3))
+    """Each pump fails independently with probability 0.036, and all fail together with 0.004."""
+    actual = all_fail(tmp_path, group("beta-factor", {3: 0.1}))
+    assert actual == pytest.approx(1 - (1 - 0.004) * (1 - 0.036**3))
 
 
 @pytest.mark.parametrize(
@@ -45,14 +45,14 @@ def test_a_beta_factor_is_the_share_of_the_cause_that_takes_all(tmp_path: Path) 
 def test_each_model_shares_out_a_members_probability(
     model: str, factors: dict[int, float], expected: dict[int, float]
 ) -> None:
-    found = shares(model, 4, factors)
-    assert found == pytest.approx(expected)
+    actual = shares(model, 4, factors)
+    assert actual == pytest.approx(expected)
     if model != "phi-factor":
-        assert sum(comb(3, k - 1) * share for k, share in found.items()) == pytest.approx(1)
+        assert sum(comb(3, k - 1) * share for k, share in actual.items()) == pytest.approx(1)
 
 
 @pytest.mark.parametrize(
-    ("said", "message"),
+    ("xml", "message"),
     [
         (group("beta-factor", {2: 0.1}), "group 'pumps': beta-factor of 3 members needs a factor of level 3"),
         (
@@ -68,13 +68,13 @@ def test_each_model_shares_out_a_members_probability(
         ),
     ],
 )
-def test_a_group_that_says_too_little_or_nonsense_is_refused(said: str, message: str, tmp_path: Path) -> None:
-    file = written(tmp_path, document(tree("t", gate("top", f"<and>{MEMBERS}</and>")), said))
+def test_a_group_that_says_too_little_or_nonsense_is_refused(xml: str, message: str, tmp_path: Path) -> None:
+    file = written(tmp_path, document(tree("t", gate("top", f"<and>{MEMBERS}</and>")), xml))
     assert refusal(file)[1] == message
 
 
 def test_a_group_that_stands_for_too_many_causes_is_refused(tmp_path: Path) -> None:
-    many = "".join(f'<basic-event name="m{i}"/>' for i in range(60))
-    said = group("MGL", dict.fromkeys(range(2, 31), 0.1)).replace(MEMBERS, many)
-    file = written(tmp_path, document(tree("t", gate("top", f"<and>{many}</and>")), said))
+    members = "".join(f'<basic-event name="m{i}"/>' for i in range(60))
+    xml = group("MGL", dict.fromkeys(range(2, 31), 0.1)).replace(MEMBERS, members)
+    file = written(tmp_path, document(tree("t", gate("top", f"<and>{members}</and>")), xml))
     assert "combinations; the limit is 100000" in refusal(file)[1]

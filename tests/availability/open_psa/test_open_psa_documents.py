@@ -1,4 +1,4 @@
-"""Models of several files: named together, or included; and reading that ends in time."""
+"""Tests for multi-file Open-PSA models, includes and the read timeout."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def test_files_that_need_each_other_are_one_model(tmp_path: Path) -> None:
     file = written(tmp_path, TREE)
     data = written(tmp_path, document(EVENTS), "data.xml")
     assert answers(file, data) == answers(data, file) == {"top": pytest.approx(0.28)}
-    assert [one.file for one in fault_trees([data, file])] == [str(file)], "where the top stands"
+    assert [model.file for model in fault_trees([data, file])] == [str(file)], "where the top stands"
 
 
 def test_files_that_are_whole_are_models_of_their_own(tmp_path: Path) -> None:

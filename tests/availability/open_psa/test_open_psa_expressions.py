@@ -1,4 +1,4 @@
-"""Probabilities as people write them: rates, tests, distributions, arithmetic, parameters."""
+"""Tests for Open-PSA expressions: failure models, periodic tests, distributions, arithmetic and parameters."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ TOP = gate("top", '<basic-event name="e"/>')
 
 
 def model(expression: str, *parameters: str) -> str:
-    defined = [f'<define-parameter name="p{i}">{one}</define-parameter>' for i, one in enumerate(parameters)]
+    defined = [
+        f'<define-parameter name="p{i}">{value}</define-parameter>' for i, value in enumerate(parameters)
+    ]
     return document(
         tree("t", TOP, f'<define-basic-event name="e">{expression}</define-basic-event>', *defined)
     )
@@ -63,7 +65,7 @@ HALF = '<float value="0.5"/>'
     ],
 )
 def test_an_expression_comes_to_what_the_format_says(expression: str, value: float, tmp_path: Path) -> None:
-    """Of a distribution it is the mean."""
+    """Distributions evaluate to their means."""
     assert read_open_psa(written(tmp_path, model(expression))).events["e"] == pytest.approx(value)
 
 
@@ -94,13 +96,12 @@ def test_an_expression_comes_to_what_the_format_says(expression: str, value: flo
     ],
 )
 def test_an_expression_without_a_value_is_refused(expression: str, message: str, tmp_path: Path) -> None:
-    line, found = refusal(written(tmp_path, model(expression, HALF)))
+    line, actual = refusal(written(tmp_path, model(expression, HALF)))
     assert line == 4
-    assert found.startswith(message)
+    assert actual.startswith(message)
 
 
 def test_a_circle_of_parameters_is_named(tmp_path: Path) -> None:
-    """It never ended."""
     file = written(
         tmp_path, model('<parameter name="p0"/>', '<parameter name="p1"/>', '<parameter name="p0"/>')
     )
@@ -127,24 +128,24 @@ def test_the_mission_is_a_year_unless_it_is_given(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("repair", [0.002, 0.05])
 def test_repair_after_a_periodic_test_is_a_chain_that_each_test_moves(repair: float) -> None:
-    """Beside the same chain with the exponential of its rates; a failure waits for the test, then for its repair."""
+    """A failure stays hidden until the next test, and is then repaired."""
     from scipy.linalg import expm
 
     rate = 0.002
-    every = 100.0
-    first = 30.0
+    interval = 100.0
+    first_test = 30.0
     time = 456.0
     rates = np.array([[-rate, 0, repair], [rate, 0, 0], [0, 0, -repair]])
-    found = np.array([[1, 0, 0], [0, 0, 0], [0, 1, 1]])
-    state = found @ expm(rates * first) @ [1, 0, 0]
+    detection = np.array([[1, 0, 0], [0, 0, 0], [0, 1, 1]])
+    state = detection @ expm(rates * first_test) @ [1, 0, 0]
     for _ in range(4):
-        state = found @ expm(rates * every) @ state
+        state = detection @ expm(rates * interval) @ state
     state = expm(rates * 26) @ state
-    answer = repaired_after_tests(rate, rate, repair, every, first, 0, 0, 1, 1, 0, time)
-    assert answer == pytest.approx(state[1] + state[2])
+    actual = repaired_after_tests(rate, rate, repair, interval, first_test, 0, 0, 1, 1, 0, time)
+    assert actual == pytest.approx(state[1] + state[2])
 
 
 def test_a_repair_that_takes_no_time_leaves_a_component_as_new_after_each_test() -> None:
-    slow = repaired_after_tests(1e-3, 1e-3, 1e6, 100, 50, 0, 0, 1, 1, 0, 270)
-    assert slow == pytest.approx(renewed_by_tests(1e-3, 100, 50, 270), rel=1e-4)
+    with_repair = repaired_after_tests(1e-3, 1e-3, 1e6, 100, 50, 0, 0, 1, 1, 0, 270)
+    assert with_repair == pytest.approx(renewed_by_tests(1e-3, 100, 50, 270), rel=1e-4)
     assert renewed_by_tests(1e-3, 100, 50, 250) == pytest.approx(1 - math.exp(-0.1)), "just before the test"

@@ -1,4 +1,4 @@
-"""Gates as people write them: every connective, house events, constants, deep nesting, circles."""
+"""Tests for Open-PSA gates: connectives, house events, constants, deep nesting and cycles."""
 
 from __future__ import annotations
 
@@ -62,14 +62,14 @@ def test_a_formula_that_is_none_is_refused_with_its_line(formula: str, message: 
 
 
 def test_a_circle_of_gates_is_named(tmp_path: Path) -> None:
-    circle = [gate("x", f'<and>{A}<or>{B}<gate name="y"/></or></and>'), gate("y", '<gate name="x"/>')]
-    file = written(tmp_path, document(tree("t", *circle), EVENTS))
+    cycle = [gate("x", f'<and>{A}<or>{B}<gate name="y"/></or></and>'), gate("y", '<gate name="x"/>')]
+    file = written(tmp_path, document(tree("t", *cycle), EVENTS))
     assert refusal(file) == (3, "gate 'x' depends on itself: x → y → x")
 
 
 def test_formulas_nest_as_deep_as_they_like(tmp_path: Path) -> None:
-    deep = 5_000
-    formula = "<or>" * deep + A + f"{B}</or>" * deep
+    depth = 5_000
+    formula = "<or>" * depth + A + f"{B}</or>" * depth
     file = written(tmp_path, document(tree("t", gate("top", formula)), EVENTS))
     assert answers(file)["top"] == pytest.approx(1 - 0.9 * 0.8)
 
@@ -77,10 +77,10 @@ def test_formulas_nest_as_deep_as_they_like(tmp_path: Path) -> None:
 def test_the_cut_sets_of_a_tree_that_is_not_coherent_are_those_of_its_hull(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """(a and not b) or c: a alone brings it, everything else working."""
+    """In "(a and not b) or c", a alone causes the top event when everything else works."""
     monkeypatch.setattr("meshlab.availability.exact.solve._FOR_HULL_S", PATIENCE_S)
     formula = f"<or><and>{A}<not>{B}</not></and>{C}</or>"
-    answer = solve(read_open_psa(written(tmp_path, document(tree("t", gate("top", formula)), EVENTS))))
-    assert answer.probability == pytest.approx(1 - (1 - 0.1 * 0.8) * 0.7)
-    assert answer.cut_set_count == 2
-    assert answer.coherent is False
+    result = solve(read_open_psa(written(tmp_path, document(tree("t", gate("top", formula)), EVENTS))))
+    assert result.probability == pytest.approx(1 - (1 - 0.1 * 0.8) * 0.7)
+    assert result.cut_set_count == 2
+    assert result.coherent is False

@@ -1,4 +1,4 @@
-"""Who is meant: components with names of their own, paths, names twice, and which gates are on top."""
+"""Tests for Open-PSA name resolution: scopes, paths, duplicate names and top gates."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ LOST = gate("lost", '<or><basic-event name="power"/><basic-event name="disk"/></
 
 
 def event(name: str, probability: float, role: str = "") -> str:
-    said = f' role="{role}"' if role else ""
-    return f'<define-basic-event name="{name}"{said}><float value="{probability}"/></define-basic-event>'
+    role_attribute = f' role="{role}"' if role else ""
+    return f'<define-basic-event name="{name}"{role_attribute}><float value="{probability}"/></define-basic-event>'
 
 
 def machine(name: str, power: float, disk: float, role: str = "private") -> str:
@@ -29,7 +29,7 @@ def test_machines_have_private_parts_of_the_same_name(tmp_path: Path) -> None:
 
 
 def test_a_component_means_its_own_event_before_one_that_all_see(tmp_path: Path) -> None:
-    """`disk` is the component's, `power` the model's, and by its whole path the other's is reached."""
+    """`disk` is local, `power` is public, and the other component's disk is referenced by its full path."""
     inside = gate("lost", '<and><event name="disk"/><event name="power"/><event name="mesh.b.disk"/></and>')
     first = f'<define-component name="a">{inside}{event("disk", 0.5, "private")}</define-component>'
     second = f'<define-component name="b" role="private">{event("disk", 0.25)}</define-component>'
@@ -39,7 +39,7 @@ def test_a_component_means_its_own_event_before_one_that_all_see(tmp_path: Path)
 
 
 def test_a_component_sees_what_the_one_around_it_has(tmp_path: Path) -> None:
-    """As the format says; SCRAM does not look there."""
+    """The format allows this, although SCRAM does not."""
     lost = gate("lost", '<event name="disk"/>')
     inner = f'<define-component name="inner">{lost}</define-component>'
     outer = f'<define-component name="outer" role="private">{event("disk", 0.25)}{inner}</define-component>'
@@ -71,8 +71,8 @@ def test_each_top_gate_of_each_tree_is_answered_or_the_one_that_is_named(tmp_pat
     vault = gate("vault", f"<and>{A}{B}</and>")
     above = tree("above", gate("all", '<not><gate name="api"/></not>'))
     file = written(tmp_path, document(tree("below", api, vault), above, EVENTS))
-    found = {"api": pytest.approx(0.28), "vault": pytest.approx(0.02), "all": pytest.approx(0.72)}
-    assert answers(file) == found
+    expected = {"api": pytest.approx(0.28), "vault": pytest.approx(0.02), "all": pytest.approx(0.72)}
+    assert answers(file) == expected
     assert answers(file, top="vault") == {"vault": pytest.approx(0.02)}
     assert answers(file, top="below.vault") == {"vault": pytest.approx(0.02)}
     assert refusal(file, top="valt") == (0, "unknown gate 'valt'")

@@ -1,4 +1,4 @@
-"""SCRAM gives the same numbers for what the format's description leaves open."""
+"""Results match SCRAM where the Open-PSA specification is ambiguous."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def test_scram_gives_the_same_probability_for_every_model_of_common_causes(
     model: str, tmp_path: Path
 ) -> None:
     members = "".join(f'<basic-event name="m{i}"/>' for i in range(4))
-    said = ["0.1"] if model == "beta-factor" else ["0.7", "0.2", "0.1"]
-    factors = "".join(f"<factor>{expression(one)}</factor>" for one in said)
+    values = ["0.1"] if model == "beta-factor" else ["0.7", "0.2", "0.1"]
+    factors = "".join(f"<factor>{expression(value)}</factor>" for value in values)
     group = (
         f'<define-CCF-group name="g" model="{model}"><members>{members}</members>'
         f"<distribution>{expression('0.1')}</distribution><factors>{factors}</factors></define-CCF-group>"

@@ -1,4 +1,8 @@
-"""Availability where repairs wait for crews: a Markov chain solved exactly, sampled where it is too large."""
+"""Availability with a limited number of repair crews.
+
+The model is a Markov chain. It is solved exactly if it is small enough, and sampled otherwise. Start at
+`analysis.availability_with_crews`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a chain's states add up to over a mission that begins with all well."""
+"""Transient rewards of a Markov chain over a mission that starts with all components up."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from scipy.sparse import csr_array
 
 _FASTER = 1.2
-"""Steps are so many times as frequent as the quickest state is left: then no state alternates with another."""
+"""Uniformisation rate relative to the largest exit rate. A factor above 1 makes the chain aperiodic."""
 _LOOK_EVERY = 16
 _ALIKE = 5e-10
 _LEAST = 1e-290
@@ -25,13 +25,13 @@ def within(
     seconds: float,
     progress: Callable[[float], None] | None = None,
 ) -> NDArray[np.float64]:
-    """Gives what rates of reward (one column each) are expected to add up to from "all well" to a moment.
+    """Return the expected total of each reward rate (one per column) over `seconds`, starting in state 0.
 
     Notes
     -----
-    Uniformisation: the chain is looked at after each step of a Poisson process. Once a step multiplies the
-    probability of every state by nearly the same factor, so does every later one (the matrix has no negative
-    entries, so the bounds of one step are bounds of the next), and the rest is a geometric sum.
+    Uniformisation observes the chain at the jumps of a Poisson process. Once a step multiplies every state
+    probability by nearly the same factor, so does every later step, because the matrix is non-negative. The
+    remaining terms then form a geometric series.
 
     References
     ----------
@@ -40,32 +40,32 @@ def within(
     from scipy.sparse import csr_array, diags_array
     from scipy.special import pdtrc
 
-    pace = _FASTER * float(exits.max())
-    steps = pace * seconds
-    last = int(steps + 12 * np.sqrt(steps) + 40)
-    forward = csr_array((diags_array(1 - exits / pace) + rates / pace).T)
-    now = np.zeros(exits.size)
-    now[0] = 1.0
+    uniform_rate = _FASTER * float(exits.max())
+    mean_steps = uniform_rate * seconds
+    max_steps = int(mean_steps + 12 * np.sqrt(mean_steps) + 40)
+    transition_matrix = csr_array((diags_array(1 - exits / uniform_rate) + rates / uniform_rate).T)
+    distribution = np.zeros(exits.size)
+    distribution[0] = 1.0
     total = np.zeros(values.shape[1])
-    for k in range(last):
-        after = forward @ now
+    for k in range(max_steps):
+        next_distribution = transition_matrix @ distribution
         if k % _LOOK_EVERY == 0:
             if progress:
-                progress(k / last)
-            if k < steps - 12 * np.sqrt(steps):
-                seen = after > _LEAST
+                progress(k / max_steps)
+            if k < mean_steps - 12 * np.sqrt(mean_steps):
+                reached = next_distribution > _LEAST
                 with np.errstate(divide="ignore"):
-                    factors = after[seen] / now[seen]
-                low, high = (_rest(float(f), k, steps) for f in (factors.min(), factors.max()))
+                    factors = next_distribution[reached] / distribution[reached]
+                low, high = (_rest(float(f), k, mean_steps) for f in (factors.min(), factors.max()))
                 if high - low <= _ALIKE * low:
-                    return np.asarray((total + (low + high) / 2 * (now @ values)) / pace)
-        total += pdtrc(k, steps) * (now @ values)
-        now = after
-    return total / pace
+                    return np.asarray((total + (low + high) / 2 * (distribution @ values)) / uniform_rate)
+        total += pdtrc(k, mean_steps) * (distribution @ values)
+        distribution = next_distribution
+    return total / uniform_rate
 
 
 def _rest(factor: float, k: int, steps: float) -> float:
-    """Gives the sum over m of factor^m P(N > k + m), N being Poisson with that mean and hardly ever below k."""
+    """Return the sum over m of factor^m P(N > k + m) for N ~ Poisson(mean_steps). P(N < k) must be negligible."""
     if not np.isfinite(factor):
         return np.inf
     loss = 1 - factor

@@ -1,4 +1,4 @@
-"""A repair time as stages that take exponential times: the form in which a Markov chain can hold it."""
+"""Approximate repair times by phase-type distributions, which a Markov chain can represent."""
 
 from __future__ import annotations
 
@@ -8,14 +8,15 @@ from dataclasses import dataclass
 from meshlab.model import Distribution
 
 MOST_STAGES = 8
-"""Of a repair time that hardly varies: with eight its standard deviation is 35 % of the mean, not less."""
+"""Limit for nearly constant repair times. With eight stages the standard deviation is at least 35 % of the mean."""
 
 
 @dataclass(frozen=True)
 class Phases:
-    """Stages of one repair: ``start[i]`` is the chance that it begins in stage i, ``rates[i]`` the stage's rate.
+    """A repair time made of exponential stages.
 
-    ``onward[i]`` has the stages that may follow on stage i, each with its chance; none: the repair is done then.
+    ``start[i]`` is the probability of starting in stage i, and ``rates[i]`` is the rate of that stage.
+    ``successors[i]`` lists (next stage, probability) pairs. It is empty if stage i completes the repair.
     """
 
     start: tuple[float, ...]
@@ -25,64 +26,76 @@ class Phases:
     @property
     def left(self) -> tuple[float, ...]:
         """The mean time from the beginning of each stage to the end of the repair."""
-        left = [0.0] * len(self.rates)
-        for i in reversed(range(len(left))):
-            left[i] = 1 / self.rates[i] + sum(chance * left[j] for j, chance in self.onward[i])
-        return tuple(left)
+        remaining = [0.0] * len(self.rates)
+        for i in reversed(range(len(remaining))):
+            remaining[i] = 1 / self.rates[i] + sum(
+                probability * remaining[j] for j, probability in self.onward[i]
+            )
+        return tuple(remaining)
 
     @property
     def mean(self) -> float:
-        return sum(chance * takes for chance, takes in zip(self.start, self.left, strict=True))
+        return sum(
+            probability * duration_s for probability, duration_s in zip(self.start, self.left, strict=True)
+        )
 
     @property
     def steps(self) -> tuple[int, ...]:
-        """How many stages may lie between the beginning of each stage and the end of the repair, it included."""
-        left = [0] * len(self.rates)
-        for i in reversed(range(len(left))):
-            left[i] = 1 + max((left[j] for j, _ in self.onward[i]), default=0)
-        return tuple(left)
+        """The largest number of stages from each stage, inclusive, to the end of the repair."""
+        remaining = [0] * len(self.rates)
+        for i in reversed(range(len(remaining))):
+            remaining[i] = 1 + max((remaining[j] for j, _ in self.onward[i]), default=0)
+        return tuple(remaining)
 
     def after(self, seconds: float) -> Phases:
-        """Gives the repair with one more stage before it, of that mean."""
-        begins = tuple((i + 1, chance) for i, chance in enumerate(self.start) if chance)
-        later = tuple(tuple((j + 1, chance) for j, chance in following) for following in self.onward)
-        return Phases((1.0, *[0.0] * len(self.start)), (1 / seconds, *self.rates), (begins, *later))
+        """Return a copy that starts with an additional exponential stage."""
+        entry_stages = tuple((i + 1, probability) for i, probability in enumerate(self.start) if probability)
+        shifted = tuple(
+            tuple((j + 1, probability) for j, probability in following) for following in self.onward
+        )
+        return Phases((1.0, *[0.0] * len(self.start)), (1 / seconds, *self.rates), (entry_stages, *shifted))
 
 
 def phases(repair: Distribution) -> Phases:
-    """Gives stages with the first three moments of a repair time, or the first two where that takes too many stages.
+    """Match the first three moments of a repair time, or the first two if three need too many stages.
 
     Notes
     -----
-    An exponential time is one stage, and exact. Others are one of two sums of k equal exponential stages, with the
-    least k that has such moments. What hardly varies, or only to one side, is k - 1 or k equal stages.
+    An exponential distribution is exactly one stage. Others become a mixture of two Erlang-k distributions with
+    the smallest feasible k. If the variance or skewness is too low for that, the result is a mixture of
+    Erlang-(k-1) and Erlang-k with a common rate.
 
     References
     ----------
-    Johnson and Taaffe, Matching moments to phase distributions, Stochastic Models 5, 1989. Two moments: Tijms, A
-    First Course in Stochastic Models, 2003, appendix B.
+    Johnson and Taaffe, Matching moments to phase distributions, Stochastic Models 5, 1989. Two moments: Tijms,
+    A First Course in Stochastic Models, 2003, appendix B.
     """
     mean, (second, third) = repair.mean, moments(repair)
     if repair.kind == "exponential":
         return Phases((1.0,), (1 / mean,), ((),))
     for k in range(1, MOST_STAGES // 2 + 1):
-        one = 1 / k
-        two = second / (k * (k + 1))
-        three = third / (k * (k + 1) * (k + 2))
-        if two > one * one and three * one > two * two:
-            total = (three - one * two) / (two - one * one)
-            apart = math.sqrt(total * total - 4 * (total * one - two))
-            slow = (total + apart) / 2
-            fast = (total - apart) / 2
-            p = (one - fast) / apart
+        m1 = 1 / k
+        m2 = second / (k * (k + 1))
+        m3 = third / (k * (k + 1) * (k + 2))
+        if m2 > m1 * m1 and m3 * m1 > m2 * m2:
+            root_sum = (m3 - m1 * m2) / (m2 - m1 * m1)
+            root_gap = math.sqrt(root_sum * root_sum - 4 * (root_sum * m1 - m2))
+            slow = (root_sum + root_gap) / 2
+            fast = (root_sum - root_gap) / 2
+            p = (m1 - fast) / root_gap
             rates = (1 / (slow * mean),) * k + (1 / (fast * mean),) * k
             return Phases(
                 (p, *[0.0] * (k - 1), 1 - p, *[0.0] * (k - 1)), rates, _in_a_row(k) + _in_a_row(k, k)
             )
-    c = max(second - 1, 1 / MOST_STAGES)
-    k = math.ceil(1 / c - 1e-9)
-    shorter = max(0.0, (k * c - math.sqrt(max(0.0, k * (1 + c) - k * k * c))) / (1 + c))
-    return Phases((1 - shorter, shorter, *[0.0] * (k - 2)), ((k - shorter) / mean,) * k, _in_a_row(k))
+    squared_cv = max(second - 1, 1 / MOST_STAGES)
+    k = math.ceil(1 / squared_cv - 1e-9)
+    p_skip_first = max(
+        0.0,
+        (k * squared_cv - math.sqrt(max(0.0, k * (1 + squared_cv) - k * k * squared_cv))) / (1 + squared_cv),
+    )
+    return Phases(
+        (1 - p_skip_first, p_skip_first, *[0.0] * (k - 2)), ((k - p_skip_first) / mean,) * k, _in_a_row(k)
+    )
 
 
 def _in_a_row(k: int, first: int = 0) -> tuple[tuple[tuple[int, float], ...], ...]:
@@ -90,7 +103,7 @@ def _in_a_row(k: int, first: int = 0) -> tuple[tuple[tuple[int, float], ...], ..
 
 
 def moments(repair: Distribution) -> tuple[float, float]:
-    """Gives the means of the square and of the cube, over the square and the cube of the mean."""
+    """Return E[X^2] / E[X]^2 and E[X^3] / E[X]^3."""
     a = repair.a
     b = repair.b
     c = repair.c

@@ -1,4 +1,4 @@
-"""A circuit whose parts wait for crews, exactly: as much of the chain as the answer needs."""
+"""Solve the repair-crew Markov chain, truncated to as many simultaneous failures as the accuracy requires."""
 
 from __future__ import annotations
 
@@ -25,28 +25,28 @@ if TYPE_CHECKING:
 
 MOST_STATES = 1_000_000
 _NARROW = 1e-9
-"""How wide the proven interval may be, relative to its upper end, before more parts down at once are looked at."""
+"""The chain is extended until the interval is this narrow, relative to its upper bound."""
 _ENOUGH = 0.05
-"""And how wide it may stay where the next larger chain has too many states: a sampled one is seldom narrower."""
+"""Relative width accepted if the next larger chain has too many states. Sampling seldom does better."""
 _FIRST_DEPTH = 3
 
 
 @dataclass(frozen=True)
 class Proven:
-    """A number between two that are proven."""
+    """A value with rigorous lower and upper bounds."""
 
     low: float
     value: float
     high: float
 
     def within(self, share: float) -> bool:
-        """Whether the interval is no wider than this share of its upper end."""
+        """Return whether the interval's width is at most this fraction of its upper bound."""
         return self.high - self.low <= share * self.high
 
 
 @dataclass(frozen=True)
 class Solved:
-    """The long run and, if asked for, a mission of a chain of so many states with at most `depth` parts down."""
+    """Steady-state and optional mission results of a chain with at most `depth` simultaneous failures."""
 
     states: int
     depth: int
@@ -54,7 +54,7 @@ class Solved:
     unavailability: Proven
     outages_per_second: Proven
     mission: tuple[Proven, Proven, Proven] | None = None
-    """Share of the time down, expected outages, chance of an outage."""
+    """Mean unavailability, expected number of outages, and probability of at least one outage."""
 
 
 def solved(
@@ -66,66 +66,70 @@ def solved(
     most_states: int = MOST_STATES,
     progress: Progress | None = None,
 ) -> Solved:
-    """Gives how unavailable a service is whose failed parts wait for a crew.
+    """Compute the unavailability of a service whose failed components wait for a repair crew.
 
-    Lives are exponential; repair times count by their first moments (`phases`), so exponential ones are exact.
-    States in which more parts are down than matters are left out; what they could change is in the interval.
+    Times to failure are exponential. Repair times are fitted by `fit_phase_type`, which is exact for
+    exponential ones. States with too many simultaneous failures are truncated, and the interval covers their
+    possible effect.
 
     Parameters
     ----------
     end
-        Seconds of a mission from all well that is answered too.
+        Also analyse a mission of this many seconds that starts with all components up.
 
     Raises
     ------
     TooManyStates
-        The answer needs more than `most_states`.
-    NotSolved
-        The chain's equations did not settle (crews that are hopelessly overloaded).
+        The chain needs more than `most_states` states.
+    ConvergenceError
+        The equations did not converge, because the crews are heavily overloaded.
     """
-    kinds = counted(circuit, parts, crews)
-    every = sum(kind.size for kind in kinds.kinds)
-    if not every:
-        return _unchanging(kinds, end)
+    lumped = counted(circuit, parts, crews)
+    component_count = sum(group.size for group in lumped.kinds)
+    if not component_count:
+        return _unchanging(lumped, end)
     if not crews.count:
-        crews = replace(crews, count=every)
-    fails = sum(kind.size * kind.fails for kind in kinds.kinds)
-    found = None
-    first = _FIRST_DEPTH if math.isfinite(way_back(kinds.kinds, crews, every)) else every
-    for depth in _depths(first, every):
+        crews = replace(crews, count=component_count)
+    total_failure_rate = sum(group.size * group.fails for group in lumped.kinds)
+    solution = None
+    first_depth = (
+        _FIRST_DEPTH if math.isfinite(way_back(lumped.kinds, crews, component_count)) else component_count
+    )
+    for depth in _depths(first_depth, component_count):
         if progress:
             progress(f"up to {depth} components down at once")
         try:
-            chain = explored(kinds.kinds, crews, depth, most_states)
+            chain = explored(lumped.kinds, crews, depth, most_states)
         except TooManyStates:
-            if found is None or not found.unavailability.within(_ENOUGH):
+            if solution is None or not solution.unavailability.within(_ENOUGH):
                 raise
             break
-        back = max(way_back(kinds.kinds, crews, depth + 1), end or 0.0)
-        served = _Served(chain, kinds.holds(chain.down), back, fails)
-        found = Solved(chain.states, depth, depth == every, *served.long_run())
-        if found.unavailability.within(_NARROW):
+        recovery_s = max(way_back(lumped.kinds, crews, depth + 1), end or 0.0)
+        service_chain = _Served(chain, lumped.holds(chain.down), recovery_s, total_failure_rate)
+        solution = Solved(chain.states, depth, depth == component_count, *service_chain.long_run())
+        if solution.unavailability.within(_NARROW):
             break
-    assert found is not None
-    return replace(found, mission=served.mission(end, progress)) if end is not None else found
+    assert solution is not None
+    return replace(solution, mission=service_chain.mission(end, progress)) if end is not None else solution
 
 
 def way_back(kinds: tuple[Kind, ...], crews: Crews, down: int) -> float:
-    """Gives seconds within which "all well" is expected from wherever so many parts are down; infinite: perhaps never.
+    """Return an upper bound, possibly infinite, on the mean seconds from `failed_count` failures to all up.
 
     Notes
     -----
-    No crew is idle while something waits, so the work that lies before them shrinks by 1 - load each second on
-    average, load being the sum of rate x mean repair over all parts. So it takes (what is left) / (1 - load) at most.
+    Let load be the sum of failure rate x mean repair time over all components. No crew is idle while a
+    component waits, so the backlog shrinks by at least 1 - load per second on average. Clearing it takes at
+    most backlog / (1 - load).
     """
-    searching = crews.inspection if crews.order is Order.SEARCH else 0.0
-    load = sum(kind.size * kind.fails * (kind.repair.mean + searching) for kind in kinds)
-    longest = sorted((max(k.repair.left) + searching for k in kinds for _ in k.members), reverse=True)
+    inspection_s = crews.inspection if crews.order is Order.SEARCH else 0.0
+    load = sum(group.size * group.fails * (group.repair.mean + inspection_s) for group in kinds)
+    longest = sorted((max(k.repair.left) + inspection_s for k in kinds for _ in k.members), reverse=True)
     return sum(longest[:down]) / (1 - load) if load < 1 else math.inf
 
 
 def _unchanging(kinds: Counted, end: float | None) -> Solved:
-    """Gives the answer where nothing can fail."""
+    """Return the constant solution of a circuit in which no component can fail."""
     down = float(kinds.holds(np.zeros((1, 0), np.int64))[0])
     always = Proven(down, down, down)
     never = Proven(0.0, 0.0, 0.0)
@@ -142,9 +146,10 @@ def _depths(first: int, every: int) -> Iterator[int]:
 
 @dataclass(frozen=True, eq=False)
 class _Served:
-    """A chain and in which of its states the service is down; where it leaves off, it is back after `back` seconds.
+    """A Markov chain with a mask of the states in which the service is down.
 
-    No more outages begin than parts fail, at `fails` a second in all.
+    `recovery_s` bounds the time spent after entering a truncated state. `total_failure_rate` (per second)
+    bounds the outage rate during that time.
     """
 
     chain: Chain
@@ -154,47 +159,49 @@ class _Served:
 
     @property
     def breaks(self) -> NDArray[np.float64]:
-        """How fast an outage begins in each state."""
+        """The rate at which an outage starts in each state."""
         return np.where(self.down, 0.0, self.chain.rates @ self.down.astype(float))
 
     def long_run(self) -> tuple[Proven, Proven]:
-        """Gives the share of the time down, and the outages a second."""
+        """Return the unavailability and the number of outages per second."""
         ones = np.ones(self.chain.states)
-        values = np.stack([self.down.astype(float), self.breaks, ones, self.chain.leaving], axis=1)
-        total, error = between_visits(self.chain, values)
-        least = np.maximum(total - error, 0.0)
-        most = total + error
-        beyond = most[3] * self.back if most[3] else 0.0
+        rewards = np.stack([self.down.astype(float), self.breaks, ones, self.chain.leaving], axis=1)
+        total, error = between_visits(self.chain, rewards)
+        lower = np.maximum(total - error, 0.0)
+        upper = total + error
+        truncated_time = upper[3] * self.back if upper[3] else 0.0
 
-        def share(of: int, more: float) -> Proven:
-            low = least[of] / (most[2] + beyond)
-            high = (most[of] + beyond * more) / least[2]
+        def bound_time_average(of: int, more: float) -> Proven:
+            low = lower[of] / (upper[2] + truncated_time)
+            high = (upper[of] + truncated_time * more) / lower[2]
             return Proven(float(low), float(total[of] / total[2]), float(high))
 
-        return share(0, 1.0), share(1, self.fails)
+        return bound_time_average(0, 1.0), bound_time_average(1, self.fails)
 
     def mission(self, end: float, progress: Progress | None) -> tuple[Proven, Proven, Proven]:
-        """Gives the share of the time down, the outages and the chance of one, from all well to `end`."""
+        """Return the mean unavailability, expected outages and unreliability over the first `end` seconds."""
 
-        def told(done: float) -> None:
+        def report_progress(done: float) -> None:
             if progress:
                 progress(f"computing outage risk over the period: {done:.0%}")
 
         chain = self.chain
         up = ~self.down
-        values = np.stack([self.down.astype(float), self.breaks, chain.leaving], axis=1)
-        seconds, outages, left = within(chain.rates, chain.exits, values, end, told)
-        chance = 1.0
+        rewards = np.stack([self.down.astype(float), self.breaks, chain.leaving], axis=1)
+        downtime_s, outages, p_truncated = within(chain.rates, chain.exits, rewards, end, report_progress)
+        unreliability = 1.0
         if up[0]:
-            first = within(chain.rates[up][:, up], chain.exits[up], values[up], end, told)
-            chance = float(first[1])
+            until_first_outage = within(
+                chain.rates[up][:, up], chain.exits[up], rewards[up], end, report_progress
+            )
+            unreliability = float(until_first_outage[1])
         return (
-            _around(seconds / end, left),
-            _around(outages, left * self.fails * end),
-            _around(chance, left),
+            _around(downtime_s / end, p_truncated),
+            _around(outages, p_truncated * self.fails * end),
+            _around(unreliability, p_truncated),
         )
 
 
 def _around(value: float, more: float) -> Proven:
-    """Gives the interval of a sum over a mission: what rounding and what is left out may change."""
+    """Bound a mission result, allowing for rounding and truncation."""
     return Proven(float(value * (1 - _NARROW)), float(value), float(value * (1 + _NARROW) + more))

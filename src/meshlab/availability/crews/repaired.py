@@ -1,4 +1,4 @@
-"""A service whose failed parts wait for crews: exact wherever the chain is small enough, sampled otherwise."""
+"""Availability with limited repair crews: solved exactly if the chain is small enough, otherwise sampled."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ if TYPE_CHECKING:
     from meshlab.model import Reliability
 
 HISTORIES = 1 << 14
-"""Drawn where the chain is too large and nobody said how many."""
+"""Number of histories to sample if the chain is too large."""
 
 
 @dataclass(frozen=True)
 class InMission:
-    """From all well on: the share of the time down, how often the service breaks, the chance that it does at all."""
+    """Mean unavailability, expected outages and outage probability of a mission that starts with all components up."""
 
     seconds: float
     unavailability: Estimate
@@ -46,10 +46,10 @@ class InMission:
 
 @dataclass(frozen=True)
 class Repaired:
-    """A service with so many crews; `why` says what made the answer exact or sampled.
+    """The availability of a service with limited repair crews.
 
-    Intervals of an exact answer are proven, those of a sampled one are 95 %. A sampled answer is either of the long
-    run or of the mission.
+    Exact results have rigorous bounds. Sampled results have 95 % confidence intervals, and cover either the
+    steady state or the mission. `why` explains the choice of method.
     """
 
     crews: Crews
@@ -81,51 +81,51 @@ def repaired(
     progress: Callable[[str], None] | None = None,
     **sampling: Any,
 ) -> Repaired:
-    """Gives how available a service is whose failed parts wait for a crew, in the long run and over a mission.
+    """Compute steady-state and mission availability when failed components wait for a repair crew.
 
-    The crews mend the circuit's parts and nothing else.
+    The crews repair only the components of this circuit.
 
     Parameters
     ----------
     end
-        Seconds of a mission that begins with all well.
+        Length in seconds of a mission that starts with all components up.
     most_states
-        Of the Markov chain; where it needs more, histories are sampled.
+        Sample histories instead if the Markov chain needs more states than this.
     sampling
-        How, as `sample_mission` takes it (`samples`, `half_width`, `seed`, `workers`, `scheduler`).
+        Options for `sample_mission`: `samples`, `half_width`, `seed`, `workers` and `scheduler`.
     """
     try:
         return _exact(
             crews, solved(circuit, parts, crews, end=end, most_states=most_states, progress=progress), end
         )
     except (TooManyStates, NotSolved) as error:
-        why = str(error)
+        reason = str(error)
     if sampling.get("samples") is None and sampling.get("half_width") is None:
         sampling["samples"] = HISTORIES
     if end is not None:
-        found = sample_mission(circuit, parts, end=end, crews=crews, **sampling)
-        return Repaired(crews, "sampled", why, None, _in_mission(found))
+        result = sample_mission(circuit, parts, end=end, crews=crews, **sampling)
+        return Repaired(crews, "sampled", reason, None, _in_mission(result))
     begin = _settled(circuit, parts, crews)
-    found = sample_mission(circuit, parts, begin=begin, end=3 * begin, crews=crews, **sampling)
-    return Repaired(crews, "sampled", why, _sampled(found.unavailability, found.interval), None)
+    result = sample_mission(circuit, parts, begin=begin, end=3 * begin, crews=crews, **sampling)
+    return Repaired(crews, "sampled", reason, _sampled(result.unavailability, result.interval), None)
 
 
 def _settled(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) -> float:
-    """Gives seconds after which it hardly matters that all was well at first."""
-    kinds = counted(circuit, parts, crews).kinds
-    back = way_back(kinds, crews, sum(kind.size for kind in kinds))
-    return 10 * (back if math.isfinite(back) else max(1 / kind.fails for kind in kinds))
+    """Return the time after which the initial all-up state has a negligible effect."""
+    groups = counted(circuit, parts, crews).kinds
+    recovery_s = way_back(groups, crews, sum(group.size for group in groups))
+    return 10 * (recovery_s if math.isfinite(recovery_s) else max(1 / group.fails for group in groups))
 
 
 def _exact(crews: Crews, found: Solved, end: float | None) -> Repaired:
-    why = f"{found.states:,} states"
+    reason = f"{found.states:,} states"
     if not found.whole:
-        why += f", up to {found.depth} components down at once"
+        reason += f", up to {found.depth} components down at once"
     mission = None
     if end is not None and found.mission is not None:
-        down, outages, chance = found.mission
-        mission = InMission(end, _proven(down), outages.value, _proven(chance))
-    return Repaired(crews, "exact", why, _proven(found.unavailability), mission)
+        down, outages, unreliability = found.mission
+        mission = InMission(end, _proven(down), outages.value, _proven(unreliability))
+    return Repaired(crews, "exact", reason, _proven(found.unavailability), mission)
 
 
 def _proven(one: Proven) -> Estimate:

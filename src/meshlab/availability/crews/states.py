@@ -1,4 +1,4 @@
-"""Every state that parts and crews can be in, found from "all well" on, and how one leads to another."""
+"""Enumerate the states and transitions of the repair-crew Markov chain, starting from the all-up state."""
 
 from __future__ import annotations
 
@@ -18,24 +18,23 @@ if TYPE_CHECKING:
     from scipy.sparse import csr_array
 
 
-_BLOCK = 1 << 14  # states whose next ones are looked for together
-_CELLS = (
-    1 << 27
-)  # numbers that all states may have together; with more than a hundred in each, fewer states fit
+_BLOCK = 1 << 14  # states expanded together
+# Limit on states x columns. It lowers the default state limit once a state has over about a hundred columns.
+_MAX_CELLS = 1 << 27
 
 
 class TooManyStates(MeshlabError):
-    """The chain has more states than it may have."""
+    """The Markov chain exceeds the state limit."""
 
     exit_code = 1
 
 
 @dataclass(frozen=True, eq=False)
 class Chain:
-    """A Markov chain in continuous time; state 0 is "all well".
+    """A continuous-time Markov chain. In state 0 all components are up.
 
-    ``rates[s, t]`` is the rate from s to t (a second), ``leaving[s]`` that from s to states which are left out
-    because too much is down in them; ``down[s, k]`` is how many of kind k are down in s.
+    ``rates[s, t]`` is the rate per second from s to t. ``truncation_rates[s]`` is the rate from s into states
+    that were omitted for having too many failures. ``down[s, k]`` counts the failed components of group k in s.
     """
 
     rates: csr_array
@@ -48,13 +47,13 @@ class Chain:
 
     @property
     def exits(self) -> NDArray[np.float64]:
-        """How fast each state is left."""
+        """The total exit rate of each state."""
         return np.asarray(self.rates.sum(axis=1)).ravel() + self.leaving
 
 
 @dataclass(frozen=True, eq=False)
 class Moves:
-    """Transitions in a heap: from which row of those asked, at which rate, to what."""
+    """Transitions as parallel arrays: source row index, rate and target state."""
 
     source: NDArray[np.int64]
     rate: NDArray[np.float64]
@@ -63,14 +62,14 @@ class Moves:
     @classmethod
     def of(cls, several: list[Moves]) -> Moves:
         return cls(
-            np.concatenate([one.source for one in several]),
-            np.concatenate([one.rate for one in several]),
-            np.concatenate([one.rows for one in several]),
+            np.concatenate([batch.source for batch in several]),
+            np.concatenate([batch.rate for batch in several]),
+            np.concatenate([batch.rows for batch in several]),
         )
 
 
 class Shop:
-    """Parts and crews as states. A state is a row: how many repairs are in each stage, then who waits."""
+    """The transition rules. A state is a row: the number of repairs in each stage, followed by the queue."""
 
     def __init__(self, kinds: tuple[Kind, ...], crews: Crews, depth: int) -> None:
         self.kinds = kinds
@@ -89,85 +88,89 @@ class Shop:
         return self.stages + self.waiting.columns
 
     def down(self, rows: NDArray[np.uint16]) -> NDArray[np.int64]:
-        """Gives how many of each kind are down."""
-        mended = np.add.reduceat(rows[:, : self.stages].astype(np.int64), self.first[:-1], axis=1)
-        return np.asarray(mended + self.waiting.counts(rows[:, self.stages :]))
+        """Return the number of failed components in each group."""
+        in_repair = np.add.reduceat(rows[:, : self.stages].astype(np.int64), self.first[:-1], axis=1)
+        return np.asarray(in_repair + self.waiting.counts(rows[:, self.stages :]))
 
     def steps(self, rows: NDArray[np.uint16]) -> NDArray[np.int64]:
-        """Gives how many moves lie between each state and "all well" at most, if nothing more fails."""
-        ahead = [kind.repair.steps for kind in self.kinds]
-        waiting = self.waiting.counts(rows[:, self.stages :]) @ [1 + max(one) for one in ahead]
-        return np.asarray(rows[:, : self.stages].astype(np.int64) @ np.concatenate(ahead) + waiting)
+        """Return the most transitions from each state to the all-up state if nothing else fails."""
+        remaining_stages = [group.repair.steps for group in self.kinds]
+        waiting = self.waiting.counts(rows[:, self.stages :]) @ [
+            1 + max(stages) for stages in remaining_stages
+        ]
+        return np.asarray(
+            rows[:, : self.stages].astype(np.int64) @ np.concatenate(remaining_stages) + waiting
+        )
 
     def moves(self, rows: NDArray[np.uint16]) -> tuple[Moves, NDArray[np.float64]]:
-        """Gives all that can happen next, and the rate at which more than `depth` parts are down next."""
+        """Return the transitions out of each state, and its rate into states with more than `depth` failures."""
         down = self.down(rows)
-        full = down.sum(axis=1) >= self.depth
-        leaving = np.zeros(len(rows))
-        found = []
-        for k, kind in enumerate(self.kinds):
-            rate = (kind.size - down[:, k]) * kind.fails
-            leaving += np.where(full, rate, 0.0)
-            moves = _some(rows, np.where(full, 0.0, rate))
-            self.waiting.join(moves.rows[:, self.stages :], k)
-            found.append(moves)
-            found.extend(self._stages(rows, k))
-        changed = Moves.of(found)
+        at_max_depth = down.sum(axis=1) >= self.depth
+        truncation_rates = np.zeros(len(rows))
+        batches = []
+        for k, group in enumerate(self.kinds):
+            rate = (group.size - down[:, k]) * group.fails
+            truncation_rates += np.where(at_max_depth, rate, 0.0)
+            transitions = _some(rows, np.where(at_max_depth, 0.0, rate))
+            self.waiting.join(transitions.rows[:, self.stages :], k)
+            batches.append(transitions)
+            batches.extend(self._stages(rows, k))
+        changed = Moves.of(batches)
         if self.crews.order is Order.SEARCH:
-            return Moves.of([changed, *self._searches(rows)]), leaving
-        return self._begun(changed), leaving
+            return Moves.of([changed, *self._searches(rows)]), truncation_rates
+        return self._begun(changed), truncation_rates
 
     def _stages(self, rows: NDArray[np.uint16], k: int) -> list[Moves]:
-        """Stages of a kind's repairs that end, by what follows."""
-        found = []
+        """Return the transitions that complete a repair stage of group `k`."""
+        batches = []
         repair = self.kinds[k].repair
         for i, rate in enumerate(repair.rates):
             stage = self.first[k] + i
-            for following, chance in repair.onward[i] or ((None, 1.0),):
-                moves = _some(rows, rows[:, stage].astype(np.float64) * (rate * chance))
-                moves.rows[:, stage] -= 1
+            for following, probability in repair.onward[i] or ((None, 1.0),):
+                transitions = _some(rows, rows[:, stage].astype(np.float64) * (rate * probability))
+                transitions.rows[:, stage] -= 1
                 if following is not None:
-                    moves.rows[:, self.first[k] + following] += 1
-                found.append(moves)
-        return found
+                    transitions.rows[:, self.first[k] + following] += 1
+                batches.append(transitions)
+        return batches
 
     def _begun(self, moves: Moves) -> Moves:
-        """Sends a free crew to who is next, wherever there are both."""
+        """Start the next repair in each target state that has a free crew and a waiting component."""
         free = moves.rows[:, : self.stages].sum(axis=1) < self.crews.count
-        called = free & (moves.rows[:, self.stages :] > 0).any(axis=1)
-        if not called.any():
+        can_dispatch = free & (moves.rows[:, self.stages :] > 0).any(axis=1)
+        if not can_dispatch.any():
             return moves
-        some = Moves(moves.source[called], moves.rate[called], moves.rows[called])
-        others = Moves(moves.source[~called], moves.rate[~called], moves.rows[~called])
-        chances = self.waiting.next(some.rows[:, self.stages :])
-        return Moves.of([others, *self._starts(some, some.rate[:, None] * chances)])
+        dispatched = Moves(moves.source[can_dispatch], moves.rate[can_dispatch], moves.rows[can_dispatch])
+        others = Moves(moves.source[~can_dispatch], moves.rate[~can_dispatch], moves.rows[~can_dispatch])
+        probabilities = self.waiting.next(dispatched.rows[:, self.stages :])
+        return Moves.of([others, *self._starts(dispatched, dispatched.rate[:, None] * probabilities)])
 
     def _searches(self, rows: NDArray[np.uint16]) -> list[Moves]:
-        """Inspections that end: each place where something waits has one, by every free crew."""
+        """Return the transitions that complete an inspection. Every free crew inspects each location with a failure."""
         free = self.crews.count - rows[:, : self.stages].sum(axis=1).astype(int)
         waiting = self.waiting.counts(rows[:, self.stages :])
-        places = [kind.place for kind in self.kinds]
-        there = np.array([[a == b for b in places] for a in places], int)
-        share = waiting / np.maximum(waiting @ there, 1)
-        every = Moves(np.arange(len(rows)), np.ones(len(rows)), rows)
-        return self._starts(every, share * (free / self.crews.inspection)[:, None])
+        places = [group.place for group in self.kinds]
+        same_place = np.array([[a == b for b in places] for a in places], int)
+        share = waiting / np.maximum(waiting @ same_place, 1)
+        identity = Moves(np.arange(len(rows)), np.ones(len(rows)), rows)
+        return self._starts(identity, share * (free / self.crews.inspection)[:, None])
 
     def _starts(self, moves: Moves, rates: NDArray[np.float64]) -> list[Moves]:
-        """Repairs of each kind that begin, at the rates given (a column a kind)."""
-        found = []
-        for k, kind in enumerate(self.kinds):
-            for i, chance in enumerate(kind.repair.start):
-                started = _some(moves.rows, rates[:, k] * chance)
+        """Return the transitions that start a repair at the given rates (one column per group)."""
+        batches = []
+        for k, group in enumerate(self.kinds):
+            for i, probability in enumerate(group.repair.start):
+                started = _some(moves.rows, rates[:, k] * probability)
                 self.waiting.leave(started.rows[:, self.stages :], k)
                 started.rows[:, self.first[k] + i] += 1
-                found.append(Moves(moves.source[started.source], started.rate, started.rows))
-        return found
+                batches.append(Moves(moves.source[started.source], started.rate, started.rows))
+        return batches
 
 
 def _some(rows: NDArray[np.uint16], rate: NDArray[np.float64]) -> Moves:
-    """Gives copies of the rows whose rate is not 0."""
-    at = np.flatnonzero(rate)
-    return Moves(at, rate[at], rows[at])
+    """Return transitions holding a copy of each row whose rate is nonzero."""
+    indices = np.flatnonzero(rate)
+    return Moves(indices, rate[indices], rows[indices])
 
 
 def explored(
@@ -176,37 +179,46 @@ def explored(
     depth: int,
     most_states: int,
 ) -> Chain:
-    """Gives the chain of all states with at most `depth` parts down.
+    """Build the chain of all states with at most `depth` failed components.
 
     Raises
     ------
     TooManyStates
-        There are more than `most_states`.
+        There are more than `max_states` states.
     """
     shop = Shop(kinds, crews, depth)
-    most = min(most_states, _CELLS // shop.columns)
-    new = np.zeros((1, shop.columns), np.uint16)
-    number = {words(new).item(): 0}
-    seen: list[_Seen] = []
-    blocks = deque([new])
+    state_limit = min(most_states, _MAX_CELLS // shop.columns)
+    new_states = np.zeros((1, shop.columns), np.uint16)
+    state_index = {words(new_states).item(): 0}
+    explored_blocks: list[_Seen] = []
+    blocks = deque([new_states])
     while blocks:
         block = blocks.popleft()
-        moves, leaving = shop.moves(block)
-        names, first, which = np.unique(words(moves.rows), return_index=True, return_inverse=True)
-        before = len(number)
-        at = np.array([number.setdefault(name, len(number)) for name in names.tolist()], np.int64)
-        if len(number) > most:
+        transitions, truncation_rates = shop.moves(block)
+        keys, first, inverse = np.unique(words(transitions.rows), return_index=True, return_inverse=True)
+        known_count = len(state_index)
+        indices = np.array([state_index.setdefault(key, len(state_index)) for key in keys.tolist()], np.int64)
+        if len(state_index) > state_limit:
             raise TooManyStates(
-                f"too many failure combinations to solve exactly: the repair model has more than {most:,} states"
+                f"too many failure combinations to solve exactly: the repair model has more than {state_limit:,} states"
             )
-        seen.append(_Seen(moves.source, at[which], moves.rate, leaving, shop.down(block), shop.steps(block)))
-        new = moves.rows[first[at >= before]]
-        blocks.extend(new[i : i + _BLOCK] for i in range(0, len(new), _BLOCK))
-    return _chain(seen)
+        explored_blocks.append(
+            _Seen(
+                transitions.source,
+                indices[inverse],
+                transitions.rate,
+                truncation_rates,
+                shop.down(block),
+                shop.steps(block),
+            )
+        )
+        new_states = transitions.rows[first[indices >= known_count]]
+        blocks.extend(new_states[i : i + _BLOCK] for i in range(0, len(new_states), _BLOCK))
+    return _chain(explored_blocks)
 
 
 class _Seen(NamedTuple):
-    """Some states in the order of their numbers: their transitions, and what is known of each."""
+    """The transitions and properties of consecutively numbered states."""
 
     sources: NDArray[np.int64]
     targets: NDArray[np.int64]
@@ -217,16 +229,16 @@ class _Seen(NamedTuple):
 
 
 def _chain(seen: list[_Seen]) -> Chain:
-    """Puts states that are nearer to "all well" first: a sweep over them then carries what it learns all the way."""
+    """Order states by distance from the all-up state, so that one Gauss-Seidel sweep propagates through them all."""
     from scipy.sparse import coo_array
 
-    begins = np.cumsum([0, *(some.leaving.size for some in seen)])
-    order = np.argsort(np.concatenate([some.steps for some in seen]), kind="stable")
-    place = np.empty(order.size, np.int64)
-    place[order] = np.arange(order.size)
-    sources = np.concatenate([some.sources + begin for some, begin in zip(seen, begins, strict=False)])
-    targets = np.concatenate([some.targets for some in seen])
-    rates = np.concatenate([some.rates for some in seen])
-    matrix = coo_array((rates, (place[sources], place[targets])), (order.size, order.size)).tocsr()
-    leaving, down = (np.concatenate([some[i] for some in seen]) for i in (3, 4))
+    offsets = np.cumsum([0, *(block.leaving.size for block in seen)])
+    order = np.argsort(np.concatenate([block.steps for block in seen]), kind="stable")
+    new_index = np.empty(order.size, np.int64)
+    new_index[order] = np.arange(order.size)
+    sources = np.concatenate([block.sources + offset for block, offset in zip(seen, offsets, strict=False)])
+    targets = np.concatenate([block.targets for block in seen])
+    rates = np.concatenate([block.rates for block in seen])
+    matrix = coo_array((rates, (new_index[sources], new_index[targets])), (order.size, order.size)).tocsr()
+    leaving, down = (np.concatenate([block[i] for block in seen]) for i in (3, 4))
     return Chain(matrix, leaving[order], down[order])

@@ -1,4 +1,4 @@
-"""Who waits for a crew, and who is next: as counts where that is enough, else as a line in order of arrival."""
+"""Repair queue disciplines, encoded as columns of a Markov state."""
 
 from __future__ import annotations
 
@@ -11,29 +11,29 @@ if TYPE_CHECKING:
 
 
 class Waiting(Protocol):
-    """Columns of a state that say who waits; all arguments and answers are one row a state, one column a kind."""
+    """The state columns that record waiting components. Results have one row per state and one column per group."""
 
     columns: int
 
     def counts(self, rows: NDArray[np.uint16]) -> NDArray[np.int64]:
-        """Gives how many of each kind wait."""
+        """Return the number of waiting components in each group."""
         ...
 
     def next(self, rows: NDArray[np.uint16]) -> NDArray[np.float64]:
-        """Gives the chance that a free crew goes to each kind; rows in which somebody waits."""
+        """Return the probability that each group is served next. No row may have an empty queue."""
         ...
 
     def join(self, rows: NDArray[np.uint16], kind: int) -> None:
-        """One more of the kind waits, in every row."""
+        """Add one component of the group to every row, in place."""
         ...
 
     def leave(self, rows: NDArray[np.uint16], kind: int) -> None:
-        """One of the kind, who was next, waits no longer."""
+        """Remove the next component, which belongs to the group, from every row, in place."""
         ...
 
 
 class Counts:
-    """Any of the least rank that waits is next."""
+    """Serves a random component of the lowest rank. Stores only a count per group."""
 
     def __init__(self, ranks: list[int]) -> None:
         self.columns = len(ranks)
@@ -55,14 +55,14 @@ class Counts:
 
 
 class Line:
-    """The first in line is next. A place in the line holds a kind's number and one; 0 is nobody."""
+    """Serves components in order of arrival. Each slot holds a group index plus one, or 0 if it is empty."""
 
     def __init__(self, kinds: int, longest: int) -> None:
         self.columns = longest
         self._kinds = kinds
 
     def counts(self, rows: NDArray[np.uint16]) -> NDArray[np.int64]:
-        return np.stack([(rows == kind + 1).sum(axis=1) for kind in range(self._kinds)], axis=1)
+        return np.stack([(rows == group + 1).sum(axis=1) for group in range(self._kinds)], axis=1)
 
     def next(self, rows: NDArray[np.uint16]) -> NDArray[np.float64]:
         return np.asarray(rows[:, :1] == np.arange(1, self._kinds + 1), float)

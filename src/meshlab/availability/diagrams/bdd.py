@@ -1,4 +1,4 @@
-"""A store of decision diagrams that can be stopped, bounded in memory, and read while it works."""
+"""A BDD manager with a node limit, which another thread can monitor and cancel."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ FALSE_EDGE = 0
 TRUE_EDGE = 1
 MOST_ENTRIES = 1 << 23
 _TABLE_ENTRIES = 4
-"""For each node; with two, das9701 takes a twentieth longer: more of them stand beside where they belong."""
+"""Size of the unique table. With two slots, collisions slow the Aralia benchmark tree das9701 by 5 %."""
 
 
 class TooManyNodes(MeshlabError):
-    """The diagram needs more nodes than it may have; `gates` were built before it did."""
+    """The BDD exceeds the node limit. `gates` counts the gates that were built before that."""
 
     exit_code = 1
 
@@ -31,14 +31,16 @@ class TooManyNodes(MeshlabError):
 
 
 class Stopped(MeshlabError):
-    """The work was told to stop, by its deadline or by a person."""
+    """The solver reached its deadline or was cancelled."""
 
     exit_code = 1
 
 
 @dataclass(frozen=True)
 class Diagram:
-    """One function as a finished diagram; see `bdd_kernels` for what an edge is. Variables are levels."""
+    """The finished BDD of one function. Variables are identified by level; `bdd_kernels` describes the edge
+    encoding.
+    """
 
     levels: NDArray[np.int32]
     lows: NDArray[np.int32]
@@ -52,17 +54,16 @@ class Diagram:
 
 
 class Store:
-    """Diagrams over one order of variables, sharing their nodes. Edges are plain integers.
+    """A set of BDDs that share nodes and a variable order. Edges are plain integers.
 
     Parameters
     ----------
     variables
-        How many; a variable is its level, 0 at the top.
-    most_nodes
-        Nodes it may have, those of intermediate results included (28 bytes each, and 12 for each cache entry).
-    entries
-        Of the cache of conjunctions, for each node. A small cache stays in the processor's own memory, but what it
-        forgets is worked out again.
+        Number of variables. Each is identified by its level, with 0 at the top.
+    max_nodes
+        Node limit, including intermediate results. A node takes 28 bytes and a cache entry 12.
+    cache_ratio
+        Conjunction cache entries per node. A small cache fits in the CPU cache but causes more recomputation.
     """
 
     def __init__(self, variables: int, most_nodes: int = 50_000_000, entries: float = 2.0) -> None:
@@ -78,15 +79,17 @@ class Store:
 
     @classmethod
     def holding(cls, diagram: Diagram, most_nodes: int) -> Store:
-        """Gives a store that begins with a diagram's nodes, under the numbers they have there."""
-        store = cls(diagram.variables, most_nodes)
-        while len(store._nodes) <= diagram.nodes:
-            store._grow()
-        for mine, its in zip(store.nodes_arrays, (diagram.levels, diagram.lows, diagram.highs), strict=True):
-            mine[: diagram.nodes] = its
-        store.control[0] = diagram.nodes
-        store._rehash(store._table.size)
-        return store
+        """Return a manager that contains the diagram's nodes under the same indices."""
+        manager = cls(diagram.variables, most_nodes)
+        while len(manager._nodes) <= diagram.nodes:
+            manager._grow()
+        for target, source in zip(
+            manager.nodes_arrays, (diagram.levels, diagram.lows, diagram.highs), strict=True
+        ):
+            target[: diagram.nodes] = source
+        manager.control[0] = diagram.nodes
+        manager._rehash(manager._table.size)
+        return manager
 
     @property
     def nodes(self) -> int:
@@ -97,7 +100,7 @@ class Store:
         return self._table, self.control, self._cache, self._stack
 
     def stop(self) -> None:
-        """Makes the work that another thread does here end with `Stopped`, soon."""
+        """Ask an operation running in another thread to raise `SolverStopped`."""
         self.control[2] = 1
 
     def variable(self, level: int) -> int:
@@ -108,7 +111,6 @@ class Store:
         return edge
 
     def both(self, f: int, g: int) -> int:
-        """Gives the conjunction of two functions."""
         from meshlab.availability.diagrams.bdd_kernels import conjunction
 
         while (edge := int(conjunction(f, g, *self.nodes_arrays, *self.work_arrays))) < 0:
@@ -119,7 +121,7 @@ class Store:
         return self.both(f ^ 1, g ^ 1) ^ 1
 
     def after(self, code: int, first: int = 1) -> None:
-        """Does what a kernel's code asks for: grows, or raises; nodes from `first` on are in the table."""
+        """Grow the arrays or raise, according to a kernel's status code. Nodes from `first` on are rehashed."""
         from meshlab.availability.diagrams.bdd_kernels import FULL, GROW, STOPPED
 
         if code == STOPPED:
@@ -152,11 +154,11 @@ class Store:
         rehash(self._table, *self.nodes_arrays, first, self.nodes)
 
     def rounded(self, f: int, most: int, up: bool, monotone: bool, q: NDArray[np.float64]) -> int:
-        """Gives a function of at most about `most` nodes that is nowhere above `f` (or, `up`, nowhere below).
+        """Under-approximate `f` with at most about `max_nodes` nodes, or over-approximate it if `round_up` is set.
 
-        Those nodes stay without which the function's probability would change most; ``q[i, 0]`` is that of
-        variable i. A node that goes is replaced by its low branch (up: by its high branch) where the caller knows
-        that `f` or its negation is monotone, else by a constant.
+        The nodes that affect the probability most are retained. ``q[i, 0]`` is the probability of variable i.
+        Set `monotone` if `f` or its negation is monotone: a dropped node is then replaced by its low branch
+        (its high branch when rounding up). Otherwise it is replaced by a constant.
         """
         from meshlab.availability.diagrams.bdd_kernels import losses, probabilities, rounded
 
@@ -164,26 +166,28 @@ class Store:
             return f
         last = f >> 1
         levels, lows, highs = (array[: last + 1] for array in self.nodes_arrays)
-        held = np.empty((last + 1, 1))
-        missed = np.empty((last + 1, 1))
-        probabilities(levels, lows, highs, q, held, missed)
+        p_true = np.empty((last + 1, 1))
+        p_false = np.empty((last + 1, 1))
+        probabilities(levels, lows, highs, q, p_true, p_false)
         loss = np.zeros((last + 1, 2))
-        losses(f, levels, lows, highs, q, held, missed, monotone, up, np.zeros((last + 1, 2)), loss)
-        needed = loss[loss > 0]
-        if needed.size <= most:
+        losses(f, levels, lows, highs, q, p_true, p_false, monotone, up, np.zeros((last + 1, 2)), loss)
+        reachable_losses = loss[loss > 0]
+        if reachable_losses.size <= most:
             return f
-        threshold = float(np.partition(needed, needed.size - most)[needed.size - most])
-        new = np.zeros(loss.shape, np.int64)
+        threshold = float(
+            np.partition(reachable_losses, reachable_losses.size - most)[reachable_losses.size - most]
+        )
+        new_edges = np.zeros(loss.shape, np.int64)
         node = 1
         while node <= last:
-            arrays = (*self.nodes_arrays, loss, threshold, monotone, up, new, self._table, self.control)
+            arrays = (*self.nodes_arrays, loss, threshold, monotone, up, new_edges, self._table, self.control)
             node = int(rounded(node, last, *arrays))
             if node <= last:
                 self.after(int(self.control[3]))
-        return int(new[last, f & 1])
+        return int(new_edges[last, f & 1])
 
     def collect(self, roots: Iterable[int]) -> list[int]:
-        """Forgets what these functions do not need; gives their new edges, in order."""
+        """Free the nodes that are unreachable from `roots`, and return the roots' new edges in order."""
         from meshlab.availability.diagrams.bdd_kernels import compact
 
         edges = np.array(list(roots), np.int64)
@@ -193,18 +197,18 @@ class Store:
         return [int(edge) for edge in edges]
 
     def diagram(self, root: int) -> Diagram:
-        """Gives one function as a diagram of its own."""
+        """Copy one function into a standalone diagram."""
         from meshlab.availability.diagrams.bdd_kernels import compact
 
         nodes = self._nodes[: self.nodes].copy()
         edge = np.array([root], np.int64)
-        kept = int(compact(edge, *_columns(nodes), np.zeros(self.nodes, np.int32)))
-        levels, lows, highs = (column.copy() for column in _columns(nodes[:kept]))
+        node_count = int(compact(edge, *_columns(nodes), np.zeros(self.nodes, np.int32)))
+        levels, lows, highs = (column.copy() for column in _columns(nodes[:node_count]))
         return Diagram(levels, lows, highs, int(edge[0]), self.variables)
 
 
 def _rows(count: int) -> NDArray[np.int32]:
-    """Gives room for triples: nodes (level, low, high), or what the cache knows (two edges and their result)."""
+    """Allocate rows for nodes (level, low, high) or cache entries (two operands and their result)."""
     return np.zeros((count, 3), np.int32)
 
 

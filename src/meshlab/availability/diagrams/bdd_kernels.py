@@ -1,9 +1,12 @@
-"""Compiled kernels of the decision diagrams: conjunction with a budget, and sweeps over a finished diagram.
+"""Compiled BDD kernels: conjunction under a node limit, and sweeps over a finished diagram.
 
-An edge is ``2 * node + complement``; node 0 is the leaf "false", so edge 0 is false and edge 1 is true. The low edge
-of a node is never complemented, which makes every function's diagram unique. In a monotone function only edges to
-the leaf "true" are complemented; so it is in some others too: edges do not prove a function monotone. Children have
-lower numbers than their parents, so a sweep is one loop over an array.
+An edge is ``2 * node + complement``. Node 0 is the false terminal, so edge 0 is false and edge 1 is true. Low
+edges are never complemented, which makes the representation canonical. In a monotone function only edges to the
+true terminal are complemented, but the converse does not hold. Children have lower indices than their parents,
+so a sweep is a single loop over an array.
+
+`control` holds the node count, the node limit, the stop flag and the last status code. The status codes GROW,
+STOPPED and FULL are negative, which distinguishes them from edges.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from numpy.typing import NDArray
 from meshlab.simulate.kernels.compiling import compiled, inlined
 
 Array = NDArray[Any]
-Int = Any  # an integer: Python's where called from Python, 64 bits inside
+Int = Any  # a Python int at the call site, int64 in compiled code
 COUNT = 0
 LIMIT = 1
 STOP = 2
@@ -40,12 +43,12 @@ def _slot(level: Int, low: Int, high: Int, mask: Int) -> Int:
 def _node(
     level: Int, low: Int, high: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array
 ) -> Int:
-    """Gives the edge to the node (level, low, high), made if it is new; negative: a code."""
+    """Return the edge to the node (level, low, high), or a status code."""
     if low == high:
         return low
-    flip = low & 1
-    low ^= flip
-    high ^= flip
+    complement = low & 1
+    low ^= complement
+    high ^= complement
     mask = table.size - 1
     slot = _slot(level, low, high, mask)
     while True:
@@ -53,7 +56,7 @@ def _node(
         if node == 0:
             break
         if levels[node] == level and lows[node] == low and highs[node] == high:
-            return 2 * np.int64(node) + flip
+            return 2 * np.int64(node) + complement
         slot = (slot + 1) & mask
     node = control[COUNT]
     if node >= control[LIMIT]:
@@ -65,12 +68,12 @@ def _node(
     highs[node] = high
     table[slot] = node
     control[COUNT] = node + 1
-    return 2 * node + flip
+    return 2 * node + complement
 
 
 @compiled
 def variable(level: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array) -> Int:
-    """Gives the edge of "this variable holds"; negative: a code."""
+    """Return the edge of a single variable, or a status code."""
     return _node(level, 0, 1, levels, lows, highs, table, control)
 
 
@@ -86,7 +89,11 @@ def conjunction(
     cache: Array,
     stack: Array,
 ) -> Int:
-    """Gives the edge of "f and g"; GROW, STOPPED and FULL leave the diagram whole, so that it can be asked again."""
+    """Return the edge of "f and g", or a status code. The BDD stays consistent, so the call can be retried.
+
+    Recursion uses an explicit stack. A frame holds both operands, the stage (0: enter, 1: low branch done, 2:
+    high branch done), both high cofactors, the level and the low result.
+    """
     mask = cache.shape[0] - 1
     depth = 0
     stack[0, 0] = f
@@ -169,7 +176,7 @@ def conjunction(
 
 @compiled
 def rehash(table: Array, levels: Array, lows: Array, highs: Array, first: Int, count: Int) -> None:
-    """Fills an empty table with the nodes there are."""
+    """Insert the existing nodes into an empty unique table."""
     mask = table.size - 1
     for node in range(first, count):
         slot = _slot(np.int64(levels[node]), np.int64(lows[node]), np.int64(highs[node]), mask)
@@ -180,9 +187,9 @@ def rehash(table: Array, levels: Array, lows: Array, highs: Array, first: Int, c
 
 @compiled
 def compact(roots: Array, levels: Array, lows: Array, highs: Array, keep: Array) -> Int:
-    """Keeps what the roots need, moved to the front in place; gives the new count and rewrites the roots.
+    """Move the nodes reachable from `roots` to the front, update `roots` in place, and return the new node count.
 
-    `keep` is room to work in: a zero for each node.
+    `keep` is scratch space with one zero per node.
     """
     count = keep.size
     keep[0] = 1
@@ -192,25 +199,25 @@ def compact(roots: Array, levels: Array, lows: Array, highs: Array, keep: Array)
         if keep[node]:
             keep[lows[node] >> 1] = 1
             keep[highs[node] >> 1] = 1
-    now = 1
+    next_index = 1
     keep[0] = 0
     for node in range(1, count):
         if keep[node]:
-            keep[node] = now
-            levels[now] = levels[node]
-            lows[now] = 2 * keep[lows[node] >> 1] + (lows[node] & 1)
-            highs[now] = 2 * keep[highs[node] >> 1] + (highs[node] & 1)
-            now += 1
+            keep[node] = next_index
+            levels[next_index] = levels[node]
+            lows[next_index] = 2 * keep[lows[node] >> 1] + (lows[node] & 1)
+            highs[next_index] = 2 * keep[highs[node] >> 1] + (highs[node] & 1)
+            next_index += 1
     for i in range(roots.size):
         roots[i] = 2 * keep[roots[i] >> 1] + (roots[i] & 1)
-    return now
+    return next_index
 
 
 @compiled
 def probabilities(levels: Array, lows: Array, highs: Array, q: Array, held: Array, missed: Array) -> None:
-    """Sweeps up: for each node and column the probability that it holds, and that it does not.
+    """Compute bottom-up the probabilities that each node is true and false, for each column of `q`.
 
-    Both, because one minus the other would lose the digits of whichever is small.
+    Both are stored because computing the smaller one as 1 - p would lose precision.
     """
     columns = q.shape[1]
     for c in range(columns):
@@ -244,9 +251,9 @@ def derivatives(
     reach: Array,
     out: Array,
 ) -> None:
-    """Sweeps down: for each variable and column how fast the root's probability grows with its own.
+    """Compute top-down the derivative of the root's probability with respect to each variable's, per column.
 
-    `reach` is the signed probability to come by a node; a path through a complement counts negative.
+    `reach` is the signed probability of reaching a node. A complemented edge flips the sign.
     """
     columns = q.shape[1]
     reach[:] = 0.0
@@ -286,28 +293,28 @@ def losses(
     reach: Array,
     loss: Array,
 ) -> None:
-    """Fills in how far rounding each node that the root needs, plain or negated, alone moves the root's probability.
+    """Compute how much pruning each node alone, in each polarity, would change the root's probability.
 
-    That is how likely a walk comes by the node, times how much what takes its place (see `rounded`) differs from it.
-    Never zero, so that zero says that the root does not need it.
+    The loss is the probability of reaching the node times its difference from its replacement (see
+    `prune_nodes`). Only unreachable nodes have a loss of zero.
     """
     reach[root >> 1, root & 1] = 1.0
     for node in range(root >> 1, 0, -1):
         p = q[levels[node], 0]
         low = lows[node] >> 1
         high = highs[node] >> 1
-        other = missed[high, 0] if highs[node] & 1 else held[high, 0]
-        for flip in range(2):
-            r = reach[node, flip]
+        p_high = missed[high, 0] if highs[node] & 1 else held[high, 0]
+        for complement in range(2):
+            r = reach[node, complement]
             if r > 0.0:
-                reach[low, flip] += max((1.0 - p) * r, 1e-290)
-                reach[high, (highs[node] & 1) ^ flip] += max(p * r, 1e-290)
+                reach[low, complement] += max((1.0 - p) * r, 1e-290)
+                reach[high, (highs[node] & 1) ^ complement] += max(p * r, 1e-290)
                 if monotone:
-                    share = 1.0 - p if up != (flip == 1) else p
-                    gone = share * abs(other - held[low, 0])
+                    share = 1.0 - p if up != (complement == 1) else p
+                    difference = share * abs(p_high - held[low, 0])
                 else:
-                    gone = missed[node, 0] if up != (flip == 1) else held[node, 0]
-                loss[node, flip] = max(r * gone, 1e-300)
+                    difference = missed[node, 0] if up != (complement == 1) else held[node, 0]
+                loss[node, complement] = max(r * difference, 1e-300)
 
 
 @compiled
@@ -325,29 +332,30 @@ def rounded(
     table: Array,
     control: Array,
 ) -> Int:
-    """Rebuilds a function from the nodes that matter; gives the node to go on with where the store must grow.
+    """Rebuild a function without the nodes whose loss is below `threshold`.
 
-    In a monotone function a node that goes is replaced by a branch: the low one is below it and the high one
-    above, or the other way round where it is negated.
+    Return ``last + 1`` when done, or the node to resume from after the manager has grown. In a monotone
+    function a pruned node is replaced by a branch. The low branch is a lower bound and the high branch an upper
+    bound; negation swaps them.
     """
     for node in range(start, last + 1):
-        for flip in range(2):
-            if loss[node, flip] <= 0.0:
+        for complement in range(2):
+            if loss[node, complement] <= 0.0:
                 continue
-            low = np.int64(lows[node]) ^ flip
-            high = np.int64(highs[node]) ^ flip
+            low = np.int64(lows[node]) ^ complement
+            high = np.int64(highs[node]) ^ complement
             if low > 1:
                 low = new[low >> 1, low & 1]
             if high > 1:
                 high = new[high >> 1, high & 1]
-            if loss[node, flip] >= threshold:
+            if loss[node, complement] >= threshold:
                 edge = _node(np.int64(levels[node]), low, high, levels, lows, highs, table, control)
                 if edge < 0:
                     control[3] = edge
                     return node
-                new[node, flip] = edge
+                new[node, complement] = edge
             elif monotone:
-                new[node, flip] = high if up != (flip == 1) else low
+                new[node, complement] = high if up != (complement == 1) else low
             else:
-                new[node, flip] = 1 if up else 0
+                new[node, complement] = 1 if up else 0
     return last + 1

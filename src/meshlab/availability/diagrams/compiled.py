@@ -1,4 +1,4 @@
-"""A circuit compiled to diagrams, one per module: built once, then asked for probabilities as often as one likes."""
+"""Compile a circuit to one BDD per independent module, for repeated probability queries."""
 
 from __future__ import annotations
 
@@ -21,26 +21,26 @@ if TYPE_CHECKING:
 
 Progress = Callable[[str, int], None]
 Solver = Callable[[int, Circuit], tuple[tuple[Diagram, ...], tuple[int, ...]]]
-"""Gives one module's diagrams over an order of its events; the module's node, and its circuit."""
+"""Maps a module's root node and circuit to its diagrams and their variable order."""
 _FIRST_BUDGET = 30_000
 _STEP = 8
 _LARGE = _FIRST_BUDGET * _STEP**3
 _FAR_AHEAD = (1.4, 1.2)
-"""How many times further than the next an order must have come in the first rounds, to have a large budget at once."""
+"""For each early round, the lead in gates built over the runner-up that earns an order the large budget."""
 _SMALL = 24
 _CACHE_ENTRIES = 1 / 8
-"""For each node. With two das9701 takes a fifth longer, out of the processor's memory; with a sixteenth edfpa14r takes
-twelve times as long, working out again what was forgotten."""
+"""Tuned on the Aralia trees. At 2, CPU cache misses slow das9701 by 20 %. At 1/16, recomputation makes edfpa14r
+twelve times slower.
+"""
 _COLLECT_FROM = 1_500_000
 
 
 @dataclass(frozen=True)
 class Part:
-    """One module: a diagram over variables that are events (0 to n - 1) or earlier parts (n + its place).
+    """The BDD of one module. Its variables are events (0 to n - 1) or earlier modules (n + module index).
 
-    A part never holds when nothing has failed (its complement is used where it would), so that a cut set of the
-    whole is a cut set of a part with the cut sets of its inner parts put in. `monotone` when its form shows that
-    it is; see `is_coherent`.
+    A module is complemented if necessary, so that it is false when nothing has failed. The circuit's cut sets
+    then follow by substituting the cut sets of inner modules. `monotone` is the result of `is_coherent`.
     """
 
     diagram: Diagram
@@ -50,7 +50,7 @@ class Part:
 
 @dataclass(frozen=True)
 class Compiled:
-    """A circuit as parts, inner ones first; the last is the top. `negated` when the top is the last part's no."""
+    """A circuit's compiled modules, innermost first. The top event is the last one, complemented if `negated`."""
 
     events: tuple[str, ...]
     parts: tuple[Part, ...]
@@ -64,7 +64,7 @@ class Compiled:
 
 @dataclass
 class Limits:
-    """How much a compilation may use: nodes in one store, and a moment (of `time.monotonic`) to be done by."""
+    """The node limit per BDD manager, and a deadline on the `time.monotonic` clock."""
 
     most_nodes: int = 40_000_000
     deadline: float = float("inf")
@@ -72,20 +72,20 @@ class Limits:
     progress: Progress | None = None
 
     def check(self) -> None:
-        """Raises `Stopped` when it is time."""
+        """Raise `SolverStopped` if the deadline has passed or a stop was requested."""
         if time.monotonic() > self.deadline or (self.stop is not None and self.stop.is_set()):
             raise Stopped("timed out solving the fault tree")
 
 
 def compiled(circuit: Circuit, limits: Limits | None = None) -> Compiled:
-    """Gives the circuit's diagrams.
+    """Compile a circuit to BDDs.
 
     Raises
     ------
-    Stopped
+    SolverStopped
         The deadline passed.
     TooManyNodes
-        No order of the variables fits the budget.
+        No variable order fits the node limit.
     """
     limits = limits or Limits()
 
@@ -97,12 +97,12 @@ def compiled(circuit: Circuit, limits: Limits | None = None) -> Compiled:
 
 
 def compiled_in_order(circuit: Circuit, order: Sequence[str], most_nodes: int) -> Compiled:
-    """Compile a monotone circuit to one diagram with a known order of its events, without searching for a better one.
+    """Compile a monotone circuit to a single BDD with the given variable order.
 
     Raises
     ------
     TooManyNodes
-        The diagram needs more than `most_nodes` nodes.
+        The diagram needs more than `max_nodes` nodes.
     """
     if abs(circuit.top) == TRUE:
         return compiled(circuit)
@@ -113,34 +113,38 @@ def compiled_in_order(circuit: Circuit, order: Sequence[str], most_nodes: int) -
 
 
 def assembled(circuit: Circuit, limits: Limits, solve: Solver) -> list[Compiled]:
-    """Gives the circuit with every module solved; one answer for each diagram that `solve` gives of a module.
+    """Apply `solve` to every module, and return one compiled circuit for each diagram that it yields per module.
 
-    The events of a module's circuit are named by their nodes; one that is no event of `circuit` is an inner module.
+    A module's events are named by node number. A node that is not an event of `circuit` is an inner module.
     """
     coherent = is_coherent(circuit)
-    split = Split(circuit)
-    count = len(circuit.events)
-    if split.constant is not None:
-        edge = TRUE_EDGE if split.constant else FALSE_EDGE
+    decomposition = Split(circuit)
+    event_count = len(circuit.events)
+    if decomposition.constant is not None:
+        edge = TRUE_EDGE if decomposition.constant else FALSE_EDGE
         return [Compiled(circuit.events, (Part(Store(0).diagram(edge), (), True),), False, coherent)] * 2
-    place = {root: count + i for i, root in enumerate(split.roots)}
+    variable_by_root = {root: event_count + i for i, root in enumerate(decomposition.roots)}
     parts: list[list[Part]] = []
-    for i, root in enumerate(split.roots):
-        core = split.core(root)
-        diagrams, order = solve(root, core)
-        below = [int(core.events[node - 2]) for node in order]
-        variables = tuple(node - 2 if node - 2 < count else place[node] for node in below)
-        monotone = is_coherent(core)
+    for i, root in enumerate(decomposition.roots):
+        module = decomposition.core(root)
+        diagrams, order = solve(root, module)
+        leaves = [int(module.events[node - 2]) for node in order]
+        variables = tuple(node - 2 if node - 2 < event_count else variable_by_root[node] for node in leaves)
+        monotone = is_coherent(module)
         parts.append([Part(diagram, variables, monotone) for diagram in diagrams])
         if limits.progress:
-            limits.progress(f"module {i + 1} of {len(split.roots)}", diagrams[0].nodes)
-    return [Compiled(circuit.events, one, split.negated, coherent) for one in zip(*parts, strict=True)]
+            limits.progress(f"module {i + 1} of {len(decomposition.roots)}", diagrams[0].nodes)
+    return [
+        Compiled(circuit.events, variant, decomposition.negated, coherent)
+        for variant in zip(*parts, strict=True)
+    ]
 
 
 class Split:
-    """A circuit simplified and taken apart into modules, inner ones first; the last is the top's.
+    """A simplified circuit split into modules, innermost first.
 
-    `constant` is the top's value where it depends on nothing; `negated` says that the top is the last module's no.
+    The top event is the last module, complemented if `negated`. If the top event is constant, `constant` holds
+    its value.
     """
 
     def __init__(self, circuit: Circuit) -> None:
@@ -157,40 +161,45 @@ class Split:
         self.negated = (top < 0) != self._idle[abs(top)]
 
     def core(self, root: int) -> Circuit:
-        """Gives a module as a circuit of its own whose events are named by their nodes, inner modules as if events.
+        """Return a module as a standalone circuit. Its events, which include inner modules, are named by node
+        number.
 
-        It does not hold when nothing has failed: where the module does, it is its no, and so are inner modules.
+        Each module is complemented if necessary, so that it is false when nothing has failed.
         """
-        core = _core(self._small, root, self._borders, self._idle)
-        return Circuit(core.events, core.gates, -core.top) if self._idle[root] else core
+        module = _core(self._small, root, self._borders, self._idle)
+        return Circuit(module.events, module.gates, -module.top) if self._idle[root] else module
 
 
 def is_coherent(circuit: Circuit) -> bool:
-    """Whether the circuit's form is monotone: no event and no gate is used both ways, and none only negated.
+    """Return whether the circuit is structurally monotone: every event appears with positive polarity only.
 
-    Sufficient, not necessary: a negation that does not matter is not seen through.
+    This is sufficient for coherence but not necessary, because redundant negations are not detected.
     """
-    sign: dict[int, set[bool]] = {abs(circuit.top): {circuit.top > 0}}
+    polarities_by_node: dict[int, set[bool]] = {abs(circuit.top): {circuit.top > 0}}
     for node in range(circuit.first_gate + len(circuit.gates) - 1, circuit.first_gate - 1, -1):
         gate = circuit.gate(node)
-        for way in sign.get(node, ()):
+        for polarity in polarities_by_node.get(node, ()):
             for arg in gate.args:
-                ways = {True, False} if gate.op == "xor" else {(arg > 0) == way}
-                sign.setdefault(abs(arg), set()).update(ways)
-    return all(ways == {True} for node, ways in sign.items() if 1 < node < circuit.first_gate)
+                polarities = {True, False} if gate.op == "xor" else {(arg > 0) == polarity}
+                polarities_by_node.setdefault(abs(arg), set()).update(polarities)
+    return all(
+        polarities == {True}
+        for node, polarities in polarities_by_node.items()
+        if 1 < node < circuit.first_gate
+    )
 
 
 def _when_nothing_failed(circuit: Circuit) -> list[bool]:
     value = [False, True, *(False for _ in circuit.events)]
     for gate in circuit.gates:
-        held = sum(value[arg] if arg > 0 else not value[-arg] for arg in gate.args)
+        true_count = sum(value[arg] if arg > 0 else not value[-arg] for arg in gate.args)
         match gate.op:
             case "and":
-                value.append(held == len(gate.args))
+                value.append(true_count == len(gate.args))
             case "atleast":
-                value.append(held >= gate.k)
+                value.append(true_count >= gate.k)
             case "xor":
-                value.append(held % 2 == 1)
+                value.append(true_count % 2 == 1)
     return value
 
 
@@ -210,54 +219,54 @@ def _core(circuit: Circuit, root: int, borders: frozenset[int], idle: list[bool]
     number = {node: i + 2 for i, node in enumerate(leaves)}
     number |= {node: len(leaves) + 2 + i for i, node in enumerate(sorted(inside))}
 
-    def of(literal: int) -> int:
+    def map_literal(literal: int) -> int:
         node = abs(literal)
-        same = (literal > 0) != (node in leaves and circuit.is_gate(node) and idle[node])
-        return number[node] if same else -number[node]
+        positive = (literal > 0) != (node in leaves and circuit.is_gate(node) and idle[node])
+        return number[node] if positive else -number[node]
 
     gates = tuple(
-        circuit.gate(node)._replace(args=tuple(map(of, circuit.gate(node).args))) for node in sorted(inside)
+        circuit.gate(node)._replace(args=tuple(map(map_literal, circuit.gate(node).args)))
+        for node in sorted(inside)
     )
     return Circuit(tuple(str(node) for node in leaves), gates, number[root])
 
 
 def module_diagram(core: Circuit, limits: Limits) -> tuple[Diagram, tuple[int, ...]]:
-    """Gives one module's diagram and the order of its variables; raises as `compiled` does.
+    """Return a module's BDD and its variable order. Raises the same errors as `compile_circuit`.
 
-    Tries the candidate orders with a small budget, then the better half of them with a larger one, and so on.
-
-    Better is who came further, in gates, before the budget was spent; of equals, the later candidate, whose
-    rank promised less and who came as far. One who is far ahead of the others has a large budget at once.
+    Candidate orders compete by successive halving: all get a small node budget, the better half a larger one,
+    and so on. They are ranked by the gates built within the budget. Ties go to the later candidate, which did
+    as well despite a worse heuristic rank. A clear leader gets a large budget immediately.
     """
-    if len(core.events) <= _SMALL or len(core.gates) == 1:  # any order will do: do not think about it
+    if len(core.events) <= _SMALL or len(core.gates) == 1:  # any order will do
         limits.check()
-        walk = depth_first(core)
+        dfs_order = depth_first(core)
         try:
-            return _built(core, walk, _FIRST_BUDGET, limits), walk
+            return _built(core, dfs_order, _FIRST_BUDGET, limits), dfs_order
         except TooManyNodes:
             pass
     candidates = orders(core)
     for i, budget in enumerate(_budgets(limits.most_nodes)):
-        came = []
+        attempts = []
         for order in candidates:
             limits.check()
             try:
                 return _built(core, order, budget, limits), order
-            except TooManyNodes as spent:
-                came.append((spent.gates, order))
-        if i == 0:  # what fits the first budget is built sooner than factored
+            except TooManyNodes as error:
+                attempts.append((error.gates, order))
+        if i == 0:  # factoring only pays off for modules that exceed the first budget
             core = factored(core)
-        came.reverse()
-        came.sort(key=lambda one: -one[0])
-        if i < len(_FAR_AHEAD) and len(came) > 1 and came[0][0] > _FAR_AHEAD[i] * came[1][0]:
+        attempts.reverse()
+        attempts.sort(key=lambda attempt: -attempt[0])
+        if i < len(_FAR_AHEAD) and len(attempts) > 1 and attempts[0][0] > _FAR_AHEAD[i] * attempts[1][0]:
             limits.check()
             try:
-                order = came[0][1]
+                order = attempts[0][1]
                 return _built(core, order, min(_LARGE, limits.most_nodes), limits), order
             except TooManyNodes:
                 pass
-        keep = len(came) if i == 0 else (len(came) + 1) // 2
-        candidates = [order for _, order in came[:keep]]
+        survivor_count = len(attempts) if i == 0 else (len(attempts) + 1) // 2
+        candidates = [order for _, order in attempts[:survivor_count]]
     raise TooManyNodes(
         f"the fault tree is too large to solve exactly: {len(core.events)} failure events "
         f"need more than {limits.most_nodes:,} solver table entries"
@@ -273,32 +282,32 @@ def _budgets(most: int) -> Iterator[int]:
 
 
 def _built(core: Circuit, order: tuple[int, ...], budget: int, limits: Limits) -> Diagram:
-    """Builds gate by gate; where the budget is met, what no later gate needs is forgotten and the gate tried again."""
-    store = Store(len(order), budget, _CACHE_ENTRIES)
+    """Build a BDD gate by gate. On reaching the budget, collect garbage and retry the gate once."""
+    manager = Store(len(order), budget, _CACHE_ENTRIES)
     level = {node: i for i, node in enumerate(order)}
-    edges = {TRUE: TRUE_EDGE} | {node: store.variable(i) for node, i in level.items()}
+    edges = {TRUE: TRUE_EDGE} | {node: manager.variable(i) for node, i in level.items()}
     uses = Counter(abs(arg) for gate in core.gates for arg in gate.args)
     uses[abs(core.top)] += 1
     collect_at = _COLLECT_FROM
 
-    def of(literal: int) -> int:
+    def get_edge(literal: int) -> int:
         return edges[literal] if literal > 0 else edges[-literal] ^ 1
 
-    with watched(store, limits):
+    with watched(manager, limits):
         for i, gate in enumerate(core.gates):
             node = core.first_gate + i
             args = sorted(gate.args, key=lambda arg: -level[abs(arg)])
             level[node] = level[abs(args[-1])]
             try:
-                edges[node] = gate_edge(store, gate.op, gate.k, [of(arg) for arg in args])
+                edges[node] = gate_edge(manager, gate.op, gate.k, [get_edge(arg) for arg in args])
             except TooManyNodes:
-                edges = dict(zip(edges, store.collect(edges.values()), strict=True))
-                if 2 * store.nodes > budget:
+                edges = dict(zip(edges, manager.collect(edges.values()), strict=True))
+                if 2 * manager.nodes > budget:
                     raise TooManyNodes(
                         f"the fault tree is too large to solve exactly within {budget:,} table entries", i
                     ) from None
                 try:
-                    edges[node] = gate_edge(store, gate.op, gate.k, [of(arg) for arg in args])
+                    edges[node] = gate_edge(manager, gate.op, gate.k, [get_edge(arg) for arg in args])
                 except TooManyNodes:
                     raise TooManyNodes(
                         f"the fault tree is too large to solve exactly within {budget:,} table entries", i
@@ -307,21 +316,21 @@ def _built(core: Circuit, order: tuple[int, ...], budget: int, limits: Limits) -
                 uses[abs(arg)] -= 1
                 if not uses[abs(arg)] and core.is_gate(abs(arg)):
                     edges.pop(abs(arg), None)
-            if store.nodes > collect_at:
-                edges = dict(zip(edges, store.collect(edges.values()), strict=True))
-                collect_at = max(_COLLECT_FROM, 2 * store.nodes)
+            if manager.nodes > collect_at:
+                edges = dict(zip(edges, manager.collect(edges.values()), strict=True))
+                collect_at = max(_COLLECT_FROM, 2 * manager.nodes)
                 if limits.progress:
-                    limits.progress(f"gate {i + 1} of {len(core.gates)}", store.nodes)
-        return store.diagram(of(core.top))
+                    limits.progress(f"gate {i + 1} of {len(core.gates)}", manager.nodes)
+        return manager.diagram(get_edge(core.top))
 
 
 def gate_edge(store: Store, op: str, k: int, args: list[int]) -> int:
     match op:
         case "and":
-            held = args[0]
+            result = args[0]
             for arg in args[1:]:
-                held = store.both(held, arg)
-            return held
+                result = store.both(result, arg)
+            return result
         case "xor":
             a, b = args
             return store.either(store.both(a, b ^ 1), store.both(a ^ 1, b))
@@ -334,9 +343,9 @@ def gate_edge(store: Store, op: str, k: int, args: list[int]) -> int:
 
 
 class watched:
-    """While in it, a timer tells the store to stop at the deadline (its kernels run without the GIL).
+    """A context manager whose thread stops the BDD manager at the deadline. The kernels release the GIL.
 
-    A store of few variables is not watched: it is done before a thread has begun.
+    No thread is started for a BDD with few variables, which would finish first.
     """
 
     def __init__(self, store: Store, limits: Limits) -> None:
@@ -345,8 +354,8 @@ class watched:
         self._done = threading.Event()
         self._store = store
         self._limits = limits
-        ends = limits.deadline != float("inf") or limits.stop is not None
-        self._needed = ends and store.variables > _SMALL
+        can_stop = limits.deadline != float("inf") or limits.stop is not None
+        self._needed = can_stop and store.variables > _SMALL
         self._thread = threading.Thread(target=self._watch, daemon=True)
 
     def _watch(self) -> None:

@@ -1,4 +1,4 @@
-"""Fewer large diagrams on the way: what several alternatives of a gate have in common is taken out of them."""
+"""Factor common gates out of disjunctions, to avoid large intermediate BDDs."""
 
 from __future__ import annotations
 
@@ -8,55 +8,61 @@ from meshlab.availability.trees.circuit import TRUE, Circuit, CircuitBuilder
 from meshlab.availability.trees.simplify import without_unused
 
 Term = list[int]
-"""Literals that all hold."""
+"""A conjunction of literals."""
 _DEEPEST = 8
 
 
 def factored(circuit: Circuit) -> Circuit:
-    """Gives a circuit of the same function and events with (x and a) or (x and b) as x and (a or b).
+    """Return an equivalent circuit with "(x and a) or (x and b)" rewritten as "x and (a or b)".
 
-    A diagram of "x and a" is as large as that of x, and each alternative would make one. Only gates are taken out,
-    and only of alternatives that nothing else uses. With it das9701 is built of 9 million nodes, not of 19.
+    Each term would otherwise need a BDD as large as that of x. Only gates are factored out, and only from terms
+    that have no other parent. This reduces the Aralia tree das9701 from 19 million nodes built to 9 million.
     """
-    users = Counter(abs(arg) for gate in circuit.gates for arg in gate.args)
+    fanout = Counter(abs(arg) for gate in circuit.gates for arg in gate.args)
     builder = CircuitBuilder(circuit.events)
-    now = {node: node for node in range(1, circuit.first_gate)}
+    new_literals = {node: node for node in range(1, circuit.first_gate)}
 
-    def of(literal: int) -> int:
-        return now[literal] if literal > 0 else -now[-literal]
+    def map_literal(literal: int) -> int:
+        return new_literals[literal] if literal > 0 else -new_literals[-literal]
 
     def is_alternative(arg: int) -> bool:
-        return arg < 0 and circuit.is_gate(-arg) and users[-arg] == 1 and circuit.gate(-arg).op == "and"
+        return arg < 0 and circuit.is_gate(-arg) and fanout[-arg] == 1 and circuit.gate(-arg).op == "and"
 
     for node, gate in enumerate(circuit.gates, circuit.first_gate):
         match gate.op:
             case "and":
-                terms = [list(map(of, circuit.gate(-arg).args)) for arg in gate.args if is_alternative(arg)]
-                others = [of(arg) for arg in gate.args if not is_alternative(arg)]
-                now[node] = builder.all_of([*others, *(-one for one in _alternatives(terms, builder))])
+                terms = [
+                    list(map(map_literal, circuit.gate(-arg).args))
+                    for arg in gate.args
+                    if is_alternative(arg)
+                ]
+                others = [map_literal(arg) for arg in gate.args if not is_alternative(arg)]
+                new_literals[node] = builder.all_of(
+                    [*others, *(-literal for literal in _alternatives(terms, builder))]
+                )
             case "atleast":
-                now[node] = builder.at_least(gate.k, map(of, gate.args))
+                new_literals[node] = builder.at_least(gate.k, map(map_literal, gate.args))
             case "xor":
-                now[node] = builder.xor(*map(of, gate.args))
-    return without_unused(builder.circuit(of(circuit.top), circuit.name))
+                new_literals[node] = builder.xor(*map(map_literal, gate.args))
+    return without_unused(builder.circuit(map_literal(circuit.top), circuit.name))
 
 
 def _alternatives(terms: list[Term], builder: CircuitBuilder, depth: int = _DEEPEST) -> list[int]:
-    """Gives literals of which one holds just when a term does; terms are grouped by their commonest gate."""
+    """Return literals whose disjunction equals that of `terms`, grouping terms by their most common gate."""
     first_gate = len(builder.events) + 2
     counts = Counter(literal for term in terms for literal in term if abs(literal) >= first_gate)
     groups: dict[int, list[Term]] = {}
     for term in terms:
         commonest = max(term, key=lambda literal: (counts[literal], abs(literal)), default=TRUE)
         groups.setdefault(commonest, []).append(term)
-    found: list[int] = []
+    disjuncts: list[int] = []
     for common, group in groups.items():
         if len(group) == 1 or not counts[common] or not depth:
-            found += map(builder.all_of, group)
+            disjuncts += map(builder.all_of, group)
             continue
         shared = set(group[0]).intersection(*group)
-        rests = [[literal for literal in term if literal not in shared] for term in group]
-        found.append(
-            builder.all_of([*sorted(shared), builder.any_of(_alternatives(rests, builder, depth - 1))])
+        remainders = [[literal for literal in term if literal not in shared] for term in group]
+        disjuncts.append(
+            builder.all_of([*sorted(shared), builder.any_of(_alternatives(remainders, builder, depth - 1))])
         )
-    return found
+    return disjuncts

@@ -1,4 +1,4 @@
-"""More modules: the arguments of a gate that nothing else uses are gathered under a gate of their own."""
+"""Create additional modules by grouping the unshared arguments of a gate under a new gate."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from meshlab.availability.trees.circuit import Circuit, CircuitBuilder
 
 
 def grouped(circuit: Circuit) -> Circuit:
-    """Gives a circuit of the same function in which private arguments of a conjunction form a module.
+    """Return an equivalent circuit in which the private arguments of each AND gate form a module.
 
-    An argument is private when its gate is its only user and it shares no event with anything else (an event, or
-    a module). Twenty events that only one gate knows cost the diagram twenty levels; as a module they cost one.
+    An argument is private if it is an event or module with a single parent. Twenty private events take twenty
+    BDD levels, but only one as a module.
     """
-    alone = modules(circuit)
-    users = Counter(abs(arg) for gate in circuit.gates for arg in gate.args)
-    users[abs(circuit.top)] += 1
+    module_roots = modules(circuit)
+    fanout = Counter(abs(arg) for gate in circuit.gates for arg in gate.args)
+    fanout[abs(circuit.top)] += 1
     builder = CircuitBuilder(circuit.events)
-    now = {node: node for node in range(1, circuit.first_gate)}
+    new_literals = {node: node for node in range(1, circuit.first_gate)}
 
-    def of(literal: int) -> int:
-        return now[literal] if literal > 0 else -now[-literal]
+    def map_literal(literal: int) -> int:
+        return new_literals[literal] if literal > 0 else -new_literals[-literal]
 
     for i, gate in enumerate(circuit.gates):
         node = circuit.first_gate + i
@@ -30,15 +30,17 @@ def grouped(circuit: Circuit) -> Circuit:
                 private = {
                     arg
                     for arg in gate.args
-                    if users[abs(arg)] == 1 and (not circuit.is_gate(abs(arg)) or abs(arg) in alone)
+                    if fanout[abs(arg)] == 1 and (not circuit.is_gate(abs(arg)) or abs(arg) in module_roots)
                 }
                 if 1 < len(private) < len(gate.args):
-                    group = builder.all_of(of(arg) for arg in gate.args if arg in private)
-                    now[node] = builder.all_of([group, *(of(arg) for arg in gate.args if arg not in private)])
+                    group = builder.all_of(map_literal(arg) for arg in gate.args if arg in private)
+                    new_literals[node] = builder.all_of(
+                        [group, *(map_literal(arg) for arg in gate.args if arg not in private)]
+                    )
                 else:
-                    now[node] = builder.all_of(map(of, gate.args))
+                    new_literals[node] = builder.all_of(map(map_literal, gate.args))
             case "atleast":
-                now[node] = builder.at_least(gate.k, map(of, gate.args))
+                new_literals[node] = builder.at_least(gate.k, map(map_literal, gate.args))
             case "xor":
-                now[node] = builder.xor(*map(of, gate.args))
-    return builder.circuit(of(circuit.top), circuit.name)
+                new_literals[node] = builder.xor(*map(map_literal, gate.args))
+    return builder.circuit(map_literal(circuit.top), circuit.name)

@@ -1,4 +1,4 @@
-"""Minimal cut sets of compiled diagrams: counted without being listed, listed lazily, most probable first."""
+"""Minimal cut sets of a compiled circuit: count them without enumeration, or list them by probability."""
 
 from __future__ import annotations
 
@@ -16,12 +16,16 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 _EXACT_INTEGERS = 9.0e18
-_CACHE_ENTRIES = 1 / 2  # for each node; with an eighth, as in `compiled`, edfpa14r takes a third longer
+_CACHE_ENTRIES = 1 / 2  # the compiler's 1/8 slows the Aralia tree edfpa14r by a third
 
 
 @dataclass(frozen=True)
 class SetFamily:
-    """A family of sets as a zero-suppressed diagram; `root` 0 is no set, 1 the empty set alone."""
+    """A family of sets as a zero-suppressed decision diagram (ZDD).
+
+    Node 0 is the empty family, and node 1 contains only the empty set. A node's low branch holds the sets
+    without its variable, and its high branch those with it.
+    """
 
     levels: NDArray[np.int32]
     without: NDArray[np.int32]
@@ -31,7 +35,7 @@ class SetFamily:
 
 @dataclass(frozen=True, order=True)
 class RankedCutSet:
-    """A minimal cut set with the probability that all of it is down at once (independent components)."""
+    """A minimal cut set and the probability that all its independent components are down at once."""
 
     probability: float
     events: tuple[str, ...]
@@ -39,40 +43,40 @@ class RankedCutSet:
 
 @dataclass(frozen=True)
 class CutSets:
-    """Every minimal cut set of a compiled circuit, one family per part; see `minimal_cut_sets`."""
+    """All minimal cut sets of a compiled circuit, as one ZDD per module. See `minimal_cut_sets`."""
 
     compiled: Compiled
     families: tuple[SetFamily, ...]
 
     def count(self) -> int:
-        """Gives how many there are, exactly, without listing them."""
+        """Return the exact number of cut sets without enumerating them."""
         counts: list[int] = [1] * len(self.compiled.events)
         for part, family in zip(self.compiled.parts, self.families, strict=True):
             weights = [counts[v] for v in part.variables]
-            rough = _weighed(family, np.array(weights, np.float64))
-            if rough < _EXACT_INTEGERS:
+            estimate = _weighed(family, np.array(weights, np.float64))
+            if estimate < _EXACT_INTEGERS:
                 counts.append(int(_weighed(family, np.array(weights, np.int64))))
             else:
                 counts.append(_counted(family, weights))
         return counts[-1]
 
     def rare_event_sum(self, down: Mapping[str, float]) -> float:
-        """Gives the sum of the cut sets' probabilities: an upper bound of the top's, for coherent circuits."""
+        """Return the sum of the cut set probabilities, an upper bound on the top event of a coherent circuit."""
         values = [down.get(name, 0.0) for name in self.compiled.events]
         for part, family in zip(self.compiled.parts, self.families, strict=True):
             values.append(float(_weighed(family, np.array([values[v] for v in part.variables]))))
         return values[-1]
 
     def most_probable_first(self, down: Mapping[str, float]) -> Iterator[RankedCutSet]:
-        """Gives the cut sets one by one, most probable first; stop whenever there are enough.
+        """Yield cut sets lazily in order of decreasing probability.
 
-        A search that always takes the partial set with the best possible end, which is known exactly from one
-        sweep, so no more is opened than is listed. Sets with a component that never fails come last.
+        This is a best-first search. One sweep finds the exact best completion of every partial set, so only
+        sets that are yielded get expanded. Sets with a component that never fails come last.
         """
         from meshlab.availability.diagrams.minimal_kernels import likeliest
 
         events = self.compiled.events
-        chance = [down.get(name, 0.0) for name in events]
+        probabilities = [down.get(name, 0.0) for name in events]
         best: list[NDArray[np.float64]] = []
         for part, family in zip(self.compiled.parts, self.families, strict=True):
             out = np.empty(max(family.levels.size, 2))
@@ -80,57 +84,58 @@ class CutSets:
                 family.levels,
                 family.without,
                 family.having,
-                np.array([max(chance[v], 0.0) for v in part.variables]),
+                np.array([max(probabilities[v], 0.0) for v in part.variables]),
                 out,
             )
             best.append(out)
-            chance.append(float(out[family.root]))
-        if chance[-1] < 0:
+            probabilities.append(float(out[family.root]))
+        if probabilities[-1] < 0:
             return
         last = len(self.families) - 1
-        ties = 0
+        tie_breaker = 0
         heap: list[tuple[float, int, float, tuple[int, ...], tuple[tuple[int, int], ...]]] = [
-            (-chance[-1], 0, 1.0, (), ((last, self.families[last].root),))
+            (-probabilities[-1], 0, 1.0, (), ((last, self.families[last].root),))
         ]
         while heap:
-            _, _, found, chosen, open_ = heappop(heap)
-            while open_:
-                (i, node), open_ = open_[-1], open_[:-1]
+            _, _, probability, chosen, pending = heappop(heap)
+            while pending:
+                (i, node), pending = pending[-1], pending[:-1]
                 if node == 1:
                     continue
                 family = self.families[i]
-                other = int(family.without[node])
+                low = int(family.without[node])
                 variable = self.compiled.parts[i].variables[family.levels[node]]
-                take = chance[variable] * best[i][family.having[node]]
-                rest = found
-                for j, n in open_:
-                    rest *= best[j][n]
-                leave = float(best[i][other])
-                with_it = (*open_, (i, int(family.having[node])))
+                best_with = probabilities[variable] * best[i][family.having[node]]
+                other_factors = probability
+                for j, n in pending:
+                    other_factors *= best[j][n]
+                best_without = float(best[i][low])
+                pending_with = (*pending, (i, int(family.having[node])))
                 if variable < len(events):
-                    taken = (found * chance[variable], (*chosen, variable), with_it)
+                    included = (probability * probabilities[variable], (*chosen, variable), pending_with)
                 else:
                     inner = variable - len(events)
-                    taken = (found, chosen, (*with_it, (inner, self.families[inner].root)))
-                if other == 0:
-                    found, chosen, open_ = taken
+                    included = (probability, chosen, (*pending_with, (inner, self.families[inner].root)))
+                if low == 0:
+                    probability, chosen, pending = included
                     continue
-                left = (found, chosen, (*open_, (i, other)))
-                (found, chosen, open_), behind = (taken, left) if take >= leave else (left, taken)
-                ties += 1
-                heappush(heap, (-rest * min(take, leave), ties, *behind))
-            yield RankedCutSet(found, tuple(sorted(events[v] for v in chosen)))
+                excluded = (probability, chosen, (*pending, (i, low)))
+                (probability, chosen, pending), deferred = (
+                    (included, excluded) if best_with >= best_without else (excluded, included)
+                )
+                tie_breaker += 1
+                heappush(heap, (-other_factors * min(best_with, best_without), tie_breaker, *deferred))
+            yield RankedCutSet(probability, tuple(sorted(events[v] for v in chosen)))
 
 
 def minimal_cut_sets(compiled: Compiled, limits: Limits | None = None) -> CutSets:
-    """Gives all minimal cut sets of a compiled circuit, as diagrams.
+    """Compute all minimal cut sets of a compiled circuit as ZDDs.
 
     Notes
     -----
-    Rauzy's minimal solutions, part by part. Of a circuit that is not coherent they are the minimal cut sets of
-    its coherent hull (the least monotone function above it): the smallest sets of failures with which, everything
-    else working, the top holds, and none inside them does. Prime implicants, which also say what must *not* have
-    failed, are another and larger family.
+    Applies Rauzy's minimal-solutions algorithm to each module. A non-coherent circuit is replaced by its
+    coherent hull. Its cut sets are the minimal sets of failures that cause the top event while everything else
+    works. Prime implicants, which also list what must *not* have failed, are a different and larger family.
 
     References
     ----------
@@ -140,8 +145,8 @@ def minimal_cut_sets(compiled: Compiled, limits: Limits | None = None) -> CutSet
 
     Raises
     ------
-    Stopped, TooManyNodes
-        As in `compiled`.
+    SolverStopped, TooManyNodes
+        As in `compile_circuit`.
     """
     limits = limits or Limits()
     families = []
@@ -160,24 +165,24 @@ def minimal_cut_sets(compiled: Compiled, limits: Limits | None = None) -> CutSet
 
 
 def coherent_hull(diagram: Diagram, limits: Limits) -> Diagram:
-    """Gives the least monotone function above the diagram's."""
+    """Return the smallest monotone function that the diagram implies."""
     from meshlab.availability.diagrams.minimal_kernels import hull, needed
 
     if diagram.root < 2:
         return diagram
     n = diagram.nodes
-    store = Store.holding(diagram, limits.most_nodes)
-    wanted = np.zeros((n, 2), np.bool_)
-    wanted[diagram.root >> 1, diagram.root & 1] = True
-    needed(diagram.lows, diagram.highs, wanted)
-    closed = np.zeros((n, 2), np.int64)
+    manager = Store.holding(diagram, limits.most_nodes)
+    reachable = np.zeros((n, 2), np.bool_)
+    reachable[diagram.root >> 1, diagram.root & 1] = True
+    needed(diagram.lows, diagram.highs, reachable)
+    hull_edges = np.zeros((n, 2), np.int64)
     node = 1
-    with watched(store, limits):
+    with watched(manager, limits):
         while node < n:
-            node = int(hull(node, n, *store.nodes_arrays, wanted, closed, *store.work_arrays))
+            node = int(hull(node, n, *manager.nodes_arrays, reachable, hull_edges, *manager.work_arrays))
             if node < n:
-                store.after(int(store.control[3]))
-    return store.diagram(int(closed[diagram.root >> 1, diagram.root & 1]))
+                manager.after(int(manager.control[3]))
+    return manager.diagram(int(hull_edges[diagram.root >> 1, diagram.root & 1]))
 
 
 def _family(diagram: Diagram, limits: Limits) -> SetFamily:
@@ -186,11 +191,11 @@ def _family(diagram: Diagram, limits: Limits) -> SetFamily:
     if diagram.root < 2:
         empty = np.zeros(2, np.int32)
         return SetFamily(empty, empty, empty, diagram.root)
-    store = Store(diagram.variables, limits.most_nodes, _CACHE_ENTRIES)
-    store.control[0] = 2
+    manager = Store(diagram.variables, limits.most_nodes, _CACHE_ENTRIES)
+    manager.control[0] = 2
     sets = np.zeros(diagram.nodes, np.int32)
     node = 1
-    with watched(store, limits):
+    with watched(manager, limits):
         while node < diagram.nodes:
             node = int(
                 minimal(
@@ -199,13 +204,13 @@ def _family(diagram: Diagram, limits: Limits) -> SetFamily:
                     diagram.lows,
                     diagram.highs,
                     sets,
-                    *store.nodes_arrays,
-                    *store.work_arrays,
+                    *manager.nodes_arrays,
+                    *manager.work_arrays,
                 )
             )
             if node < diagram.nodes:
-                store.after(int(store.control[3]), first=2)
-    levels, lows, highs = (a[: store.nodes].copy() for a in store.nodes_arrays)
+                manager.after(int(manager.control[3]), first=2)
+    levels, lows, highs = (a[: manager.nodes].copy() for a in manager.nodes_arrays)
     return SetFamily(levels, lows, highs, int(sets[diagram.root >> 1]))
 
 
@@ -219,8 +224,8 @@ def _weighed(family: SetFamily, weights: NDArray[np.float64] | NDArray[np.int64]
 
 def _counted(family: SetFamily, weights: list[int]) -> int:
     counts = [0, 1]
-    for level, without, having in zip(
+    for level, low, high in zip(
         family.levels[2:].tolist(), family.without[2:].tolist(), family.having[2:].tolist(), strict=True
     ):
-        counts.append(counts[without] + weights[level] * counts[having])
+        counts.append(counts[low] + weights[level] * counts[high])
     return counts[family.root]

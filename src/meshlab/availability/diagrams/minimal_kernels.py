@@ -1,6 +1,7 @@
-"""Compiled kernels for minimal cut sets as a zero-suppressed diagram: made, counted, weighed, never listed.
+"""Compiled kernels that build and evaluate minimal cut sets as a zero-suppressed decision diagram (ZDD).
 
-Nodes here are plain numbers: 0 is no set at all, 1 is the empty set alone, from 2 on (level, without, with).
+ZDD edges are plain node indices. Node 0 is the empty family, and node 1 contains only the empty set. Every
+other node is (level, sets without the variable, sets with it).
 """
 
 from __future__ import annotations
@@ -25,12 +26,12 @@ from meshlab.simulate.kernels.compiling import compiled, inlined
 
 @compiled
 def needed(lows: Array, highs: Array, wanted: Array) -> None:
-    """Marks, from the marked ones down, the functions under each: node by node, plain and negated."""
+    """Mark every (node, polarity) that is reachable from one already marked."""
     for node in range(lows.size - 1, 0, -1):
-        for flip in range(2):
-            if wanted[node, flip]:
-                low = lows[node] ^ flip
-                high = highs[node] ^ flip
+        for complement in range(2):
+            if wanted[node, complement]:
+                low = lows[node] ^ complement
+                high = highs[node] ^ complement
                 wanted[low >> 1, low & 1] = True
                 wanted[high >> 1, high & 1] = True
 
@@ -49,26 +50,26 @@ def hull(
     cache: Array,
     stack: Array,
 ) -> Int:
-    """Closes each wanted function upwards: what holds with some failures still holds with more.
+    """Build the monotone closure of each reachable function: once true, it stays true under further failures.
 
-    `levels[:done]` is the function's own diagram; new nodes go behind. Gives the node to go on with, or `done`
-    when it is finished; a code where the store has to grow or to stop.
+    The first `node_count` nodes are the input BDD, and new nodes are appended. Return `node_count` when
+    finished. Otherwise store a status code in ``control[3]`` and return the node to resume from.
     """
     for node in range(start, done):
-        for flip in range(2):
-            if not wanted[node, flip]:
+        for complement in range(2):
+            if not wanted[node, complement]:
                 continue
-            low = np.int64(lows[node]) ^ flip
-            high = np.int64(highs[node]) ^ flip
-            less = low if low < 2 else closed[low >> 1, low & 1]
-            more = high if high < 2 else closed[high >> 1, high & 1]
-            none = conjunction(less ^ 1, more ^ 1, levels, lows, highs, table, control, cache, stack)
-            if none >= 0:
-                none = _node(np.int64(levels[node]), less, none ^ 1, levels, lows, highs, table, control)
-            if none < 0:
-                control[3] = none
+            low = np.int64(lows[node]) ^ complement
+            high = np.int64(highs[node]) ^ complement
+            low_hull = low if low < 2 else closed[low >> 1, low & 1]
+            high_hull = high if high < 2 else closed[high >> 1, high & 1]
+            edge = conjunction(low_hull ^ 1, high_hull ^ 1, levels, lows, highs, table, control, cache, stack)
+            if edge >= 0:
+                edge = _node(np.int64(levels[node]), low_hull, edge ^ 1, levels, lows, highs, table, control)
+            if edge < 0:
+                control[3] = edge
                 return node
-            closed[node, flip] = none
+            closed[node, complement] = edge
     return done
 
 
@@ -122,7 +123,7 @@ def _unsubsumed(
     cache: Array,
     stack: Array,
 ) -> Int:
-    """Gives the sets of `z` that do not by themselves make the monotone function with edge `f` hold."""
+    """Return the sets of ZDD `z` that do not satisfy the monotone BDD `f`."""
     mask = cache.shape[0] - 1
     depth = 0
     stack[0, 0] = z
@@ -154,27 +155,27 @@ def _unsubsumed(
             if ticks & 0xFFFF == 0 and control[STOP] != 0:
                 return np.int64(STOPPED)
             if zl[a] == fl[b >> 1]:
-                below = np.int64(f0[b >> 1])
-                above = np.int64(f1[b >> 1])
+                low_cofactor = np.int64(f0[b >> 1])
+                high_cofactor = np.int64(f1[b >> 1])
             else:
-                below = b
-                above = b
+                low_cofactor = b
+                high_cofactor = b
             stack[depth, 0] = a
             stack[depth, 1] = b
             stack[depth, 2] = 1
-            stack[depth, 3] = above
+            stack[depth, 3] = high_cofactor
             depth += 1
             stack[depth, 0] = z0[a]
-            stack[depth, 1] = below
+            stack[depth, 1] = low_cofactor
             stack[depth, 2] = 0
         elif stage == 1:
             stack[depth, 4] = result
             stack[depth, 2] = 2
             a = stack[depth, 0]
-            above = stack[depth, 3]
+            high_cofactor = stack[depth, 3]
             depth += 1
             stack[depth, 0] = z1[a]
-            stack[depth, 1] = above
+            stack[depth, 1] = high_cofactor
             stack[depth, 2] = 0
         else:
             a = stack[depth, 0]
@@ -205,25 +206,25 @@ def minimal(
     cache: Array,
     stack: Array,
 ) -> Int:
-    """Gives each node's minimal solutions, children first; the node to go on with where the store must grow."""
+    """Store each BDD node's minimal solutions in `sets`. Return the node count, or the node to resume from."""
     for node in range(start, fl.size):
         low = np.int64(f0[node])
         high = np.int64(f1[node])
-        less = low if low < 2 else np.int64(sets[low >> 1])
-        more = high if high < 2 else np.int64(sets[high >> 1])
-        new = _unsubsumed(more, low, zl, z0, z1, table, control, fl, f0, f1, cache, stack)
-        if new >= 0:
-            new = _set_node(np.int64(fl[node]), less, new, zl, z0, z1, table, control)
-        if new < 0:
-            control[3] = new
+        low_sets = low if low < 2 else np.int64(sets[low >> 1])
+        high_sets = high if high < 2 else np.int64(sets[high >> 1])
+        result = _unsubsumed(high_sets, low, zl, z0, z1, table, control, fl, f0, f1, cache, stack)
+        if result >= 0:
+            result = _set_node(np.int64(fl[node]), low_sets, result, zl, z0, z1, table, control)
+        if result < 0:
+            control[3] = result
             return node
-        sets[node] = new
+        sets[node] = result
     return fl.size
 
 
 @compiled
 def weighed(zl: Array, z0: Array, z1: Array, weight: Array, out: Array) -> None:
-    """Sums over all sets the product of their members' weights, per node (weight 1 counts the sets)."""
+    """For each node, sum the product of member weights over its sets. Unit weights count the sets."""
     out[0] = 0
     out[1] = 1
     for node in range(2, zl.size):
@@ -232,7 +233,7 @@ def weighed(zl: Array, z0: Array, z1: Array, weight: Array, out: Array) -> None:
 
 @compiled
 def likeliest(zl: Array, z0: Array, z1: Array, weight: Array, out: Array) -> None:
-    """Gives per node the greatest product of weights of one set."""
+    """For each node, find the largest product of member weights among its sets."""
     out[0] = -1.0
     out[1] = 1.0
     for node in range(2, zl.size):

@@ -1,4 +1,4 @@
-"""Modules: the parts of a circuit that share no event with the rest, so each can be solved on its own."""
+"""Find modules: subcircuits that share no event with the rest and can be solved independently."""
 
 from __future__ import annotations
 
@@ -6,47 +6,47 @@ from meshlab.availability.trees.circuit import Circuit
 
 
 def modules(circuit: Circuit) -> frozenset[int]:
-    """Gives the gates whose events appear nowhere outside of them; the top gate is one.
+    """Return the gates whose events appear nowhere else, including the top gate.
 
     Notes
     -----
-    Two walks, linear in the size of the circuit. The first notes for each node when it was met first and last;
-    a gate is a module when everything below it was met between the gate's own first visit and its end.
+    Takes two linear passes. A depth-first search records the first and last visit to each node. A gate is a
+    module if all visits to its descendants fall between entering and leaving the gate.
 
     References
     ----------
     Dutuit and Rauzy, A linear-time algorithm to find modules of fault trees, IEEE Transactions on Reliability
     45(3), 1996.
     """
-    first: dict[int, int] = {}
-    left: dict[int, int] = {}
-    last: dict[int, int] = {}
+    first_visit: dict[int, int] = {}
+    exit_time: dict[int, int] = {}
+    last_visit: dict[int, int] = {}
     time = 0
     stack: list[tuple[int, bool]] = [(abs(circuit.top), False)]
     while stack:
         node, leaving = stack.pop()
         time += 1
-        last[node] = time
+        last_visit[node] = time
         if leaving:
-            left[node] = time
+            exit_time[node] = time
             continue
-        if node in first:
+        if node in first_visit:
             continue
-        first[node] = time
+        first_visit[node] = time
         if circuit.is_gate(node):
             stack.append((node, True))
             stack.extend((abs(arg), False) for arg in reversed(circuit.gate(node).args))
     low: dict[int, int] = {}
     high: dict[int, int] = {}
-    found: set[int] = set()
-    for node in sorted(first):
+    roots: set[int] = set()
+    for node in sorted(first_visit):
         if not circuit.is_gate(node):
-            low[node], high[node] = first[node], last[node]
+            low[node], high[node] = first_visit[node], last_visit[node]
             continue
-        below = [abs(arg) for arg in circuit.gate(node).args]
-        lowest = min(low[n] for n in below)
-        highest = max(high[n] for n in below)
-        if lowest > first[node] and highest < left[node]:
-            found.add(node)
-        low[node], high[node] = min(lowest, first[node]), max(highest, last[node])
-    return frozenset(found)
+        children = [abs(arg) for arg in circuit.gate(node).args]
+        lowest = min(low[n] for n in children)
+        highest = max(high[n] for n in children)
+        if lowest > first_visit[node] and highest < exit_time[node]:
+            roots.add(node)
+        low[node], high[node] = min(lowest, first_visit[node]), max(highest, last_visit[node])
+    return frozenset(roots)

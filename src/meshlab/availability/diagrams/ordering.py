@@ -1,4 +1,4 @@
-"""Orders of the variables: what decides whether a diagram has ten thousand nodes or ten billion."""
+"""Variable-ordering heuristics. The order can change the size of a BDD by many orders of magnitude."""
 
 from __future__ import annotations
 
@@ -18,34 +18,34 @@ _KEPT = 3
 
 
 def orders(circuit: Circuit) -> list[tuple[int, ...]]:
-    """Gives candidate orders of the circuit's events (node numbers), the most promising first.
+    """Return candidate orders of the circuit's events (node numbers), most promising first.
 
     Notes
     -----
-    Depth-first walks, each with another rule for which argument goes first, and each of them improved by FORCE:
-    every gate pulls its arguments towards their common centre, again and again, until none of the spans shrinks.
-    Each kind is ranked by the sum over all cuts of the order of (gates open at the cut) squared. A ranking is a
-    guess: who builds a diagram tries the candidates in turn with a small budget, then with a larger one.
+    Candidates come from depth-first searches with different argument orders, each also refined by FORCE. FORCE
+    repeatedly moves the arguments of every gate towards their common centre. Both sets are ranked by the sum,
+    over all cuts of the order, of the squared number of gates that span the cut. The ranking is only a
+    heuristic, so the compiler tries the candidates under growing budgets.
 
     References
     ----------
     Aloul, Markov and Sakallah, FORCE: a fast and easy-to-implement variable-ordering heuristic, GLSVLSI 2003.
     """
     size = _sizes(circuit)
-    users = Counter(abs(arg) for gate in circuit.gates for arg in gate.args)
-    first: list[Callable[[int], float | tuple[float, float]] | None] = [
+    fanout = Counter(abs(arg) for gate in circuit.gates for arg in gate.args)
+    sort_keys: list[Callable[[int], float | tuple[float, float]] | None] = [
         None,
         lambda node: size[node],
         lambda node: -size[node],
-        lambda node: (-users[node], size[node]),
-        lambda node: (users[node], size[node]),
+        lambda node: (-fanout[node], size[node]),
+        lambda node: (fanout[node], size[node]),
     ]
-    walks = [depth_first(circuit, key) for key in first]
-    walks.insert(1, depth_first(circuit, None, backwards=True))
-    pulled = [forced(circuit, walk) for walk in walks]
+    dfs_orders = [depth_first(circuit, key) for key in sort_keys]
+    dfs_orders.insert(1, depth_first(circuit, None, backwards=True))
+    force_orders = [forced(circuit, dfs_order) for dfs_order in dfs_orders]
     ranked = [
-        sorted(dict.fromkeys(kind), key=lambda order: _open_gates(circuit, order))[:_KEPT]
-        for kind in (pulled, walks)
+        sorted(dict.fromkeys(candidates), key=lambda order: _open_gates(circuit, order))[:_KEPT]
+        for candidates in (force_orders, dfs_orders)
     ]
     return list(dict.fromkeys(order for pair in zip_longest(*ranked) for order in pair if order))
 
@@ -55,7 +55,7 @@ def depth_first(
     key: Callable[[int], float | tuple[float, float]] | None = None,
     backwards: bool = False,
 ) -> tuple[int, ...]:
-    """Gives the events in the order in which a walk from the top meets them."""
+    """Return the events in depth-first order from the top gate."""
     seen: dict[int, None] = {}
     stack = [abs(circuit.top)]
     while stack:
@@ -64,28 +64,28 @@ def depth_first(
             continue
         seen[node] = None
         if circuit.is_gate(node):
-            below = [abs(arg) for arg in circuit.gate(node).args]
+            children = [abs(arg) for arg in circuit.gate(node).args]
             if key:
-                below.sort(key=key)
-            stack.extend(below if backwards else reversed(below))
+                children.sort(key=key)
+            stack.extend(children if backwards else reversed(children))
     return tuple(node for node in seen if not circuit.is_gate(node))
 
 
 def forced(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ...]:
-    """Gives the order improved by FORCE from a start; the best one met."""
+    """Run FORCE from `start` and return the order with the smallest total span."""
     count = circuit.first_gate + len(circuit.gates)
-    begin = [0.0] * count
+    initial_position = [0.0] * count
     for i, node in enumerate(start):
-        begin[node] = i
+        initial_position[node] = i
     edges = []
     for i, gate in enumerate(circuit.gates):
         node = circuit.first_gate + i
-        below = [abs(arg) for arg in gate.args]
-        begin[node] = sum([begin[arg] for arg in below]) / len(below)
-        edges.append([node, *below])
+        children = [abs(arg) for arg in gate.args]
+        initial_position[node] = sum([initial_position[arg] for arg in children]) / len(children)
+        edges.append([node, *children])
     if not edges:
         return start
-    position = np.array(begin, float)
+    position = np.array(initial_position, float)
     pins = np.array([pin for edge in edges for pin in edge])
     lengths = np.array([len(edge) for edge in edges])
     starts = np.cumsum(lengths) - lengths
@@ -94,19 +94,23 @@ def forced(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ...]:
     nodes = np.nonzero(degree)[0]
     best = np.array(start)
     shortest = np.inf
-    at = position[pins]
-    pulls = degree[nodes]
-    places = np.arange(len(nodes))
-    before = b""
+    pin_positions = position[pins]
+    node_degrees = degree[nodes]
+    ranks = np.arange(len(nodes))
+    previous_order = b""
     for _ in range(_ROUNDS):
-        centre = np.add.reduceat(at, starts) / lengths
-        wish = np.bincount(pins, weights=centre[edge_of], minlength=count)[nodes] / pulls
-        order = nodes[wish.argsort(kind="stable")]
-        if before == (before := order.tobytes()):
+        centre = np.add.reduceat(pin_positions, starts) / lengths
+        target_position = np.bincount(pins, weights=centre[edge_of], minlength=count)[nodes] / node_degrees
+        order = nodes[target_position.argsort(kind="stable")]
+        current_order = order.tobytes()
+        if previous_order == current_order:
             break
-        position[order] = places
-        at = position[pins]
-        span = float((np.maximum.reduceat(at, starts) - np.minimum.reduceat(at, starts)).sum())
+        previous_order = current_order
+        position[order] = ranks
+        pin_positions = position[pins]
+        span = float(
+            (np.maximum.reduceat(pin_positions, starts) - np.minimum.reduceat(pin_positions, starts)).sum()
+        )
         if span < shortest:
             best = order
             shortest = span

@@ -1,4 +1,4 @@
-"""Certified bounds where the exact answer is out of reach: a diagram nowhere above the function, one nowhere below."""
+"""Rigorous probability bounds for trees too large to solve exactly, from under- and over-approximating BDDs."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ _FIRST_SIZE = 60
 _STEP = 2
 _ORDERS = 6
 _ROOM = 8_000
-"""Nodes for each one kept of a gate: an order that needs more is left for the next, which is quicker by far."""
+"""An order that needs more working nodes than this is abandoned, because trying the next is much faster."""
 _CLOSE = 1e-9
 
 
 @dataclass(frozen=True)
 class Bounds:
-    """The probability lies between `low` and `high`: proven, but for rounding. `size` nodes a gate were kept."""
+    """Bounds that are rigorous up to floating-point rounding. `size` is the number of nodes retained per gate."""
 
     low: float
     high: float
@@ -37,38 +37,38 @@ class Bounds:
 
 
 def bounds(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> Bounds:
-    """Gives the best bounds found before the deadline; at worst 0 and 1.
+    """Return the tightest bounds found before the deadline, at worst 0 and 1.
 
     Notes
     -----
-    Every gate gets two diagrams, below and above its function, made from those of its arguments. One that grows
-    beyond a size is rounded: down in the lower, up in the upper, where it matters least (`Store.rounded`). And, or,
-    at-least and negation keep the order, so the top's diagrams bound the top, whatever was rounded; how far apart
-    they are is not estimated but computed. Sizes grow until the time is over, and every size is tried with several
-    orders of the variables, since which of them is near is not known beforehand: the highest lower bound and the
-    lowest upper one are taken. A module inside others bounds them only where the tree is coherent; where it is not,
-    only the top module may be rounded.
+    Each gate gets a lower and an upper BDD, built from those of its arguments. A BDD that exceeds the size
+    limit is pruned in the safe direction by `BddManager.approximate`. AND, OR, at-least and negation all
+    preserve bounds, so the BDDs of the top gate bound the top event.
+
+    The size limit grows until the deadline. Each size is tried with several variable orders, because the best
+    is not known in advance. Bounds on an inner module carry over only in a coherent tree. In other trees only
+    the top module may be approximated.
     """
     best = Bounds(0.0, 1.0, 0)
     q = np.array([[down.get(name, 0.0)] for name in circuit.events])
-    modules = _Modules(q[:, 0], limits)
-    for size, turn in _tries(limits.most_nodes):
-        if turn >= modules.ways:
+    bounder = _Modules(q[:, 0], limits)
+    for size, order_index in _tries(limits.most_nodes):
+        if order_index >= bounder.ways:
             continue
-        modules.size = size
-        modules.turn = turn
+        bounder.size = size
+        bounder.turn = order_index
         try:
-            lower, upper = assembled(circuit, limits, modules.pair)
+            lower, upper = assembled(circuit, limits, bounder.pair)
         except Stopped:
             break
         except TooManyNodes:
             continue
-        rounded_inside = any(
+        inner_approximated = any(
             a.diagram is not b.diagram for a, b in zip(lower.parts[:-1], upper.parts[:-1], strict=True)
         )
-        if rounded_inside and not lower.coherent:
+        if inner_approximated and not lower.coherent:
             continue
-        low, high = sorted(float(probabilities(one, q)[0]) for one in (lower, upper))
+        low, high = sorted(float(probabilities(approximation, q)[0]) for approximation in (lower, upper))
         if low > best.low or high < best.high:
             best = Bounds(max(best.low, low), min(best.high, high), size)
         if best.high - best.low <= _CLOSE * best.high:
@@ -81,13 +81,13 @@ def _tries(most_nodes: int) -> Iterator[tuple[int, int]]:
         size = _FIRST_SIZE * _STEP**k
         if 20 * size >= most_nodes:
             return
-        for turn in range(_ORDERS):
-            yield size, turn
+        for order_index in range(_ORDERS):
+            yield size, order_index
 
 
 @dataclass
 class _Modules:
-    """Bounds one module after the other; knows how likely each is, which says what matters in those around it."""
+    """Bounds modules from the inside out. Each module's estimated probability guides the pruning of its parent."""
 
     down: NDArray[np.float64]
     limits: Limits
@@ -98,65 +98,75 @@ class _Modules:
 
     @property
     def ways(self) -> int:
-        """How many different orders there are to try; one until the modules have been seen."""
+        """The number of variable orders to try, or 1 before any module has been visited."""
         return max(map(len, self._orders.values()), default=1)
 
     def pair(self, root: int, core: Circuit) -> tuple[tuple[Diagram, ...], tuple[int, ...]]:
-        """Gives a diagram below the module's function and one above it (the same one where they agree)."""
+        """Return the module's lower and upper BDD (the same object if they are equal) and the variable order."""
         self.limits.check()
         if root not in self._orders:
             self._orders[root] = orders(core) if len(core.gates) > 1 else [depth_first(core)]
         order = self._orders[root][self.turn % len(self._orders[root])]
         leaves = (int(core.events[node - 2]) for node in order)
         q = np.array([[self._likely[n] if n in self._likely else self.down[n - 2]] for n in leaves])
-        ends = _pair(core, order, q, self.size, self.limits)
-        self._likely[root] = sum(probability(end, q) for end in ends) / len(ends)
-        return ends, order
+        diagrams = _pair(core, order, q, self.size, self.limits)
+        self._likely[root] = sum(probability(diagram, q) for diagram in diagrams) / len(diagrams)
+        return diagrams, order
 
 
 def _pair(
     core: Circuit, order: tuple[int, ...], q: NDArray[np.float64], size: int, limits: Limits
 ) -> tuple[Diagram, Diagram]:
-    store = Store(len(order), min(limits.most_nodes, _ROOM * size))
+    manager = Store(len(order), min(limits.most_nodes, _ROOM * size))
     level = {node: i for i, node in enumerate(order)}
-    below = {node: store.variable(i) for node, i in level.items()}
-    above = dict(below)
+    lower_edges = {node: manager.variable(i) for node, i in level.items()}
+    upper_edges = dict(lower_edges)
     monotone = is_coherent(core)
     uses = Counter(abs(arg) for gate in core.gates for arg in gate.args)
     uses[abs(core.top)] += 1
     collect_at = 40 * size
 
-    def of(literal: int, side: dict[int, int], other: dict[int, int]) -> int:
+    def get_edge(literal: int, side: dict[int, int], other: dict[int, int]) -> int:
         return side[literal] if literal > 0 else other[-literal] ^ 1
 
-    with watched(store, limits):
+    with watched(manager, limits):
         for i, gate in enumerate(core.gates):
             node = core.first_gate + i
             args = sorted(gate.args, key=lambda arg: -level[abs(arg)])
             level[node] = level[abs(args[-1])]
-            low = gate_edge(store, gate.op, gate.k, [of(arg, below, above) for arg in args])
-            high = gate_edge(store, gate.op, gate.k, [of(arg, above, below) for arg in args])
+            low = gate_edge(
+                manager, gate.op, gate.k, [get_edge(arg, lower_edges, upper_edges) for arg in args]
+            )
+            high = gate_edge(
+                manager, gate.op, gate.k, [get_edge(arg, upper_edges, lower_edges) for arg in args]
+            )
             if gate.op == "xor" and low != high:
-                low, high = _xor_ends(store, [(of(a, below, above), of(a, above, below)) for a in args])
-            below[node] = store.rounded(low, size, False, monotone, q)
-            above[node] = store.rounded(high, size, True, monotone, q)
+                low, high = _xor_ends(
+                    manager,
+                    [
+                        (get_edge(a, lower_edges, upper_edges), get_edge(a, upper_edges, lower_edges))
+                        for a in args
+                    ],
+                )
+            lower_edges[node] = manager.rounded(low, size, False, monotone, q)
+            upper_edges[node] = manager.rounded(high, size, True, monotone, q)
             for arg in gate.args:
                 uses[abs(arg)] -= 1
                 if not uses[abs(arg)] and core.is_gate(abs(arg)):
-                    below.pop(abs(arg), None)
-                    above.pop(abs(arg), None)
-            if store.nodes > collect_at:
-                kept = store.collect([*below.values(), *above.values()])
-                below = dict(zip(below, kept[: len(below)], strict=True))
-                above = dict(zip(above, kept[len(below) :], strict=True))
-                collect_at = max(40 * size, 2 * store.nodes)
-        ends = (of(core.top, below, above), of(core.top, above, below))
-        lower = store.diagram(ends[0])
-        return lower, lower if ends[0] == ends[1] else store.diagram(ends[1])
+                    lower_edges.pop(abs(arg), None)
+                    upper_edges.pop(abs(arg), None)
+            if manager.nodes > collect_at:
+                new_edges = manager.collect([*lower_edges.values(), *upper_edges.values()])
+                lower_edges = dict(zip(lower_edges, new_edges[: len(lower_edges)], strict=True))
+                upper_edges = dict(zip(upper_edges, new_edges[len(lower_edges) :], strict=True))
+                collect_at = max(40 * size, 2 * manager.nodes)
+        roots = (get_edge(core.top, lower_edges, upper_edges), get_edge(core.top, upper_edges, lower_edges))
+        lower = manager.diagram(roots[0])
+        return lower, lower if roots[0] == roots[1] else manager.diagram(roots[1])
 
 
 def _xor_ends(store: Store, args: list[tuple[int, int]]) -> tuple[int, int]:
-    """Gives the bounds of an exclusive or: one surely holds and the other surely not; one may and one may not."""
+    """Return the lower and upper edge of an XOR gate, given those of its two arguments."""
     (a, a_up), (b, b_up) = args
     low = store.either(store.both(a, b_up ^ 1), store.both(b, a_up ^ 1))
     high = store.either(store.both(a_up, b ^ 1), store.both(b_up, a ^ 1))

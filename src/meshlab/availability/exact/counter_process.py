@@ -1,6 +1,6 @@
-"""The model counter's process: a formula and its weights on stdin, the probability as the last line of stdout.
+"""The model counter subprocess. Reads a weighted formula from stdin and prints its probability as the last line.
 
-A process of its own, because Ganak cannot be told to stop, and may take gigabytes.
+Ganak runs in a separate process because it cannot be interrupted and may use gigabytes of memory.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ def main() -> None:
         ctypes.CDLL(None).prctl(_DIE_WITH_PARENT, int(signal.SIGKILL), 0, 0, 0)
     from pyganak import WeightedCounter
 
-    question = json.load(sys.stdin)
+    request = json.load(sys.stdin)
     counter = WeightedCounter()
-    counter.new_vars(question["variables"])
-    counter.add_clauses(question["clauses"])
-    for i, q in enumerate(question["q"], 1):
+    counter.new_vars(request["variables"])
+    counter.add_clauses(request["clauses"])
+    for i, q in enumerate(request["q"], 1):
         counter.set_lit_weight(i, q)
         counter.set_lit_weight(-i, 1.0 - q)
     print(repr(counter.count()), flush=True)

@@ -1,8 +1,8 @@
-"""Exact where diagrams are too large: weighted model counting, by Ganak in a process of its own.
+"""Exact probabilities by weighted model counting with Ganak, for trees whose BDDs are too large.
 
-A diagram follows one order of the variables from top to bottom. A model counter takes another next variable on every
-path, along a tree decomposition of the formula, and answers parts that share nothing separately, each once. It gives
-one number, the top's probability: no cut sets and no importance.
+A BDD uses one variable order on every path. A model counter chooses variables per path, guided by a tree
+decomposition, and solves each independent subproblem once. It yields only the top-event probability, without
+cut sets or importance measures.
 
 References
 ----------
@@ -32,132 +32,137 @@ from meshlab.model.errors import MeshlabError
 _EASY_NODES = 500_000
 _LOOK_EVERY_S = 0.1
 _WIDE = 20
-"""Arguments of a gate in one clause: a row of 500 pairs takes Ganak 16 s with this, more than a minute without."""
+"""Wider gates are split. A chain of 500 pairs takes Ganak 16 s with this limit and over a minute without."""
 WORKER = "meshlab.availability.exact.counter_process"
 INSTALL = "install meshlab[counting] for a slower solver that may find the exact probability"
 
 
 class CounterFailed(MeshlabError):
-    """The model counter ended without an answer."""
+    """The model counter exited without a result."""
 
     exit_code = 1
 
 
 def installed() -> bool:
-    """Whether there is a model counter (pyganak)."""
     return importlib.util.find_spec("pyganak") is not None
 
 
 def counted(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> float:
-    """Gives the top's probability: modules whose diagrams are small by those, the others by counting.
+    """Return the top-event probability, using BDDs for small modules and model counting for the rest.
 
     Raises
     ------
-    Stopped
-        The deadline passed; the counter's process is gone.
+    SolverStopped
+        The deadline passed. The counter process has been killed.
     CounterFailed
-        It ended without an answer, for example for want of memory.
+        The counter exited without a result, for example because it ran out of memory.
     """
-    split = Split(circuit)
-    if split.constant is not None:
-        return float(split.constant)
-    easy = Limits(min(_EASY_NODES, limits.most_nodes), limits.deadline, limits.stop)
-    likely: dict[int, float] = {}
-    for root in split.roots:
-        core = split.core(root)
-        leaves = [int(name) for name in core.events]
-        q = [likely[n] if n in likely else down.get(circuit.events[n - 2], 0.0) for n in leaves]
+    decomposition = Split(circuit)
+    if decomposition.constant is not None:
+        return float(decomposition.constant)
+    bdd_limits = Limits(min(_EASY_NODES, limits.most_nodes), limits.deadline, limits.stop)
+    p_module: dict[int, float] = {}
+    for root in decomposition.roots:
+        module = decomposition.core(root)
+        leaves = [int(name) for name in module.events]
+        q = [p_module[n] if n in p_module else down.get(circuit.events[n - 2], 0.0) for n in leaves]
         try:
-            diagram, order = module_diagram(core, easy)
-            likely[root] = probability(diagram, np.array([[q[node - 2]] for node in order]))
+            diagram, order = module_diagram(module, bdd_limits)
+            p_module[root] = probability(diagram, np.array([[q[node - 2]] for node in order]))
         except TooManyNodes:
-            likely[root] = _counted(core, q, limits)
-    top = likely[split.roots[-1]]
-    return 1.0 - top if split.negated else top
+            p_module[root] = _counted(module, q, limits)
+    top = p_module[decomposition.roots[-1]]
+    return 1.0 - top if decomposition.negated else top
 
 
 @dataclass
 class Formula:
-    """A circuit's top in conjunctive normal form: variables 1 to n are its events, those after them its gates'.
+    """The Tseitin encoding of a circuit. Variables 1 to n are events, and the rest are gates.
 
-    Each assignment of the events has one of the others that satisfies it, where the top holds, and none where not.
+    An assignment of the events extends to exactly one model if the top event occurs, and to none otherwise.
     """
 
     variables: int
     clauses: list[list[int]] = field(default_factory=list)
 
     def both(self, literals: Sequence[int]) -> int:
-        """Gives a literal that holds when all of these do; many are taken a few at a time, so that no clause is wide.
+        """Return a literal for the conjunction of `literals`.
 
-        All of a clause's variables meet in one bag of the counter's tree decomposition.
+        Wide conjunctions are split, because all variables of a clause share a bag of the tree decomposition.
         """
         while len(literals) > _WIDE:
             literals = [self.both(literals[:_WIDE]), *literals[_WIDE:]]
         if len(literals) == 1:
             return literals[0]
         self.variables += 1
-        new = self.variables
-        self.clauses += [[-new, literal] for literal in literals]
-        self.clauses.append([new, *(-literal for literal in literals)])
-        return new
+        output = self.variables
+        self.clauses += [[-output, literal] for literal in literals]
+        self.clauses.append([output, *(-literal for literal in literals)])
+        return output
 
     def either(self, literals: Sequence[int]) -> int:
         return -self.both([-literal for literal in literals])
 
     def at_least(self, k: int, literals: Sequence[int]) -> int:
-        # reached[j]: so far j of them hold; None: that is not possible yet
+        # reached[j] is the literal for "at least j are true so far", or None while that is impossible.
         reached: list[int | None] = [None] * (k + 1)
         for i, literal in enumerate(literals):
             for j in range(min(k, i + 1), 0, -1):
-                before = reached[j - 1]
-                now = reached[j]
-                step = literal if j == 1 else self.both([literal, before]) if before is not None else None
-                if step is not None:
-                    reached[j] = step if now is None else self.either([now, step])
-        held = reached[k]
-        assert held is not None, "in an at-least-k fault tree gate, k must not exceed the number of arguments"
-        return held
+                one_fewer = reached[j - 1]
+                current = reached[j]
+                if j == 1:
+                    step = literal
+                elif one_fewer is not None:
+                    step = self.both([literal, one_fewer])
+                else:
+                    continue
+                reached[j] = step if current is None else self.either([current, step])
+        output = reached[k]
+        assert output is not None, (
+            "in an at-least-k fault tree gate, k must not exceed the number of arguments"
+        )
+        return output
 
 
 def formula(core: Circuit) -> Formula:
-    """Gives the formula of a circuit without constants."""
-    made = Formula(len(core.events))
+    """Encode a circuit that contains no constants."""
+    cnf = Formula(len(core.events))
     literal = {node: node - 1 for node in range(2, core.first_gate)}
 
-    def of(arg: int) -> int:
+    def map_literal(arg: int) -> int:
         return literal[arg] if arg > 0 else -literal[-arg]
 
     for i, gate in enumerate(core.gates):
-        args = [of(arg) for arg in gate.args]
+        args = [map_literal(arg) for arg in gate.args]
         match gate.op:
             case "and":
-                held = made.both(args)
+                output = cnf.both(args)
             case "xor":
                 a, b = args
-                held = made.either([made.both([a, -b]), made.both([-a, b])])
+                output = cnf.either([cnf.both([a, -b]), cnf.both([-a, b])])
             case "atleast":
-                held = made.at_least(gate.k, args)
-        literal[core.first_gate + i] = held
-    made.clauses.append([of(core.top)])
-    return made
+                output = cnf.at_least(gate.k, args)
+        literal[core.first_gate + i] = output
+    cnf.clauses.append([map_literal(core.top)])
+    return cnf
 
 
 def _counted(core: Circuit, q: list[float], limits: Limits) -> float:
-    made = formula(core)
+    cnf = formula(core)
     start = time.monotonic()
-    worker = [sys.executable, "-P", "-m", WORKER]
-    # A file, not a pipe: what does not fit into that before the time-out is lost.
-    with tempfile.TemporaryFile("w+") as question:
-        json.dump({"variables": made.variables, "clauses": made.clauses, "q": q}, question)
-        question.seek(0)
+    command = [sys.executable, "-P", "-m", WORKER]
+    # Use a file: input that does not fit into a pipe before `communicate` times out would be lost.
+    with tempfile.TemporaryFile("w+") as request_file:
+        json.dump({"variables": cnf.variables, "clauses": cnf.clauses, "q": q}, request_file)
+        request_file.seek(0)
         with subprocess.Popen(
-            worker, stdin=question, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+            command, stdin=request_file, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
         ) as process:
             try:
                 while True:
                     limits.check()
                     try:
-                        out, told = process.communicate(timeout=_LOOK_EVERY_S)
+                        stdout, stderr = process.communicate(timeout=_LOOK_EVERY_S)
                         break
                     except subprocess.TimeoutExpired:
                         if limits.progress:
@@ -165,6 +170,6 @@ def _counted(core: Circuit, q: list[float], limits: Limits) -> float:
             finally:
                 process.kill()
     if process.returncode != 0:
-        why = told.strip().splitlines()[-1:] or [f"exit code {process.returncode}"]
-        raise CounterFailed(f"the exact solver (model counter) exited without a result: {why[0]}")
-    return float(out.strip().splitlines()[-1])
+        reason = stderr.strip().splitlines()[-1:] or [f"exit code {process.returncode}"]
+        raise CounterFailed(f"the exact solver (model counter) exited without a result: {reason[0]}")
+    return float(stdout.strip().splitlines()[-1])

@@ -1,4 +1,4 @@
-"""Probabilities and their derivatives on compiled diagrams, for many sets of event probabilities in one sweep."""
+"""Evaluate probabilities and derivatives on BDDs, for many vectors of event probabilities at once."""
 
 from __future__ import annotations
 
@@ -13,32 +13,32 @@ if TYPE_CHECKING:
 
     from meshlab.availability.diagrams.bdd import Diagram
 
-_CELLS = 20_000_000  # nodes x columns held at once, at most
-_WIDE = 50_000  # and where more columns at a time no longer gain anything
+_CELLS = 20_000_000  # limit on nodes x columns in memory
+_WIDE = 50_000  # larger blocks are no faster
 
 
 def probabilities(compiled: Compiled, q: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Gives the top's probability for each column of `q` (events x columns), exact but for rounding.
+    """Return the top-event probability for each column of `q` (events x columns).
 
-    Events are independent of each other: what several share is an event of its own.
+    Events are independent. A common cause must be modelled as a separate event.
     """
     return np.concatenate([_forward(compiled, block)[0] for block in _blocks(compiled, q)])
 
 
 def probability(diagram: Diagram, q: NDArray[np.float64]) -> float:
-    """Gives one diagram's probability; ``q[i, 0]`` is that of its variable i."""
+    """Return the probability of one BDD. ``q[i, 0]`` is the probability of variable i."""
     from meshlab.availability.diagrams.bdd_kernels import probabilities as sweep
 
-    held = np.empty((diagram.nodes, 1))
-    missed = np.empty((diagram.nodes, 1))
-    sweep(diagram.levels, diagram.lows, diagram.highs, q, held, missed)
-    return float((missed if diagram.root & 1 else held)[diagram.root >> 1, 0])
+    p_true = np.empty((diagram.nodes, 1))
+    p_false = np.empty((diagram.nodes, 1))
+    sweep(diagram.levels, diagram.lows, diagram.highs, q, p_true, p_false)
+    return float((p_false if diagram.root & 1 else p_true)[diagram.root >> 1, 0])
 
 
 def gradient(compiled: Compiled, q: NDArray[np.float64]) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Gives the top's probability per column, and its derivative by each event's (events x columns).
+    """Return the top-event probability per column, and its gradient with respect to `q` (events x columns).
 
-    One sweep up and one down per part; a part inside another passes its derivative on by the chain rule.
+    Each module takes one upward and one downward sweep. Nested modules are combined by the chain rule.
     """
     from meshlab.availability.diagrams.bdd_kernels import derivatives
 
@@ -51,10 +51,21 @@ def gradient(compiled: Compiled, q: NDArray[np.float64]) -> tuple[NDArray[np.flo
         for i in range(len(compiled.parts) - 1, -1, -1):
             part = compiled.parts[i]
             if part.variables:
-                d, (held, missed) = part.diagram, sweeps[i]
-                out = np.empty((d.variables, block.shape[1]))
-                here = values[list(part.variables)]
-                derivatives(d.levels, d.lows, d.highs, d.root, here, held, missed, np.empty_like(held), out)
+                diagram = part.diagram
+                p_true, p_false = sweeps[i]
+                out = np.empty((diagram.variables, block.shape[1]))
+                inputs = values[list(part.variables)]
+                derivatives(
+                    diagram.levels,
+                    diagram.lows,
+                    diagram.highs,
+                    diagram.root,
+                    inputs,
+                    p_true,
+                    p_false,
+                    np.empty_like(p_true),
+                    out,
+                )
                 slope[list(part.variables)] += out * slope[len(compiled.events) + i]
         tops.append(top)
         slopes.append(slope[: len(compiled.events)])
@@ -62,8 +73,8 @@ def gradient(compiled: Compiled, q: NDArray[np.float64]) -> tuple[NDArray[np.flo
 
 
 def _blocks(compiled: Compiled, q: NDArray[np.float64]) -> list[NDArray[np.float64]]:
-    most = max(part.diagram.nodes for part in compiled.parts)
-    width = max(1, min(_CELLS // most, max(_WIDE // most, 16)))
+    max_nodes = max(part.diagram.nodes for part in compiled.parts)
+    width = max(1, min(_CELLS // max_nodes, max(_WIDE // max_nodes, 16)))
     return [np.ascontiguousarray(q[:, i : i + width]) for i in range(0, q.shape[1], width)]
 
 
@@ -78,13 +89,13 @@ def _forward(
     sweeps = []
     top = np.zeros(q.shape[1])
     for i, part in enumerate(compiled.parts):
-        d = part.diagram
-        held = np.empty((d.nodes, q.shape[1]))
-        missed = np.empty((d.nodes, q.shape[1]))
-        here = values[list(part.variables)] if part.variables else np.zeros((0, q.shape[1]))
-        sweep(d.levels, d.lows, d.highs, here, held, missed)
-        yes, no = (missed, held) if d.root & 1 else (held, missed)
-        values[count + i] = yes[d.root >> 1]
-        top = (no if compiled.negated else yes)[d.root >> 1].copy()
-        sweeps.append((held, missed))
+        diagram = part.diagram
+        p_true = np.empty((diagram.nodes, q.shape[1]))
+        p_false = np.empty((diagram.nodes, q.shape[1]))
+        inputs = values[list(part.variables)] if part.variables else np.zeros((0, q.shape[1]))
+        sweep(diagram.levels, diagram.lows, diagram.highs, inputs, p_true, p_false)
+        root_true, root_false = (p_false, p_true) if diagram.root & 1 else (p_true, p_false)
+        values[count + i] = root_true[diagram.root >> 1]
+        top = (root_false if compiled.negated else root_true)[diagram.root >> 1].copy()
+        sweeps.append((p_true, p_false))
     return top, values, sweeps

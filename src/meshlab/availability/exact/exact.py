@@ -1,4 +1,4 @@
-"""Exact availability of every service: its probability, its minimal cut sets, importance, and what is not known."""
+"""Exact availability of a cluster's services, with minimal cut sets, importance measures and uncertainty."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 MINUTES_PER_YEAR = 525_960.0
 _SECONDS_PER_YEAR = 60 * MINUTES_PER_YEAR
 _SEARCHED_UP_TO = 3
-"""Control-plane locations up to which the general heuristics order the mesh's events."""
+"""With more control-plane locations than this, mesh events are ordered by location instead of heuristically."""
 _MAX_WORKLOAD_NODES = 2_000_000
 _SEARCH_SECONDS = 30.0
 _MAX_MESH_NODES = 20_000_000
@@ -160,20 +160,22 @@ def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str,
     if not answers:
         return (NO_SERVICES,)
     notes = []
-    if unrated := list(dict.fromkeys(name for one in answers.values() for name in one.unrated)):
-        affected = [name for name, one in answers.items() if one.unrated]
+    if unrated := list(dict.fromkeys(name for result in answers.values() for name in result.unrated)):
+        affected = [name for name, result in answers.items() if result.unrated]
         notes.append(
             f"No failure rate for {listed(unrated)}. Components without a rate are treated as never failing, so "
             f"the downtime of {listed(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
             "for example `fails: 0.5/y` and `repair: 30m`."
         )
-    if perfect := [name for name, one in answers.items() if not one.unavailability and not one.unrated]:
+    if perfect := [
+        name for name, result in answers.items() if not result.unavailability and not result.unrated
+    ]:
         notes.append(
             f"No downtime for {listed(perfect)}: the spec sets failure rates or repair times to zero."
         )
-    if never := [name for name, one in answers.items() if one.unavailability == 1]:
+    if always_down := [name for name, result in answers.items() if result.unavailability == 1]:
         notes.append(
-            f"Unavailable even with no failures: {listed(never)}. Check the links, NAT and MTU between the "
+            f"Unavailable even with no failures: {listed(always_down)}. Check the links, NAT and MTU between the "
             "machines, and for Pending pods; see `meshlab review`."
         )
     return tuple(notes)
@@ -181,7 +183,7 @@ def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str,
 
 @lru_cache(maxsize=256)
 def service_diagrams(formula: Formula) -> Compiled:
-    """Gives "the service is down" compiled; kept, since rates change more often than structures do."""
+    """Compile the service's failure condition. Cached, because rates change more often than structures."""
     return compiled(failure(formula), Limits())
 
 
@@ -203,7 +205,9 @@ class _Solver:
             **self._rates,
             **{c.name: (c.reliability, c.source) for c in topology if c.reliability},
         }
-        self._rate_class = {name: classes.setdefault(one, len(classes)) for name, one in data.items()}
+        self._rate_class = {
+            name: classes.setdefault(parameters, len(classes)) for name, parameters in data.items()
+        }
         self._structures: dict[Formula, tuple[CutSets, int, tuple[str, ...]]] = {}
         self._solved: dict[
             tuple[Formula, tuple[int | None, ...]], tuple[ServiceAvailability, tuple[str, ...]]
@@ -223,25 +227,32 @@ class _Solver:
         key = shape, tuple(map(self._rate_class.get, names.values()))
         if (solved := self._solved.get(key)) is None:
             solved = self._solved[key] = self._evaluate(service, shape, names), events(shape)
-        answer, used = solved
+        result, used_events = solved
 
-        def named(numbered: Iterable[str]) -> list[str]:
+        def restore_names(numbered: Iterable[str]) -> list[str]:
             return [names.get(event, event) for event in numbered]
 
         importance = (
-            Importance(**vars(one) | {"component": names[one.component]}) if one.component in names else one
-            for one in answer.importance
+            Importance(**vars(measure) | {"component": names[measure.component]})
+            if measure.component in names
+            else measure
+            for measure in result.importance
         )
-        most = self._top if service in self._applications and not detailed else None
-        fatal = named(answer.single_points_of_failure)
+        importance_limit = self._top if service in self._applications and not detailed else None
+        fatal = restore_names(result.single_points_of_failure)
         return replace(
-            answer,
+            result,
             service=service,
             cut_sets=tuple(
-                RankedCutSet(c.probability, tuple(sorted(named(c.events)))) for c in answer.cut_sets
+                RankedCutSet(c.probability, tuple(sorted(restore_names(c.events)))) for c in result.cut_sets
             ),
-            importance=tuple(islice((one for one in importance if one.component in self._topology), most)),
-            unrated=tuple(name for name in named(used) if name in self._unrated),
+            importance=tuple(
+                islice(
+                    (measure for measure in importance if measure.component in self._topology),
+                    importance_limit,
+                )
+            ),
+            unrated=tuple(name for name in restore_names(used_events) if name in self._unrated),
             single_points_of_failure=tuple(sorted(fatal, key=lambda e: (-self._down.get(e, 0.0), e))),
         )
 
@@ -308,8 +319,8 @@ def _by_location(topology: Topology, names: Iterable[str]) -> list[str]:
 
     def position(name: str) -> tuple[int, int, int]:
         part = topology[name]
-        ends = (part.a, part.b) if isinstance(part, Link) else (name, name)
-        near, far = sorted(rank.get(end, -1) for end in ends)
+        endpoints = (part.a, part.b) if isinstance(part, Link) else (name, name)
+        near, far = sorted(rank.get(endpoint, -1) for endpoint in endpoints)
         return far if far >= len(topology.control_plane) else -1, near, far
 
     return sorted(names, key=position)

@@ -1,4 +1,4 @@
-"""How much each component matters: six measures, all of them exact on the diagrams."""
+"""Six component importance measures, computed exactly from BDDs."""
 
 from __future__ import annotations
 
@@ -23,29 +23,33 @@ _gauss_legendre = cache(np.polynomial.legendre.leggauss)
 
 @dataclass(frozen=True)
 class Importance:
-    """How much one component matters. U is the probability of the top, q the component's, U0 and U1 that of the
-    top when the component never, or always, is down; components are independent.
+    """The importance measures of one component.
 
-    ================ ================================ ==========================================================
-    measure          definition                       in words
-    ================ ================================ ==========================================================
-    birnbaum         dU/dq = U1 - U0                  how fast the top grows with the component
-    criticality      q x birnbaum / U                 given the top: the component is down and it decides
-    fussell_vesely   (U - U0) / U                     the share of U that goes when the component never fails:
-                                                      given the top, *every* failed cut set holds it
-    raw              U1 / U                           how many times worse with the component down for good
-    rrw              U / U0                           how many times better without its failures; may be infinite
-    shapley          mean over all orders in which    its share of the blame: the components are made imperfect one
-                     the components come in of what   after another; the shares of all sum to 1 (of top events
-                     it adds to U, divided by U       that cannot hold when nothing has failed)
-    ================ ================================ ==========================================================
+    U is the top-event probability and q the component's unavailability. U0 and U1 are the values of U with the
+    component always up and always down. Components are independent.
+
+    Attributes
+    ----------
+    birnbaum
+        dU/dq = U1 - U0, the sensitivity of U to the component.
+    criticality
+        q x birnbaum / U, the probability that the component is down and critical, given the top event.
+    fussell_vesely
+        (U - U0) / U, the probability that *every* failed cut set contains the component, given the top event.
+    raw
+        Risk achievement worth, U1 / U.
+    rrw
+        Risk reduction worth, U / U0. May be infinite.
+    shapley
+        The component's marginal contribution to U, averaged over all orders of making components fallible and
+        divided by U. The values sum to 1 unless the top event occurs with no failures.
 
     Notes
     -----
-    Three things are called Fussell-Vesely. This is the conditional one, exact and defined without a list of cut
-    sets, also for trees that are not coherent; for independent components it is equal to `criticality`. The
-    probability that *some* failed cut set holds the component (Fussell 1975) is never smaller; the ratio of
-    rare-event sums (what cut-set programs print) approximates that one.
+    Fussell-Vesely has three common definitions. This is the conditional one, which is exact, needs no list of
+    cut sets and also applies to non-coherent trees. It equals `criticality` for independent components. The
+    probability that *some* failed cut set contains the component (Fussell 1975) is never smaller. Cut-set tools
+    approximate that probability by a ratio of rare-event sums.
 
     References
     ----------
@@ -63,7 +67,7 @@ class Importance:
     shapley: float
 
     def to_dict(self) -> dict[str, float | str | None]:
-        """Gives the measures for JSON, which has no infinity: there it is null."""
+        """Return the measures for JSON. An infinite `rrw` becomes null."""
         return {
             "component": self.component,
             "birnbaum": self.birnbaum,
@@ -76,46 +80,46 @@ class Importance:
 
 
 def importances(compiled: Compiled, down: Mapping[str, float]) -> tuple[float, tuple[Importance, ...]]:
-    """Gives the top's probability and the importance of every event, the most critical first."""
+    """Return the top-event probability and each event's importance, most critical first."""
     q = np.array([down.get(name, 0.0) for name in compiled.events])
     tops, slopes = gradient(compiled, q[:, None])
     total = float(tops[0])
     birnbaum = slopes[:, 0]
-    without = _without(compiled, q, total, birnbaum)
-    blame = shapley(compiled, q)
-    found = []
+    u0 = _without(compiled, q, total, birnbaum)
+    shapley_values = shapley(compiled, q)
+    measures = []
     for i, name in enumerate(compiled.events):
         slope = float(birnbaum[i])
-        failed = min(max(total + (1 - float(q[i])) * slope, 0.0), 1.0)
-        found.append(
+        u1 = min(max(total + (1 - float(q[i])) * slope, 0.0), 1.0)
+        measures.append(
             Importance(
                 component=name,
                 birnbaum=slope,
                 criticality=float(q[i]) * slope / total if total else 0.0,
-                fussell_vesely=(total - float(without[i])) / total if total else 0.0,
-                raw=failed / total if total else 1.0,
-                rrw=total / float(without[i]) if without[i] > 0 else (float("inf") if total else 1.0),
-                shapley=float(blame[i]) / total if total else 0.0,
+                fussell_vesely=(total - float(u0[i])) / total if total else 0.0,
+                raw=u1 / total if total else 1.0,
+                rrw=total / float(u0[i]) if u0[i] > 0 else (float("inf") if total else 1.0),
+                shapley=float(shapley_values[i]) / total if total else 0.0,
             )
         )
-    return total, tuple(sorted(found, key=lambda i: (-i.criticality, i.component)))
+    return total, tuple(sorted(measures, key=lambda i: (-i.criticality, i.component)))
 
 
 def _without(
     compiled: Compiled, q: NDArray[np.float64], total: float, birnbaum: NDArray[np.float64]
 ) -> NDArray[np.float64]:
-    """Gives U0 of every event; where U - q x birnbaum would be all cancellation, by a sweep of its own."""
-    without = np.clip(total - q * birnbaum, 0.0, 1.0)
-    lost = np.nonzero((without < _SUSPECT * total) & (q > 0))[0]
-    if lost.size:
-        columns = np.repeat(q[:, None], lost.size, axis=1)
-        columns[lost, np.arange(lost.size)] = 0.0
-        without[lost] = probabilities(compiled, columns)
-    return without
+    """Return U0 for every event. Re-evaluate the BDD where U - q x birnbaum suffers catastrophic cancellation."""
+    u0 = np.clip(total - q * birnbaum, 0.0, 1.0)
+    imprecise = np.nonzero((u0 < _SUSPECT * total) & (q > 0))[0]
+    if imprecise.size:
+        columns = np.repeat(q[:, None], imprecise.size, axis=1)
+        columns[imprecise, np.arange(imprecise.size)] = 0.0
+        u0[imprecise] = probabilities(compiled, columns)
+    return u0
 
 
 def shapley(compiled: Compiled, q: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Gives the Shapley value of every event in the game "U with these events imperfect, the others perfect".
+    """Return each event's Shapley value. A coalition's payoff is U when only its events can occur.
 
     Notes
     -----
@@ -123,13 +127,13 @@ def shapley(compiled: Compiled, q: NDArray[np.float64]) -> NDArray[np.float64]:
     polynomial in t; Gauss-Legendre with n points is exact up to degree 2n - 1. The number of points grows until
     the values sum to U(q) - U(0), as they must, to nine digits.
     """
-    ends = probabilities(compiled, np.stack([np.zeros_like(q), q], axis=1))
-    whole = float(ends[1] - ends[0])
-    found = np.zeros_like(q)
+    endpoints = probabilities(compiled, np.stack([np.zeros_like(q), q], axis=1))
+    expected_sum = float(endpoints[1] - endpoints[0])
+    values = np.zeros_like(q)
     for points in _RULES:
-        at, weight = _gauss_legendre(points)
-        _, slopes = gradient(compiled, q[:, None] * (at + 1) / 2)
-        found = q * (slopes @ weight) / 2
-        if abs(found.sum() - whole) <= _AGREE * abs(whole) or 2 * points > len(q):
+        abscissas, weight = _gauss_legendre(points)
+        _, slopes = gradient(compiled, q[:, None] * (abscissas + 1) / 2)
+        values = q * (slopes @ weight) / 2
+        if abs(values.sum() - expected_sum) <= _AGREE * abs(expected_sum) or 2 * points > len(q):
             break
-    return found
+    return values

@@ -1,4 +1,4 @@
-"""A mission: from all well to a moment, what is the chance that the service has been down, or is down at the end."""
+"""Outage frequency, and the reliability of a service over a mission that starts with all components up."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _POINTS = 24
 
 @dataclass(frozen=True)
 class Mission:
-    """One service over a time from all well. `unreliability` is bounds on the chance of any outage in it."""
+    """The mission results of one service. `unreliability` bounds the probability of at least one outage."""
 
     seconds: float
     unavailability: float
@@ -33,41 +33,43 @@ class Mission:
 
 
 def mission(compiled: Compiled, rates: Mapping[str, Rates], seconds: float) -> Mission:
-    """Gives the unavailability at the end and bounds on the chance of an outage before it.
+    """Return the unavailability at the end of a mission, and bounds on the probability of an outage during it.
 
     Notes
     -----
-    At time t the service breaks with intensity w(t) = sum of birnbaum_i(t) x rate_i x (1 - q_i(t)), exact for a
-    coherent structure of independent, exponentially repaired components. The expected number of outages W is its
-    integral (Gauss-Legendre). The chance of at least one is at most W, and at least the greatest U(t). The bounds
-    are close where outages are rare or as long as the mission; a simulation is the way to more.
+    The failure intensity is w(t) = sum of birnbaum_i(t) x rate_i x (1 - q_i(t)). This is exact for a coherent
+    structure of independent components with exponential repair times. Its integral W (Gauss-Legendre) is the
+    expected number of outages. The probability of at least one lies between max U(t) and W. The bounds are
+    tight if outages are rare or last as long as the mission; otherwise use simulation.
 
     References
     ----------
     Vesely, A time-dependent methodology for fault tree evaluation, Nuclear Engineering and Design 13, 1970.
     """
-    at, weight = np.polynomial.legendre.leggauss(_POINTS)
-    times = np.append((at + 1) / 2 * seconds, seconds)
-    none = Rates(0.0, 1.0)
-    found = [rates.get(name, none) for name in compiled.events]
-    q = np.array([[one.at(float(t)) for t in times] for one in found]).reshape(len(found), len(times))
+    abscissas, weight = np.polynomial.legendre.leggauss(_POINTS)
+    times = np.append((abscissas + 1) / 2 * seconds, seconds)
+    never_fails = Rates(0.0, 1.0)
+    event_rates = [rates.get(name, never_fails) for name in compiled.events]
+    q = np.array([[rate.at(float(t)) for t in times] for rate in event_rates]).reshape(
+        len(event_rates), len(times)
+    )
     tops, slopes = gradient(compiled, q)
-    fails = np.array([one.fails for one in found])
-    intensity = (slopes * fails[:, None] * (1 - q)).sum(axis=0)
+    failure_rates = np.array([rate.fails for rate in event_rates])
+    intensity = (slopes * failure_rates[:, None] * (1 - q)).sum(axis=0)
     outages = float((intensity[:-1] * weight).sum() * seconds / 2)
-    never = float(probabilities(compiled, np.zeros((len(found), 1)))[0])  # 1 where it is down with all well
+    initially_down = float(probabilities(compiled, np.zeros((len(event_rates), 1)))[0])
     return Mission(
         seconds=seconds,
         unavailability=float(tops[-1]),
         expected_outages=outages,
-        unreliability=(float(tops.max()), min(1.0, never + outages)),
+        unreliability=(float(tops.max()), min(1.0, initially_down + outages)),
     )
 
 
 def outages_per_second(compiled: Compiled, rates: Mapping[str, Rates]) -> float:
-    """Gives how often the service breaks in the long run, per second (coherent structures)."""
-    none = Rates(0.0, 1.0)
-    found = [rates.get(name, none) for name in compiled.events]
-    q = np.array([one.steady for one in found])
+    """Return the steady-state failure frequency of a coherent structure."""
+    never_fails = Rates(0.0, 1.0)
+    event_rates = [rates.get(name, never_fails) for name in compiled.events]
+    q = np.array([rate.steady for rate in event_rates])
     _, slopes = gradient(compiled, q[:, None])
-    return float((slopes[:, 0] * np.array([one.fails for one in found]) * (1 - q)).sum())
+    return float((slopes[:, 0] * np.array([rate.fails for rate in event_rates]) * (1 - q)).sum())

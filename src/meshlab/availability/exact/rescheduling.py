@@ -34,7 +34,7 @@ class _Outcome(NamedTuple):
 
 
 class Rescheduling:
-    """Builds the conditions for one topology. `domains` lists what each machine fails with, itself included."""
+    """Builds the readiness conditions of one topology. `domains` lists each machine's failure domains, itself first."""
 
     def __init__(self, given: Conditions[Formula], domains: dict[str, tuple[str, ...]]) -> None:
         self._given = given
@@ -53,13 +53,13 @@ class Rescheduling:
 
     def pods_ready(self, workload: Workload) -> Formula:
         """Return the condition that `min_ready` pods of a workload are ready."""
-        homes = self._sorted(filter(None, self.nodes[workload.name]))
+        pod_nodes = self._sorted(filter(None, self.nodes[workload.name]))
         needed = required_pods(workload, len(self.nodes[workload.name]))
-        ready = at_least(needed, map(self._given.running, homes))
-        if not obstacle(workload) and 0 < needed <= len(homes):
+        ready = at_least(needed, map(self._given.running, pod_nodes))
+        if not obstacle(workload) and 0 < needed <= len(pod_nodes):
             seconds = replacement_seconds(workload)
-            elapsed = at_least(needed, (self._past_delay(home, seconds) for home in homes))
-            replaced = all_of([self._control_plane, elapsed, *self._room(workload, homes, needed)])
+            elapsed = at_least(needed, (self._past_delay(pod_node, seconds) for pod_node in pod_nodes))
+            replaced = all_of([self._control_plane, elapsed, *self._room(workload, pod_nodes, needed)])
             ready = any_of([ready, replaced])
         return all_of([ready, *map(self._avoided, self._preempted.get(workload.name, ()))])
 
@@ -75,14 +75,15 @@ class Rescheduling:
         return self._elapsed[machine, seconds]
 
     def _room(self, workload: Workload, homes: Sequence[str], needed: int) -> list[Formula]:
+        """Return the conditions under which the replacement pods fit on the surviving nodes."""
         slots, choices = self._slots(workload, homes, needed)
-        singles = dict.fromkeys((name,) for home in homes for name in self._domains[home])
-        own = tuple(dict.fromkeys(homes))
+        singles = dict.fromkeys((name,) for pod_node in homes for name in self._domains[pod_node])
+        current_nodes = tuple(dict.fromkeys(homes))
         blocked: list[Failure] = []
-        for failure in (*singles, *self._pairs, *([own] if len(own) == 2 else [])):
+        for failure in (*singles, *self._pairs, *([current_nodes] if len(current_nodes) == 2 else [])):
             lost = self._machines(failure)
-            left = [home for home in homes if home not in lost]
-            if len(left) >= needed or any(self._machines(known) <= lost for known in blocked):
+            survivors = [pod_node for pod_node in homes if pod_node not in lost]
+            if len(survivors) >= needed or any(self._machines(known) <= lost for known in blocked):
                 continue
             covered = sum(count for name, count in slots.items() if name not in lost) >= needed
             competing = self._competing(failure)
@@ -92,14 +93,14 @@ class Rescheduling:
             if workload.name in outcome.unavailable:
                 blocked.append(failure)
             elif not covered:
-                slots |= Counter([*left, *outcome.targets[workload.name]][:needed])
+                slots |= Counter([*survivors, *outcome.targets[workload.name]][:needed])
         for name in slots.keys() - self._ready.keys():
             self._ready[name] = node_ready(self._given, name)
         spare = at_least(needed, (self._ready[name] for name in self._sorted(slots.elements())))
         return [spare, *map(self._avoided, blocked)]
 
     def _competing(self, failure: Failure) -> float | None:
-        """Return at most how many nodes a failure removes or fills; None if it stops the control plane anyway."""
+        """Return an upper bound on the nodes that a failure removes or fills, or None if it stops the control plane."""
         if failure not in self._competition:
             lost = self._machines(failure)
             state = self._state
@@ -107,9 +108,12 @@ class Rescheduling:
             works = self._critical.isdisjoint(failure) or holds(
                 self._control_plane, dict.fromkeys(failure, False)
             )
-            self._competition[failure] = (
-                None if not works else np.inf if self._failover.suspended(lost) else nodes
-            )
+            if not works:
+                self._competition[failure] = None
+            elif self._failover.suspended(lost):
+                self._competition[failure] = np.inf
+            else:
+                self._competition[failure] = nodes
         return self._competition[failure]
 
     def _avoided(self, failure: Failure) -> Formula:
@@ -117,13 +121,14 @@ class Rescheduling:
         options = []
         for name in failure:
             machines = self._machines((name,))
-            around = self._domains[self._topology.machines_in(name)[0].name]
-            containing = (d for d in around if d == name or machines <= self._machines((d,)))
+            domains = self._domains[self._topology.machines_in(name)[0].name]
+            containing = (d for d in domains if d == name or machines <= self._machines((d,)))
             options.append(all_of(map(Works, containing)))
         return any_of(options)
 
     def _slots(self, workload: Workload, homes: Sequence[str], needed: int) -> tuple[Counter[str], int]:
-        """Return how many of a workload's pods fit on a few spare nodes and, if it needs several, on its own.
+        """Return how many of a workload's pods fit on a few spare nodes and, if it needs several, on its
+        current nodes.
 
         The second value counts all nodes with room. It is 0 if a pod on one node can rule out another node.
         """
@@ -132,14 +137,14 @@ class Rescheduling:
         w = cluster.workload_index[workload.name]
         bound = {(w, replica): node for replica, node in enumerate(state.where[w]) if node >= 0}
         pods = list(bound)
-        own = sorted(set(bound.values()))
+        current_nodes = sorted(set(bound.values()))
         for pod in pods:
             state.remove(pod)
         feasible = state.feasible(pods[0])
-        feasible[own] = False
+        feasible[current_nodes] = False
         spares = self._scattered[feasible[self._scattered]][: _SPARE_NODES + needed - 1].tolist()
         slots = Counter(cluster.names[node] for node in spares)
-        for node in (*own, *spares) if needed > 1 else ():
+        for node in (*current_nodes, *spares) if needed > 1 else ():
             count = 0
             while count < needed and state.feasible(pods[count])[node]:
                 state.bind(pods[count], node)
@@ -162,12 +167,12 @@ class Rescheduling:
         order = list(range(len(machines)))
         for level in ("host", "place", "site"):
             seen: Counter[tuple[str, str]] = Counter()
-            turn = {}
+            sort_key = {}
             for i in order:
                 key = machines[i].role, getattr(machines[i], level) or machines[i].name
                 seen[key] += 1
-                turn[i] = machines[i].role != "worker", seen[key]
-            order.sort(key=turn.__getitem__)
+                sort_key[i] = machines[i].role != "worker", seen[key]
+            order.sort(key=sort_key.__getitem__)
         return np.array(order, np.intp)
 
     @cached_property
@@ -183,8 +188,8 @@ class Rescheduling:
 
     @cached_property
     def _preempted(self) -> dict[str, list[Failure]]:
-        """The failures that take a workload down because rescheduled pods preempt its own."""
-        found: dict[str, list[Failure]] = {}
+        """The failures that take each workload down because its pods are preempted by rescheduled ones."""
+        failures: dict[str, list[Failure]] = {}
         if len(self._state.cluster.priorities) > 1:
             singles = dict.fromkeys((name,) for names in self._domains.values() for name in names)
             for failure in (*singles, *self._pairs):
@@ -193,8 +198,8 @@ class Rescheduling:
                 lost = self._machines(failure)
                 for name in self._outcome(lost).unavailable:
                     if self._surviving(name, lost) >= self._topology.workload(name).min_ready:
-                        found.setdefault(name, []).append(failure)
-        return found
+                        failures.setdefault(name, []).append(failure)
+        return failures
 
     def _machines(self, failure: Failure) -> frozenset[str]:
         if failure not in self._members:

@@ -1,4 +1,4 @@
-"""Formulas that differ only in the names of their events, so that one solution serves many workloads."""
+"""Reduce formulas that differ only in event names to one shape, so that one solution serves many workloads."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.availability.diagrams.compiled import Compiled, Part, gate_edge
 from meshlab.availability.trees.formula import AtLeast, Formula, Works, events, required
 
 _REUSE_BELOW = 20_000
-"""Nodes. Extracting a diagram copies the whole store, so a large store is replaced."""
+"""Extracting a diagram copies all of the BDD manager's nodes, so a larger manager is replaced."""
 _MAX_NODES = 400_000
 
 
@@ -39,20 +39,19 @@ class Shapes:
         numbered: dict[str, Works] = {}
         gates: dict[Formula, Formula] = {}
 
-        def renamed(node: Formula) -> Formula:
+        def rename_events(node: Formula) -> Formula:
             if isinstance(node, Works):
                 if node.name not in numbered:
                     component, space, suffix = node.name.partition(" ")
                     if component in self._shared:
                         return node
-                    numbered[node.name] = Works(
-                        f"#{numbers.setdefault(component, len(numbers))}{space}{suffix}"
-                    )
+                    index = numbers.setdefault(component, len(numbers))
+                    numbered[node.name] = Works(f"#{index}{space}{suffix}")
                 return numbered[node.name]
             if node in self._unchanged:
                 return node
             if (gate := gates.get(node)) is None:
-                parts = tuple(map(renamed, node.parts))
+                parts = tuple(map(rename_events, node.parts))
                 if parts == node.parts:
                     self._unchanged.add(node)
                     return node
@@ -61,7 +60,7 @@ class Shapes:
                 )
             return gate
 
-        return renamed(formula), {number.name: name for name, number in numbered.items()}
+        return rename_events(formula), {number.name: name for name, number in numbered.items()}
 
     def compile(self, shape: Formula) -> Compiled:
         """Return the diagram of "the shape is false", reusing the gates of earlier shapes.

@@ -1,4 +1,4 @@
-"""One fault tree answered: probability, cut sets counted, importance; or, when it is too hard, less than that."""
+"""Solve one fault tree for its probability, cut set count and importance, falling back to bounds if necessary."""
 
 from __future__ import annotations
 
@@ -24,16 +24,17 @@ from meshlab.model.extras import install_command
 TIMEOUT = 60.0
 _FOR_EXACT = 0.5
 _HULL_NODES = 1_500_000
-"""New ones, beside those of the diagram."""
+"""Nodes that a coherent hull may add to those of the BDD."""
 _FOR_HULL_S = 1.0
 _ROUNDING = 1e-9
 
 
 @dataclass(frozen=True)
 class ModelAnswer:
-    """What is known of one fault tree; `status` says how much, `note` what would give more.
+    """The solution of one fault tree.
 
-    It is "exact"; "exact, cut sets not counted"; "exact, probability only" (from a model counter); or "bounds".
+    `status` states how complete it is; "exact, probability only" comes from the model counter. `note` suggests
+    how to get a more complete result.
     """
 
     file: str
@@ -48,13 +49,13 @@ class ModelAnswer:
     note: str = field(default="", compare=False)
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the fixed JSON form; "bounds" is there only where there is no exact probability."""
+        """Return the stable JSON form. It has "bounds" only if there is no exact probability."""
         document: dict[str, Any] = {
             "file": self.file,
             "top": self.top,
             "probability": self.probability,
             "minimal_cut_sets": {"count": self.cut_set_count},
-            "importance": [one.to_dict() for one in self.importance],
+            "importance": [measure.to_dict() for measure in self.importance],
             "elapsed_s": self.elapsed_s,
             "status": self.status,
         }
@@ -73,13 +74,13 @@ def solve(
     most_nodes: int = 40_000_000,
     progress: Progress | None = None,
 ) -> ModelAnswer:
-    """Answers one fault tree within `timeout` seconds.
+    """Solve one fault tree within `timeout` seconds.
 
-    The first part of the time goes to diagrams. Where they do not fit, the rest goes to bounds that are certified
-    (the probability lies between them, whatever the tree) and, side by side, to a model counter where there is one,
-    which gives the exact probability alone; the two must agree. Cut sets of a tree that is not coherent are those
-    of its coherent hull (see `minimal.minimal_cut_sets`); counting them gets as much time as the rest took, or a
-    second.
+    BDD compilation gets half of the time. If it fails, rigorous bounds are computed in parallel with the model
+    counter, if installed. The counter yields only the exact probability, which must lie within the bounds.
+
+    The cut sets of a non-coherent tree are those of its coherent hull (see `minimal_cut_sets`). Counting them
+    may take as long as compilation did, or one second if that is longer.
     """
     start = time.monotonic()
     down = tree.events
@@ -88,20 +89,20 @@ def solve(
     try:
         diagrams = compiled(circuit, limits)
     except (Stopped, TooManyNodes):
-        answer = _too_large(circuit, down, Limits(most_nodes, start + timeout, None, progress))
-        return replace(answer, file=str(file), top=tree.top, elapsed_s=time.monotonic() - start)
+        result = _too_large(circuit, down, Limits(most_nodes, start + timeout, None, progress))
+        return replace(result, file=str(file), top=tree.top, elapsed_s=time.monotonic() - start)
     if not diagrams.coherent:
         now = time.monotonic()
         timeout = min(timeout, now - start + max(_FOR_HULL_S, now - start))
-    over = threading.Event()
-    with ThreadPoolExecutor(1, "cut sets") as pool:  # side by side: neither needs the interpreter's lock
+    cancel = threading.Event()
+    with ThreadPoolExecutor(1, "cut sets") as pool:  # both tasks release the GIL
         try:
-            until = Limits(most_nodes, start + timeout, over, progress)
-            counting = pool.submit(_count, diagrams, until) if cut_sets else None
+            count_limits = Limits(most_nodes, start + timeout, cancel, progress)
+            counting = pool.submit(_count, diagrams, count_limits) if cut_sets else None
             probability, importance = importances(diagrams, down)
             count = counting.result() if counting else None
         finally:
-            over.set()
+            cancel.set()
     return ModelAnswer(
         file=str(file),
         top=tree.top,
@@ -116,32 +117,32 @@ def solve(
 
 
 def _too_large(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> ModelAnswer:
-    """Gives bounds, or the probability where a model counter is done first."""
-    enough = threading.Event()
-    over = threading.Event()
+    """Return the exact probability if the model counter finishes in time, and bounds otherwise."""
+    counter_succeeded = threading.Event()
+    cancel = threading.Event()
 
-    def done(future: Future[float]) -> None:
+    def on_counter_done(future: Future[float]) -> None:
         if not future.exception():
-            enough.set()
+            counter_succeeded.set()
 
     if not installed():
         return _bounded(bounds(circuit, down, limits), f"{INSTALL}: {install_command('counting')}")
     with ThreadPoolExecutor(1, "counter") as pool:
-        exact = pool.submit(counted, circuit, down, replace(limits, stop=over))
-        exact.add_done_callback(done)
+        exact = pool.submit(counted, circuit, down, replace(limits, stop=cancel))
+        exact.add_done_callback(on_counter_done)
         try:
-            found = bounds(circuit, down, replace(limits, progress=None, stop=enough))
+            proven = bounds(circuit, down, replace(limits, progress=None, stop=counter_succeeded))
             probability = exact.result()
         except Stopped:
-            return _bounded(found, "a longer timeout may give the exact probability")
+            return _bounded(proven, "a longer timeout may give the exact probability")
         except CounterFailed as error:
-            return _bounded(found, str(error))
+            return _bounded(proven, str(error))
         finally:
-            over.set()
-    if not found.low * (1 - _ROUNDING) <= probability <= found.high * (1 + _ROUNDING):
+            cancel.set()
+    if not proven.low * (1 - _ROUNDING) <= probability <= proven.high * (1 + _ROUNDING):
         raise MeshlabError(
-            f"internal error: the computed probability {probability!r} is outside the proven bounds {found.low!r} to "
-            f"{found.high!r}; please report this with the fault tree"
+            f"internal error: the computed probability {probability!r} is outside the proven bounds {proven.low!r} to "
+            f"{proven.high!r}; please report this with the fault tree"
         )
     return ModelAnswer(
         "", "", probability, (probability, probability), None, (), 0.0, "exact, probability only"
@@ -153,9 +154,9 @@ def _bounded(found: Bounds, note: str) -> ModelAnswer:
 
 
 def _count(diagrams: Compiled, limits: Limits) -> int | None:
-    """Gives the number of minimal cut sets; none where the time or, for a coherent hull, a small budget is spent.
+    """Return the number of minimal cut sets, or None if the time or node limit is exceeded.
 
-    The hull of a diagram can be far larger than the diagram, and its count is the lesser part of the answer.
+    A coherent hull gets a small node budget: it can be far larger than the BDD, and the count is a secondary result.
     """
     if not diagrams.coherent:
         limits.most_nodes = min(limits.most_nodes, _HULL_NODES + diagrams.nodes)

@@ -30,7 +30,7 @@ class _Formulas(Conditions[Formula]):
 
     def works(self, component: Component) -> Formula:
         included = self._complete or component.reliability or not isinstance(component, _COMMON_CAUSES)
-        # A virtual IP or DNS name has no hardware of its own, but a load balancer without a rate is a gap.
+        # A virtual IP or DNS name has no hardware, but any other load balancer must be reported if it has no rate.
         included = included or (
             isinstance(component, LoadBalancer) and component.technology not in ("vip", "dns")
         )
@@ -100,20 +100,20 @@ def control_plane(topology: Topology) -> Formula:
 
 
 def machine(topology: Topology, name: str) -> Formula:
-    """Gives "this machine runs": itself, its zone, its site, the groups that hold it where those can fail."""
+    """Return the condition that a machine and its host, zone, site and fallible groups all work."""
     return _Formulas(topology).running(name)
 
 
 def way(topology: Topology, a: str, b: str) -> Formula:
-    """Gives "these two machines reach each other"."""
+    """Return the condition that two machines can reach each other."""
     return _Formulas(topology).path(a, b)
 
 
 def raft_group(topology: Topology, group: RaftGroup) -> Formula:
-    """Gives "some voter works and reaches enough others for a quorum", and its software does."""
+    """Return the condition that the group's software works and a running voter can reach a quorum."""
     return raft_available(_Formulas(topology), group)
 
 
 def chain_node(topology: Topology, workload: Workload) -> Formula:
-    """Gives "one of the machines that its replicas are on works"; one that can never join does not count."""
+    """Return the condition that a machine with a replica works. Machines that can never join are excluded."""
     return workload_available(_Formulas(topology), workload)

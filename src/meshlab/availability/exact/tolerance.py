@@ -50,20 +50,24 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     running = {machine.name for machine in topology.machines} - stopped
     fixed = {c.name: c.name not in failed for c in topology if c.name not in running}
     pods = {
-        one.name: one for one in workload_states(topology, failed) if not topology.workload(one.name).role
+        status.name: status
+        for status in workload_states(topology, failed)
+        if not topology.workload(status.name).role
     }
     formulas = structure(topology, complete=True, only=(s for s in topology.service_names if s not in pods))
     fixed |= {name: True for formula in formulas.values() for name in events(formula) if name not in topology}
     cache: dict[Formula, float] = {_ALWAYS: math.inf, _NEVER: 0}
-    own = {name: _smallest_cut(_restrict(formula, fixed), cache) for name, formula in formulas.items()}
-    for name, one in pods.items():
-        spare = len(one.nodes) - topology.workload(name).min_ready
-        lost = accumulate(sorted(Counter(one.nodes).values(), reverse=True))
-        own[name] = 1 + sum(count <= spare for count in lost) if one.state.serving else 0
-    cuts = {name: own[name] for name in topology.service_names}
+    direct_cuts = {
+        name: _smallest_cut(_restrict(formula, fixed), cache) for name, formula in formulas.items()
+    }
+    for name, status in pods.items():
+        spare = len(status.nodes) - topology.workload(name).min_ready
+        lost = accumulate(sorted(Counter(status.nodes).values(), reverse=True))
+        direct_cuts[name] = 1 + sum(count <= spare for count in lost) if status.state.serving else 0
+    cuts = {name: direct_cuts[name] for name in topology.service_names}
     for name in pods:
-        needs = (own.get(need, 0) for _, need in dependencies(topology, topology.workload(name)))
-        cuts[name] = min([own[name], *needs])
+        needs = (direct_cuts.get(need, 0) for _, need in dependencies(topology, topology.workload(name)))
+        cuts[name] = min([direct_cuts[name], *needs])
     return {name: int(min(cut - 1, len(running))) if cut else None for name, cut in cuts.items()}
 
 
@@ -90,6 +94,6 @@ def _smallest_cut(formula: Formula, cache: dict[Formula, float]) -> float:
         if formula.parts == tuple(map(Works, names)):
             cache[formula] = len(names) - required(formula) + 1
         else:
-            lost, kept = (_restrict(formula, {min(names): works}) for works in (False, True))
-            cache[formula] = min(1 + _smallest_cut(lost, cache), _smallest_cut(kept, cache))
+            if_failed, if_working = (_restrict(formula, {min(names): works}) for works in (False, True))
+            cache[formula] = min(1 + _smallest_cut(if_failed, cache), _smallest_cut(if_working, cache))
     return cache[formula]

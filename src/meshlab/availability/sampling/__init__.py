@@ -1,4 +1,8 @@
-"""Sampling: what an exact answer is checked with, and what is left where there is none."""
+"""Monte Carlo estimates of availability, to cross-check exact results and to handle models too large for them.
+
+Start at `estimate.sample` for a circuit, `mesh.sample_mesh` for network connectivity, or
+`renewal.sample_mission` for failures and repairs over time.
+"""
 
 from __future__ import annotations
 

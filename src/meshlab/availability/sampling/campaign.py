@@ -1,4 +1,4 @@
-"""Chunks of work in order, on threads here or on a Dask cluster: the same bits, however many do it."""
+"""Run sampling chunks on threads or a Dask cluster. Results are bit-identical for any number of workers."""
 
 from __future__ import annotations
 
@@ -16,37 +16,37 @@ _LARGEST_BLOCK = 64
 
 
 class Task(Protocol[T]):
-    """What can be sampled in chunks: a value that travels, and gives chunk n the same way wherever it is."""
+    """A picklable job whose chunks are deterministic, whichever worker runs them."""
 
     def chunk(self, number: int) -> T:
-        """Gives the totals of one chunk."""
+        """Return the totals of one chunk."""
         ...
 
 
 def chunks(task: Task[T], workers: int = 1, scheduler: str = "") -> Generator[T, None, None]:
-    """Gives the chunks' results in order, without end; close it (or leave the loop) to stop the work.
+    """Yield chunk results in order until the generator is closed.
 
-    A few chunks more than are taken are begun; what is not taken is lost, so the number of workers shows nowhere.
+    Workers run a few chunks ahead. Unconsumed results are discarded, so the worker count does not affect the output.
 
     Parameters
     ----------
     workers
-        Threads; kernels do not hold the interpreter's lock.
+        Number of threads. The kernels release the GIL.
     scheduler
-        The address of a Dask scheduler whose workers do it instead.
+        Address of a Dask scheduler to use instead of threads.
 
     Raises
     ------
     InputError
-        There is no such scheduler, it has no workers, or they do not have meshlab.
+        The scheduler is unreachable or has no workers, or the workers lack meshlab.
     """
     if workers < 1:
         raise InputError.single("--workers", f"invalid worker process count {workers}", "use 1 or more")
     if scheduler:
         from meshlab.simulate.run.cluster import spread
 
-        for several in spread(partial(_several, task), _blocks(), scheduler):
-            yield from several
+        for results in spread(partial(_several, task), _blocks(), scheduler):
+            yield from results
     elif workers == 1:
         for number in count():
             yield task.chunk(number)
@@ -59,7 +59,7 @@ def _several(task: Task[T], numbers: range) -> list[T]:
 
 
 def _blocks() -> Iterator[range]:
-    """Gives all numbers in blocks that grow: what a cluster has begun in vain stays a part of what was asked for."""
+    """Yield chunk numbers in growing blocks, so that discarded work stays a fraction of the total."""
     first = 0
     while True:
         size = max(1, min(_LARGEST_BLOCK, first // 16))
@@ -69,11 +69,11 @@ def _blocks() -> Iterator[range]:
 
 def _over_threads(task: Task[T], workers: int) -> Generator[T, None, None]:
     pool = ThreadPoolExecutor(workers)
-    waiting: deque[Future[T]] = deque()
+    pending: deque[Future[T]] = deque()
     try:
         for number in count():
-            waiting.append(pool.submit(task.chunk, number))
-            if len(waiting) > 2 * workers:
-                yield waiting.popleft().result()
+            pending.append(pool.submit(task.chunk, number))
+            if len(pending) > 2 * workers:
+                yield pending.popleft().result()
     finally:
         pool.shutdown(wait=True, cancel_futures=True)

@@ -1,4 +1,4 @@
-"""Who mends what, and in which order: the rule that the exact chain and the sampled histories share."""
+"""The repair policy shared by the exact Markov chain and the sampled histories."""
 
 from __future__ import annotations
 
@@ -10,31 +10,31 @@ from meshlab.model.errors import InputError
 
 
 class Order(Enum):
-    """Whom a free crew goes to. Nobody leaves a repair that has begun."""
+    """How a free crew selects the next component. Repairs are never preempted."""
 
     FIRST_COME = "first come"
-    """The part that has waited longest."""
+    """The component that has waited longest."""
     RANDOM = "random"
-    """Any part that waits, each as likely as the other."""
+    """A waiting component chosen uniformly at random."""
     PRIORITY = "priority"
-    """One of the least rank (`Crews.ranks`), among equals any."""
+    """The component with the lowest rank in `Crews.ranks`. Ties are broken at random."""
     SEARCH = "search"
-    """Free crews inspect all places where something waits at once, and mend where an inspection ends first."""
+    """Free crews inspect all locations with a failure at once, and repair where an inspection finishes first."""
 
 
 @dataclass(frozen=True)
 class Crews:
-    """How many repairs go on at once, and how a crew chooses; 0 crews are as many as are needed.
+    """The number of repair crews and their policy. A count of 0 means unlimited crews.
 
     Parameters
     ----------
     inspection
-        Mean seconds of a stage before each repair, exponential. A crew is busy with it, except under
-        `Order.SEARCH`, where it is what the search of one place takes.
+        Mean seconds of an exponential inspection before each repair, which occupies a crew. Under
+        `RepairOrder.SEARCH` it is instead the time to search one location.
     ranks
-        For `Order.PRIORITY`: the lowest is mended first; a part that is not named comes last.
+        Priorities for `RepairOrder.PRIORITY`, lowest first. Unlisted components come last.
     places
-        For `Order.SEARCH`: where a part stands. A part that is not named stands at a place of its own.
+        Locations for `RepairOrder.SEARCH`. Each unlisted component has a separate location.
     """
 
     count: int = 0
@@ -52,7 +52,7 @@ class Crews:
             )
 
     def rank(self, part: str) -> int:
-        """Gives the part's rank: 0 unless ranks count."""
+        """Return the component's rank, which is 0 unless repairs are prioritised."""
         if self.order is not Order.PRIORITY:
             return 0
         return self.ranks.get(part, max(self.ranks.values(), default=0) + 1)

@@ -1,4 +1,4 @@
-"""Intervals of what was sampled, and when they are narrow enough."""
+"""Confidence intervals for Monte Carlo estimates, and the half-width stopping rule."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ Z95 = 1.959963984540054
 
 
 def wilson(count: int, worlds: int, z: float = Z95) -> tuple[float, float]:
-    """Gives the 95 % score interval of a probability from `count` of `worlds`; of no failures: from 0 up.
+    """Return the Wilson score interval (95 % by default) for `count` failures in `samples` trials.
 
     References
     ----------
@@ -20,33 +20,33 @@ def wilson(count: int, worlds: int, z: float = Z95) -> tuple[float, float]:
     p = count / worlds
     zz = z * z / worlds
     middle = (p + zz / 2) / (1 + zz)
-    half = z / (1 + zz) * math.sqrt(p * (1 - p) / worlds + zz / (4 * worlds))
-    low = max(0.0, middle - half)
-    high = min(1.0, middle + half)
+    half_width = z / (1 + zz) * math.sqrt(p * (1 - p) / worlds + zz / (4 * worlds))
+    low = max(0.0, middle - half_width)
+    high = min(1.0, middle + half_width)
     return (0.0 if count == 0 else low), (1.0 if count == worlds else high)
 
 
 def normal(total: float, variance: float, worlds: int, z: float = Z95) -> tuple[float, float]:
-    """Gives the 95 % interval of a mean of many independent values from their total and the total's variance."""
+    """Return the normal-approximation interval of a mean, from the sample total and the variance of that total."""
     mean = total / worlds
-    half = z * math.sqrt(max(0.0, variance)) / worlds
-    return max(0.0, mean - half), min(1.0, mean + half)
+    half_width = z * math.sqrt(max(0.0, variance)) / worlds
+    return max(0.0, mean - half_width), min(1.0, mean + half_width)
 
 
 def skewed(total: float, squares: float, largest: float, worlds: int, z: float = Z95) -> tuple[float, float]:
-    """Gives the 95 % interval of a mean of shares of which most may be 0, from their sum and that of their squares.
+    """Return the 95 % interval for the mean of downtime fractions, most of which may be 0.
 
     Notes
     -----
-    Who has met few long outages has a low mean and a low variance at once, so the normal interval is too low: with
-    25 outages it holds the truth in 91 % of the seeds, with 5 in 81 %. Here the total is taken for gamma
-    distributed, and for the upper end with one more share, the `largest` that was met or is expected. Without any,
-    the mean is at most the chance of one.
+    A run with few long outages underestimates both the mean and the variance. The normal interval therefore
+    covers the true value for only 91 % of seeds with 25 outages, and 81 % with 5. This method treats the total
+    as gamma distributed. The upper bound adds one more observation, the `largest` seen or expected. With no
+    outages, the mean is bounded by the probability of one.
 
     References
     ----------
     Fay and Feuer, Confidence intervals for directly standardized rates: a method based on the gamma distribution,
-    Statistics in Medicine 16, 1997. Its quantiles: Wilson and Hilferty, The distribution of chi-square, PNAS 17, 1931.
+    Statistics in Medicine 16, 1997. Quantiles: Wilson and Hilferty, The distribution of chi-square, PNAS 17, 1931.
     """
     if total <= 0:
         return wilson(0, worlds, z)
@@ -61,14 +61,14 @@ def skewed(total: float, squares: float, largest: float, worlds: int, z: float =
 
 @dataclass(frozen=True)
 class HalfWidth:
-    """How narrow an interval has to be: `value` in unavailability, or relative to what is estimated."""
+    """The target half-width of a confidence interval, absolute or relative to the estimate."""
 
     value: float
     relative: bool = False
 
     @classmethod
     def parse(cls, text: str) -> HalfWidth:
-        """Reads ``1e-6`` (an unavailability) or ``10%`` (of the answer)."""
+        """Parse an absolute width such as ``1e-6`` or a relative one such as ``10%``."""
         relative = text.strip().endswith("%")
         try:
             value = float(text.strip().removesuffix("%")) / (100 if relative else 1)
@@ -84,6 +84,5 @@ class HalfWidth:
         return cls(value, relative)
 
     def met(self, estimate: float, interval: tuple[float, float]) -> bool:
-        """Whether the interval reaches no further than this to either side of its middle."""
-        half = (interval[1] - interval[0]) / 2
-        return half <= (self.value * estimate if self.relative else self.value)
+        half_width = (interval[1] - interval[0]) / 2
+        return half_width <= (self.value * estimate if self.relative else self.value)

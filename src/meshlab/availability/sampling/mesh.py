@@ -1,4 +1,4 @@
-"""A mesh of machines with links that fail on their own: too many for an exact answer, so sampled."""
+"""Monte Carlo connectivity of a mesh whose links fail independently, which is too large to solve exactly."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 
     from meshlab.model import Topology
 
-CHUNK = 1 << 20  # worlds
-TILE = 128  # words of worlds that are drawn together
+CHUNK = 1 << 20
+TILE = 128  # 64-sample words drawn together
 
 
 @dataclass(frozen=True)
 class Need:
-    """At least `k` of these machines are in the piece that serves."""
+    """At least `k` of these machines must be in the serving partition."""
 
     k: int
     members: tuple[str, ...]
@@ -34,21 +34,21 @@ class Need:
 
 @dataclass(frozen=True)
 class MeshModel:
-    """Machines and links, what each is lost with, and what one connected piece has to hold.
+    """Machines and links, their failure causes, and the quorums that one connected partition must contain.
 
-    Traffic may take any way over machines that are up (routing); a mesh that never relays through a third is a
-    structure function of its own, see `structure.structure`.
+    Traffic may be routed through any running machine. For a mesh that never relays traffic, see
+    `structure.structure`.
 
     Attributes
     ----------
     down
-        Each cause's probability: of a machine, a link, a site, whatever is lost by itself.
+        The probability of each independent failure cause, such as a machine, link or site.
     machines
-        Each machine's causes; it is up while none of them is lost.
+        The failure causes of each machine. It is up if none of them occurs.
     links
-        Pairs of machines with the causes of the link between them.
+        The failure causes of the link between each pair of machines.
     needs
-        What one connected piece has to hold, all of it.
+        Requirements that a single partition must all meet.
     """
 
     down: Mapping[str, float]
@@ -60,12 +60,12 @@ class MeshModel:
         for cause, p in self.down.items():
             if not 0.0 <= p <= 1.0:
                 raise InputError.single(cause, f"{p} is not a probability", "use a value from 0 to 1")
-        named = {cause for causes in (*self.machines.values(), *self.links.values()) for cause in causes}
-        if missing := sorted(named - set(self.down)):
+        referenced = {cause for causes in (*self.machines.values(), *self.links.values()) for cause in causes}
+        if missing := sorted(referenced - set(self.down)):
             raise InputError.single(missing[0], "missing failure probability", "add it to `down`")
-        ends = {end for link in self.links for end in link}
+        endpoints = {endpoint for link in self.links for endpoint in link}
         groups = {member for need in self.needs for member in need.members}
-        if unknown := sorted((ends | groups) - set(self.machines)):
+        if unknown := sorted((endpoints | groups) - set(self.machines)):
             raise InputError.single(unknown[0], "unknown machine in the mesh", "add it to `machines`")
         if loops := sorted(a for a, b in self.links if a == b):
             raise InputError.single(loops[0], "a link must join two different machines")
@@ -85,7 +85,7 @@ class MeshModel:
         across_down: float | None = None,
         site_down: float = 0.0,
     ) -> MeshModel:
-        """Gives a full mesh of machines at sites (machine → site); `across_down` is of links between sites."""
+        """Build a full mesh from a machine-to-site mapping. `across_down` applies to links between sites."""
         across = link_down if across_down is None else across_down
         names = list(machines)
         down = dict.fromkeys(names, machine_down) | {f"site {s}": site_down for s in machines.values()}
@@ -98,16 +98,16 @@ class MeshModel:
 
     @cached_property
     def arrays(self) -> MeshArrays:
-        """The model as a kernel reads it."""
+        """The model in the kernel's array layout."""
         return MeshArrays.of(self)
 
 
 def mesh_of(topology: Topology, needs: tuple[Need, ...], *, tunnel_down: float) -> MeshModel:
-    """Gives a topology's machines as a full mesh in which every tunnel fails by itself too.
+    """Model a topology as a full mesh in which each tunnel can also fail independently.
 
-    A machine is lost with its zone, its site and the groups that hold it; a tunnel with the link that the design
-    draws between its ends, with the overlay, and by itself with `tunnel_down`. Pairs without a way (both behind NAT
-    at different sites, no link between the sites) have none here either.
+    A machine fails with its zone, site and groups. A tunnel fails with its underlying link, with the overlay,
+    and independently with probability `tunnel_down`. Pairs with no network path get no tunnel: both are behind
+    NAT at different sites, or their sites are not linked.
     """
     from itertools import combinations
 
@@ -115,30 +115,30 @@ def mesh_of(topology: Topology, needs: tuple[Need, ...], *, tunnel_down: float) 
     from meshlab.availability.trees.formula import AnyOf, events
     from meshlab.availability.trees.rates import rates, steady
 
-    known = steady(rates(topology))
+    unavailability = steady(rates(topology))
     down: dict[str, float] = {}
     machines = {}
     links = {}
     for m in topology.machines:
         machines[m.name] = events(machine(topology, m.name))
     for a, b in combinations(machines, 2):
-        between = way(topology, a, b)
-        if between == AnyOf(()):
+        path = way(topology, a, b)
+        if path == AnyOf(()):
             continue
-        own = f"{a} - {b}"
-        links[a, b] = (own, *(cause for cause in events(between) if known.get(cause)))
-        down[own] = tunnel_down
+        tunnel = f"{a} - {b}"
+        links[a, b] = (tunnel, *(cause for cause in events(path) if unavailability.get(cause)))
+        down[tunnel] = tunnel_down
     for cause in {cause for causes in (*machines.values(), *links.values()) for cause in causes}:
-        down.setdefault(cause, known.get(cause, 0.0))
+        down.setdefault(cause, unavailability.get(cause, 0.0))
     return MeshModel(down, machines, links, needs)
 
 
 @dataclass(frozen=True, eq=False)
 class MeshArrays:
-    """A mesh in arrays. Lists of lists stand one after the other, with where each begins.
+    """A mesh as flat arrays. Nested lists are stored as (concatenated values, start offsets).
 
-    A piece that serves holds at least k of the n members of each need, so at least one of any n - k + 1 of them:
-    those of the need with the fewest are the `roots` from which pieces are looked for.
+    A serving partition has at least k of a requirement's n members, so it includes one of any n - k + 1 of
+    them. The smallest such set provides the `roots` of the search.
     """
 
     causes: tuple[str, ...]
@@ -154,33 +154,35 @@ class MeshArrays:
 
     @classmethod
     def of(cls, mesh: MeshModel) -> MeshArrays:
-        """Gives the arrays; causes that never happen are left out."""
+        """Flatten a mesh, omitting causes with zero probability."""
         used = (*mesh.machines.values(), *mesh.links.values())
-        causes = sorted({c for one in used for c in one if mesh.down[c] > 0})
-        number = {name: i for i, name in enumerate(causes)}
-        machine = {name: i for i, name in enumerate(mesh.machines)}
-        neighbours: list[list[tuple[int, int]]] = [[] for _ in machine]
+        causes = sorted({c for entries in used for c in entries if mesh.down[c] > 0})
+        cause_index = {name: i for i, name in enumerate(causes)}
+        machine_index = {name: i for i, name in enumerate(mesh.machines)}
+        neighbours: list[list[tuple[int, int]]] = [[] for _ in machine_index]
         for i, (a, b) in enumerate(mesh.links):
-            neighbours[machine[a]].append((machine[b], i))
-            neighbours[machine[b]].append((machine[a], i))
-        groups = [[machine[name] for name in dict.fromkeys(need.members)] for need in mesh.needs]
+            neighbours[machine_index[a]].append((machine_index[b], i))
+            neighbours[machine_index[b]].append((machine_index[a], i))
+        groups = [[machine_index[name] for name in dict.fromkeys(need.members)] for need in mesh.needs]
         thresholds = [need.k for need in mesh.needs]
-        _, fewest = min((len(g) - k, i) for i, (g, k) in enumerate(zip(groups, thresholds, strict=True)))
-        roots = groups[fewest][: len(groups[fewest]) - thresholds[fewest] + 1]
+        _, tightest = min((len(g) - k, i) for i, (g, k) in enumerate(zip(groups, thresholds, strict=True)))
+        roots = groups[tightest][: len(groups[tightest]) - thresholds[tightest] + 1]
 
-        def of(lists: Sequence[Sequence[str]]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-            return _joined([[number[c] for c in dict.fromkeys(one) if c in number] for one in lists])
+        def flatten_causes(lists: Sequence[Sequence[str]]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+            return _joined(
+                [[cause_index[c] for c in dict.fromkeys(entries) if c in cause_index] for entries in lists]
+            )
 
         return cls(
             causes=tuple(causes),
             down=np.array([mesh.down[c] for c in causes], float),
-            machine_causes=of(list(mesh.machines.values())),
-            near=_joined([[m for m, _ in one] for one in neighbours]),
-            over=np.array([link for one in neighbours for _, link in one], np.int64),
-            link_causes=of(list(mesh.links.values())),
+            machine_causes=flatten_causes(list(mesh.machines.values())),
+            near=_joined([[m for m, _ in entries] for entries in neighbours]),
+            over=np.array([link for entries in neighbours for _, link in entries], np.int64),
+            link_causes=flatten_causes(list(mesh.links.values())),
             roots=np.array(roots, np.int64),
             trees=np.array([_shortest_ways(neighbours, root) for root in roots], np.int64).reshape(
-                len(roots), len(machine) - 1, 3
+                len(roots), len(machine_index) - 1, 3
             ),
             needs=np.array(thresholds, np.int64),
             members=_joined(groups),
@@ -188,61 +190,66 @@ class MeshArrays:
 
 
 def _joined(lists: Sequence[Sequence[int]]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-    starts = np.concatenate([[0], np.cumsum([len(one) for one in lists])]).astype(np.int64)
-    return np.array([x for one in lists for x in one], np.int64), starts
+    starts = np.concatenate([[0], np.cumsum([len(entries) for entries in lists])]).astype(np.int64)
+    return np.array([x for entries in lists for x in entries], np.int64), starts
 
 
 def _shortest_ways(neighbours: list[list[tuple[int, int]]], root: int) -> list[tuple[int, int, int]]:
-    """Each other machine, the nearest first, with the one before it and their link; -1 for both where no way leads."""
-    found = {root: (-1, -1)}
-    waiting = deque([root])
-    while waiting:
-        before = waiting.popleft()
-        for m, link in neighbours[before]:
-            if m not in found:
-                found[m] = (before, link)
-                waiting.append(m)
-    found |= {m: (-1, -1) for m in range(len(neighbours)) if m not in found}
-    return [(m, *way) for m, way in found.items() if m != root]
+    """Return (machine, parent, link) in breadth-first order, without the root. Unreachable machines get -1, -1."""
+    parents = {root: (-1, -1)}
+    queue = deque([root])
+    while queue:
+        parent = queue.popleft()
+        for m, link in neighbours[parent]:
+            if m not in parents:
+                parents[m] = (parent, link)
+                queue.append(m)
+    parents |= {m: (-1, -1) for m in range(len(neighbours)) if m not in parents}
+    return [(m, *parent_edge) for m, parent_edge in parents.items() if m != root]
 
 
 @dataclass(frozen=True, eq=False)
 class MeshTask:
-    """Plain sampling of a mesh in chunks of worlds; `worlds` bounds them all together."""
+    """Plain Monte Carlo sampling of a mesh. `max_samples` limits the total over all chunks."""
 
     arrays: MeshArrays
     seed: int
     worlds: int | None = None
 
     def chunk(self, number: int) -> tuple[int, int]:
-        """Gives how many worlds of chunk `number` fail, of how many."""
+        """Return the chunk's failure count and sample count."""
         from meshlab.availability.sampling.kernels.mesh import count
 
-        a = self.arrays
-        worlds = CHUNK if self.worlds is None else max(0, min(CHUNK, self.worlds - number * CHUNK))
-        causes = len(a.causes)
-        machines = a.machine_causes[1].size - 1
-        digits = int(np.diff(a.members[1]).max()).bit_length()
-        lost, up, reached, planes, room = (
+        arrays = self.arrays
+        samples = CHUNK if self.worlds is None else max(0, min(CHUNK, self.worlds - number * CHUNK))
+        causes = len(arrays.causes)
+        machines = arrays.machine_causes[1].size - 1
+        digits = int(np.diff(arrays.members[1]).max()).bit_length()
+        lost, up, reached, planes, scratch = (
             np.zeros((rows, TILE), np.uint64) for rows in (causes, machines, machines, digits, 3)
         )
         failed = count(
-            (streams(self.seed, "worlds", number, a.causes), scales(a.down), lost, np.full(causes, -1)),
-            a.machine_causes,
-            a.near,
-            a.over,
-            a.link_causes,
-            a.roots,
-            a.trees,
-            a.needs,
-            a.members,
+            (
+                streams(self.seed, "worlds", number, arrays.causes),
+                scales(arrays.down),
+                lost,
+                np.full(causes, -1),
+            ),
+            arrays.machine_causes,
+            arrays.near,
+            arrays.over,
+            arrays.link_causes,
+            arrays.roots,
+            arrays.trees,
+            arrays.needs,
+            arrays.members,
             up,
             reached,
             planes,
-            room,
-            worlds,
+            scratch,
+            samples,
         )
-        return failed, worlds
+        return failed, samples
 
 
 def sample_mesh(
@@ -255,9 +262,9 @@ def sample_mesh(
     scheduler: str = "",
     progress: Progress | None = None,
 ) -> Sampled:
-    """Gives the probability that no connected piece of the mesh holds what is needed; Wilson's 95 % interval.
+    """Estimate the probability that no partition meets the requirements, with a 95 % Wilson interval.
 
-    Stopping, workers and scheduler are those of `sampled.sample`.
+    The stopping rule, `workers` and `scheduler` are as for `sample`.
 
     Examples
     --------
@@ -268,5 +275,5 @@ def sample_mesh(
     0.028044
     """
     checked(samples, half_width)
-    how = Campaign(seed, workers, scheduler, progress)
-    return counted(MeshTask(mesh.arrays, seed, samples), how, samples, half_width)
+    options = Campaign(seed, workers, scheduler, progress)
+    return counted(MeshTask(mesh.arrays, seed, samples), options, samples, half_width)

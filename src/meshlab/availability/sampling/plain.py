@@ -1,4 +1,4 @@
-"""Plain sampling of a circuit: chunks of worlds, each component lost with its own probability."""
+"""Plain Monte Carlo sampling of a circuit, in which each component fails with its true probability."""
 
 from __future__ import annotations
 
@@ -9,23 +9,31 @@ import numpy as np
 from meshlab.availability.sampling.program import Program
 from meshlab.availability.sampling.streams import scales, streams
 
-CHUNK = 1 << 20  # worlds
+CHUNK = 1 << 20
 
 
 @dataclass(frozen=True, eq=False)
 class Plain:
-    """Counts failed worlds. `worlds` bounds them all together: the last chunk is cut where it ends."""
+    """Counts failed samples. The last chunk is shortened so that the total does not exceed `max_samples`."""
 
     program: Program
     seed: int
     worlds: int | None = None
 
     def chunk(self, number: int) -> tuple[int, int]:
-        """Gives how many worlds of chunk `number` fail, of how many."""
+        """Return the chunk's failure count and sample count."""
         from meshlab.availability.sampling.kernels.worlds import count
 
-        p = self.program
-        worlds = CHUNK if self.worlds is None else max(0, min(CHUNK, self.worlds - number * CHUNK))
-        own = streams(self.seed, "worlds", number, p.events)[None, :]
-        ahead = np.zeros((1, len(p.events)), np.int64)
-        return count(*p.gates, own, scales(p.q)[None, :], ahead, p.rows(), p.planes(), worlds), worlds
+        program = self.program
+        samples = CHUNK if self.worlds is None else max(0, min(CHUNK, self.worlds - number * CHUNK))
+        rng_states = streams(self.seed, "worlds", number, program.events)[None, :]
+        next_failure = np.zeros((1, len(program.events)), np.int64)
+        return count(
+            *program.gates,
+            rng_states,
+            scales(program.q)[None, :],
+            next_failure,
+            program.rows(),
+            program.planes(),
+            samples,
+        ), samples

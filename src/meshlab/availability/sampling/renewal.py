@@ -1,4 +1,4 @@
-"""Time-dependent sampling: failures and repairs by a limited number of crews, over a mission or in the long run."""
+"""Sample histories of failures and repairs with limited crews, over a mission or in the steady state."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ if TYPE_CHECKING:
     from meshlab.availability.trees.circuit import Circuit
     from meshlab.model import Distribution, Reliability
 
-CHUNK = 256  # histories
-_MOST = 1 << 24  # histories: then an answer is given however wide its interval is
-_FEWEST = 100  # histories with an outage before the interval of a mean is believed
+CHUNK = 256
+_MOST = 1 << 24  # stop here even if the interval is still too wide
+_FEWEST = 100  # the interval is unreliable with fewer
 _KINDS = {"constant": 0, "exponential": 1, "lognormal": 2, "uniform": 3}
 
 
 @dataclass(frozen=True)
 class MissionSampled:
-    """A service over a time, sampled. Intervals are 95 %: `skewed` of a mean, Wilson's of a probability."""
+    """Sampled results for a time window, with 95 % intervals: gamma for unavailability, Wilson for unreliability."""
 
     begin: float
     end: float
@@ -59,7 +59,7 @@ class MissionSampled:
 
 @dataclass(frozen=True, eq=False)
 class Renewal:
-    """Histories of a circuit's components, in chunks."""
+    """Simulates chunks of failure and repair histories for a circuit's components."""
 
     program: Program
     fails: NDArray[np.float64]
@@ -72,32 +72,36 @@ class Renewal:
 
     @property
     def places(self) -> NDArray[np.int64]:
-        """A number for each component's place; empty unless crews search."""
+        """The location index of each component. Empty unless the order is `RepairOrder.SEARCH`."""
         if self.crews.order is not Order.SEARCH:
             return np.zeros(0, np.int64)
         return np.unique([self.crews.place(name) for name in self.program.events], return_inverse=True)[1]
 
     def chunk(self, number: int) -> tuple[float, ...]:
-        """Gives a chunk's sums of shares of time down, their squares, outages, histories with any; the largest."""
+        """Simulate one chunk.
+
+        Return the sum of downtime fractions, their sum of squares, the outage count, the number of histories
+        with an outage, and the largest downtime fraction.
+        """
         from meshlab.availability.sampling.kernels.renewal import play
 
-        p = self.program
+        program = self.program
         count = len(self.program.events)
         sums = np.zeros(5)
         crews = self.crews
-        value = np.zeros(2 + count + p.ops.size, np.uint8)
+        value = np.zeros(2 + count + program.ops.size, np.uint8)
         value[1] = 1
         play(
-            *p.gates,
-            _uses(p, value.size),
-            np.zeros(p.ops.size, np.int64),
-            streams(self.seed, "history", number, p.events),
+            *program.gates,
+            _uses(program, value.size),
+            np.zeros(program.ops.size, np.int64),
+            streams(self.seed, "history", number, program.events),
             self.fails,
             self.kinds,
             self.repairs,
             crews.count,
             crews.order is Order.FIRST_COME,
-            np.array([crews.rank(name) for name in p.events], float),
+            np.array([crews.rank(name) for name in program.events], float),
             crews.inspection,
             self.places,
             self.begin,
@@ -113,7 +117,7 @@ class Renewal:
 
 
 def _uses(program: Program, nodes: int) -> tuple[NDArray[np.int64], NDArray[np.int64], NDArray[np.int64]]:
-    """Gives the circuit the other way round: node after node its gates, their signs, and where each node's begin."""
+    """Return the parent gates of all nodes, the sign of each use, and each node's start offset."""
     _, _, starts, args, _ = program.gates
     order = np.argsort(np.abs(args), kind="stable")
     gates = np.repeat(np.arange(starts.size - 1), np.diff(starts))
@@ -134,24 +138,25 @@ def sample_mission(
     scheduler: str = "",
     progress: Callable[[int, float, tuple[float, float]], None] | None = None,
 ) -> MissionSampled:
-    """Gives how unavailable a service is between two moments, all being well at 0, and how often it breaks.
+    """Estimate unavailability and outage count over a time window, with all components up at time 0.
 
-    Lives are exponential with the component's rate; repairs take what its distribution says once a crew is there.
-    A component without a rate or a repair time never fails.
+    Times to failure are exponential. A repair time is drawn from the component's distribution when a crew
+    arrives. A component without a rate or a repair time never fails.
 
     Parameters
     ----------
     begin, end
-        Seconds. A mission begins at 0; for the long run, begin after many repair times.
+        The window in seconds. A mission begins at 0. For the steady state, begin after many repair times.
     crews
-        How many repairs go on at once, and whom a free crew goes to; without it as many as are needed.
+        The repair policy. By default crews are unlimited.
     samples, half_width
-        Histories (whole chunks of 256), or the 95 % half-width of the unavailability, checked after each chunk.
+        Stop after this many histories (rounded up to chunks of 256), or at this 95 % half-width of the
+        unavailability. Checked after each chunk.
 
     Raises
     ------
     InputError
-        The time is empty, or a repair time is of a kind that is not drawn here.
+        The window is empty, or a repair time distribution is unsupported.
     """
     checked(samples, half_width)
     if not 0 <= begin < end:
@@ -160,27 +165,37 @@ def sample_mission(
         )
     task = _task(circuit, parts, crews, begin, end, seed)
     slowest = max((parts[name].repair.mean for name in compress(task.program.events, task.fails)), default=0)
-    largest = min(1.0, slowest / (end - begin))  # such an outage may be there before it is met
+    largest = min(1.0, slowest / (end - begin))  # allow for a long outage that has not been sampled yet
     sums = np.zeros(4)
     histories = 0
-    share = 0.0
+    unavailability = 0.0
     interval = (0.0, 1.0)
     with closing(chunks(task, workers, scheduler)) as results:
-        for one in results:
-            sums += one[:4]
-            largest = max(largest, one[4])
+        for totals in results:
+            sums += totals[:4]
+            largest = max(largest, totals[4])
             histories += CHUNK
-            share = float(sums[0]) / histories
+            unavailability = float(sums[0]) / histories
             interval = skewed(float(sums[0]), float(sums[1]), largest, histories)
             if progress:
-                progress(histories, share, interval)
-            narrow = half_width is not None and sums[3] >= _FEWEST and half_width.met(share, interval)
-            if histories >= (samples or _MOST) or narrow:
+                progress(histories, unavailability, interval)
+            converged = (
+                half_width is not None and sums[3] >= _FEWEST and half_width.met(unavailability, interval)
+            )
+            if histories >= (samples or _MOST) or converged:
                 break
     outages = float(sums[2]) / histories
-    chance = wilson(int(sums[3]), histories)
+    unreliability_interval = wilson(int(sums[3]), histories)
     return MissionSampled(
-        begin, end, crews, share, interval, outages, float(sums[3]) / histories, chance, histories
+        begin,
+        end,
+        crews,
+        unavailability,
+        interval,
+        outages,
+        float(sums[3]) / histories,
+        unreliability_interval,
+        histories,
     )
 
 
@@ -188,16 +203,16 @@ def _task(
     circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews, begin: float, end: float, seed: int
 ) -> Renewal:
     program = Program.of(circuit, {})
-    found = [parts.get(name) for name in program.events]
-    fails = np.zeros(len(found))
-    kinds = np.zeros(len(found), np.int64)
-    repairs = np.zeros((len(found), 2))
-    for i, (name, one) in enumerate(zip(program.events, found, strict=True)):
-        if one is None or one.rate <= 0 or one.repair.mean <= 0:
+    reliabilities = [parts.get(name) for name in program.events]
+    failure_rates = np.zeros(len(reliabilities))
+    kinds = np.zeros(len(reliabilities), np.int64)
+    repairs = np.zeros((len(reliabilities), 2))
+    for i, (name, reliability) in enumerate(zip(program.events, reliabilities, strict=True)):
+        if reliability is None or reliability.rate <= 0 or reliability.repair.mean <= 0:
             continue
-        fails[i] = one.rate
-        kinds[i], repairs[i] = _repair(name, one.repair)
-    return Renewal(program, fails, kinds, repairs, crews, begin, end, seed)
+        failure_rates[i] = reliability.rate
+        kinds[i], repairs[i] = _repair(name, reliability.repair)
+    return Renewal(program, failure_rates, kinds, repairs, crews, begin, end, seed)
 
 
 def _repair(name: str, repair: Distribution) -> tuple[int, tuple[float, float]]:

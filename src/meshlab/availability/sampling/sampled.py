@@ -1,4 +1,4 @@
-"""The unavailability of a circuit by sampling: plainly or weighted, to a number of worlds or a width of interval."""
+"""Estimate a circuit's unavailability by plain Monte Carlo or importance sampling."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from meshlab.model.errors import InputError
 
 Method = Literal["auto", "plain", "importance"]
 Progress = Callable[[int, float, tuple[float, float]], None]
-_PILOT = 4  # chunks that are looked at before a method is chosen
-_TOO_MANY = 1 << 32  # worlds: beyond them, plain sampling is not the way
-_FEWEST = 4  # weighted chunks
-_EFFECTIVE = 400.0  # equal weights that the weights must be worth before their interval is believed
-_MOST = 1 << 42  # worlds: then an answer is given however wide its interval is
+_PILOT = 4  # sampled before choosing a method
+_TOO_MANY = 1 << 32  # switch to importance sampling if more would be needed
+_FEWEST = 4
+_EFFECTIVE = 400.0  # the weighted interval is unreliable with fewer
+_MOST = 1 << 42  # stop here even if the interval is still too wide
 _MOST_WEIGHTED = 1 << 32
 
 
 @dataclass(frozen=True)
 class Sampled:
-    """A sampled unavailability, with the 95 % interval that sampling leaves and how it was made."""
+    """A sampled unavailability with its 95 % confidence interval and the method used."""
 
     unavailability: float
     interval: tuple[float, float]
@@ -47,7 +47,7 @@ class Sampled:
 
 @dataclass(frozen=True)
 class Campaign:
-    """How chunks are worked off: seed, threads here or a Dask scheduler, and who is told of it."""
+    """The seed, parallelism and progress callback of a sampling run."""
 
     seed: int = 0
     workers: int = 1
@@ -66,44 +66,44 @@ def sample(
     scheduler: str = "",
     progress: Progress | None = None,
 ) -> Sampled:
-    """Gives the probability that the circuit's top holds, sampled.
+    """Estimate the probability of the circuit's top event.
 
     Parameters
     ----------
     samples, half_width
-        When to stop: one of the two. A half-width is checked after each chunk (2^20 worlds, or 2^16 weighted
-        ones), in the order of the chunks, so the answer is the same bits for any number of workers.
+        The stopping rule; pass exactly one. The half-width is checked after each chunk (2^20 plain or 2^16
+        weighted samples) in chunk order, so results are bit-identical for any number of workers.
     method
-        "plain" counts failed worlds; its interval is Wilson's. "importance" draws losses more often and weighs
-        them (see `tilt.Tilted`); its interval is the normal one of the mean weight, given only when the weights
-        are worth 400 equal ones. "auto" is plain, unless a first 2^22 worlds show that the half-width would
-        take more than 2^32.
+        "plain" counts failed samples and uses a Wilson interval. "importance" oversamples failures and reweights
+        them (see `tilt.fit_mixture`). It uses a normal interval, and stops on the half-width only once the
+        effective sample size reaches 400. "auto" is plain unless a pilot of 2^22 samples shows that the
+        half-width would need more than 2^32.
     workers, scheduler
-        Threads here, or the address of a Dask scheduler.
+        The number of local threads, or the address of a Dask scheduler.
 
     Notes
     -----
-    At a moment chosen by the width seen so far, a 95 % interval holds 95 % only in the limit of a narrow one
-    (Chow and Robbins 1965); with the chunks this large the difference is below what tests can see.
+    With sequential stopping, coverage is 95 % only in the limit of narrow intervals (Chow and Robbins 1965).
+    With chunks this large, the difference is too small for the tests to detect.
 
     Raises
     ------
     InputError
-        Neither or both ways to stop are given, or the scheduler cannot be used.
+        There is not exactly one stopping rule, or the scheduler cannot be used.
     """
     checked(samples, half_width)
-    how = Campaign(seed, workers, scheduler, progress)
+    options = Campaign(seed, workers, scheduler, progress)
     if method == "importance":
-        return _weighted(program, how, samples, half_width)
+        return _weighted(program, options, samples, half_width)
     if method == "auto" and half_width is not None:
-        first = counted(Plain(program, seed), how, _PILOT * CHUNK)
-        if not half_width.met(first.unavailability, first.interval) and _out_of_reach(first, half_width):
-            return _weighted(program, how, None, half_width)
-    return counted(Plain(program, seed, samples), how, samples, half_width)
+        pilot = counted(Plain(program, seed), options, _PILOT * CHUNK)
+        if not half_width.met(pilot.unavailability, pilot.interval) and _out_of_reach(pilot, half_width):
+            return _weighted(program, options, None, half_width)
+    return counted(Plain(program, seed, samples), options, samples, half_width)
 
 
 def checked(samples: int | None, half_width: HalfWidth | None) -> None:
-    """Raises where it is not clear when to stop."""
+    """Raise InputError unless there is exactly one valid stopping rule."""
     if (samples is None) == (half_width is None):
         raise InputError.single(
             "sampling",
@@ -115,7 +115,7 @@ def checked(samples: int | None, half_width: HalfWidth | None) -> None:
 
 
 def _out_of_reach(first: Sampled, wanted: HalfWidth) -> bool:
-    """Whether plain sampling would need too many worlds for this width, judged by a first few."""
+    """Return whether the pilot run predicts that plain sampling needs too many samples."""
     p = first.unavailability
     if wanted.relative:
         return p == 0 or Z95**2 * (1 - p) / (p * wanted.value**2) > _TOO_MANY
@@ -125,39 +125,41 @@ def _out_of_reach(first: Sampled, wanted: HalfWidth) -> bool:
 def counted(
     task: Task[tuple[int, int]], how: Campaign, samples: int | None, wanted: HalfWidth | None = None
 ) -> Sampled:
-    """Counts failed worlds, chunk after chunk, until there are `samples` or the interval is as narrow as wanted."""
-    failed = worlds = 0
+    """Count failed samples until `samples` or `half_width` is reached."""
+    failed = sample_count = 0
     interval = (0.0, 1.0)
-    last = samples if samples is not None else _MOST
+    max_samples = samples if samples is not None else _MOST
     with closing(chunks(task, how.workers, how.scheduler)) as results:
-        for more, of in results:
-            failed = failed + more
-            worlds = worlds + of
-            interval = wilson(failed, worlds)
+        for chunk_failures, chunk_samples in results:
+            failed = failed + chunk_failures
+            sample_count = sample_count + chunk_samples
+            interval = wilson(failed, sample_count)
             if how.progress:
-                how.progress(worlds, failed / worlds, interval)
-            if worlds >= last or (wanted and wanted.met(failed / worlds, interval)):
+                how.progress(sample_count, failed / sample_count, interval)
+            if sample_count >= max_samples or (wanted and wanted.met(failed / sample_count, interval)):
                 break
-    return Sampled(failed / worlds, interval, worlds, failed, "Monte Carlo, Wilson interval")
+    return Sampled(failed / sample_count, interval, sample_count, failed, "Monte Carlo, Wilson interval")
 
 
 def _weighted(program: Program, how: Campaign, samples: int | None, wanted: HalfWidth | None) -> Sampled:
     task = suited(program, how.seed)
-    if task is None:  # nothing fails in any way of drawing: a circuit that (almost) never holds
-        worlds = samples or _PILOT * CHUNK
-        return counted(Plain(program, how.seed, worlds), how, worlds)
-    seen = Weighed()
+    if task is None:  # no proposal produced a failure, so the top event is (almost) impossible
+        sample_count = samples or _PILOT * CHUNK
+        return counted(Plain(program, how.seed, sample_count), how, sample_count)
+    totals = Weighed()
     interval = (0.0, 1.0)
-    last = samples if samples is not None else _MOST_WEIGHTED
+    max_samples = samples if samples is not None else _MOST_WEIGHTED
     with closing(chunks(task, how.workers, how.scheduler)) as results:
-        for number, more in enumerate(results, start=1):
-            seen += more
-            estimate = seen.total / seen.worlds
-            interval = normal(seen.total, seen.variance, seen.worlds)
+        for number, chunk_totals in enumerate(results, start=1):
+            totals += chunk_totals
+            estimate = totals.total / totals.worlds
+            interval = normal(totals.total, totals.variance, totals.worlds)
             if how.progress:
-                how.progress(seen.worlds, estimate, interval)
-            narrow = wanted is not None and wanted.met(estimate, interval)
-            if seen.worlds >= last or (narrow and number >= _FEWEST and seen.worth >= _EFFECTIVE):
+                how.progress(totals.worlds, estimate, interval)
+            converged = wanted is not None and wanted.met(estimate, interval)
+            if totals.worlds >= max_samples or (
+                converged and number >= _FEWEST and totals.worth >= _EFFECTIVE
+            ):
                 break
     method = "importance sampling, normal interval"
-    return Sampled(seen.total / seen.worlds, interval, seen.worlds, seen.failed, method)
+    return Sampled(totals.total / totals.worlds, interval, totals.worlds, totals.failed, method)

@@ -1,4 +1,4 @@
-"""Where a chunk's random numbers come from: a stream per component, keyed by its name, the seed and the chunk."""
+"""Random streams for sampling: one per component, keyed by its name, the seed and the chunk."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ if TYPE_CHECKING:
 
 
 def streams(seed: int, label: str, chunk: int, names: Sequence[str]) -> NDArray[np.uint64]:
-    """Gives the counters with which the named components' streams begin in one chunk of worlds.
+    """Return the initial stream state of each named component for one chunk.
 
-    The key is a hash, so a stream depends neither on which other components there are nor on who draws from it.
+    States are hashes, so a stream depends neither on the other components nor on the worker.
     """
     return np.array([_key(f"{seed}/{label}/{chunk}/{name}") for name in names], np.uint64)
 
@@ -25,8 +25,8 @@ def _key(text: str) -> int:
 
 
 def scales(probabilities: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Gives -1 / log(1 - p), by which a geometric skip is drawn: 0 where p is 0, tiny where p is 1."""
+    """Return -1 / log(1 - p), the scale of the geometric gap between failures. It is 0 for p = 0 and tiny for p = 1."""
     with np.errstate(divide="ignore"):
-        found = -1.0 / np.log1p(-probabilities)
-    found = np.where(probabilities >= 1.0, 1e-300, found)
-    return np.where(probabilities <= 0.0, 0.0, found)
+        result = -1.0 / np.log1p(-probabilities)
+    result = np.where(probabilities >= 1.0, 1e-300, result)
+    return np.where(probabilities <= 0.0, 0.0, result)

@@ -1,4 +1,4 @@
-"""Worlds drawn in several ways at once, each counted by how much less likely it is in truth."""
+"""Multiple importance sampling: draw from a mixture of proposals and weight samples by their likelihood ratio."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 TILES = 16
-CHUNK = TILES * TILE * 64  # worlds
-_STRUCK = 24  # words of a tile in which a known cut set is lost
-_CLOSE = 24  # words that come from the close tilt; the wide ones share the rest
+CHUNK = TILES * TILE * 64
+_STRUCK = 24  # words per tile in which a known cut set is forced to fail
+_CLOSE = 24  # the uniform tilts share the remaining words
 
 
 @dataclass(frozen=True)
 class Weighed:
-    """Totals of weighted worlds. `failed` is how many failed; the weights' sum, sum of squares and largest.
+    """Sample and failure counts, with the sum, sum of squares and maximum of the weights.
 
-    `variance` is the sum's: of values that come from each way of drawing in a fixed number (stratified).
+    `variance` is the stratified variance of the sum, since each proposal supplies a fixed number of samples.
     """
 
     worlds: int = 0
@@ -46,13 +46,13 @@ class Weighed:
 
     @property
     def worth(self) -> float:
-        """How many equal weights these are worth (Kish's effective size)."""
+        """Kish's effective sample size."""
         return self.total**2 / self.squares if self.squares else 0.0
 
 
 @dataclass(frozen=True, eq=False)
 class CutSets:
-    """Some minimal cut sets: events of set k are ``events[starts[k]:starts[k + 1]]``; `logs` their probabilities."""
+    """Minimal cut sets found by sampling. The events of set k are ``events[starts[k]:starts[k + 1]]``."""
 
     logs: NDArray[np.float64]
     starts: NDArray[np.int64]
@@ -60,34 +60,34 @@ class CutSets:
 
     @property
     def total(self) -> float:
-        """The sum of their probabilities."""
+        """The sum of the cut set probabilities."""
         return float(np.exp(self.logs).sum())
 
     def running(self) -> NDArray[np.float64]:
-        """Gives the running sum of their shares, by which one is drawn."""
+        """Return the cumulative distribution for drawing a cut set in proportion to its probability."""
         weights = np.exp(self.logs - self.logs.max())
-        found: NDArray[np.float64] = np.cumsum(weights / weights.sum())
-        return found
+        cdf: NDArray[np.float64] = np.cumsum(weights / weights.sum())
+        return cdf
 
 
 @dataclass(frozen=True, eq=False)
 class Weighted:
-    """Worlds of a mixture: with a known cut set lost; of a close tilt after the failures that matter; of wide tilts.
+    """Samples a mixture of three kinds of proposal: forced cut sets, a fitted tilt and uniform tilts.
 
-    ``tilts[j]`` is every component's probability of being lost in tilt j, the close one first; it is not less
-    than the true one, and where the true one is 0 or 1 it stays.
+    ``tilts[j]`` holds each component's failure probability under tilt j, with the fitted tilt first. A tilt
+    never lowers a probability, and leaves 0 and 1 unchanged.
 
     Notes
     -----
-    A failed world x weighs p(x) / sum_j a_j g_j(x), the balance heuristic: unbiased whatever the cut sets and
-    tilts are, and no weight is beyond p / (a_j g_j) for any of them. The wide tilts are there for what neither
-    the cut sets nor the close tilt know of.
+    A failed sample x has weight p(x) / sum_j a_j g_j(x), the balance heuristic. The estimate is unbiased for
+    any cut sets and tilts, and no weight exceeds p / (a_j g_j) for any j. The uniform tilts cover failure modes
+    that the other proposals miss.
 
     References
     ----------
     Veach and Guibas, Optimally combining sampling techniques, SIGGRAPH 1995. Owen and Zhou, Safe and effective
     importance sampling, JASA 95, 2000. Karp and Luby, Monte-Carlo algorithms for enumeration and reliability
-    problems, FOCS 1983 (worlds with a cut set lost).
+    problems, FOCS 1983 (forced cut sets).
     """
 
     program: Program
@@ -109,37 +109,36 @@ class Weighted:
         return cls(program, cuts, np.stack([close, *wide]), seed, label)
 
     def chunk(self, number: int) -> Weighed:
-        """Gives the totals of chunk `number`."""
         return self._chunk(number, np.zeros(0))
 
     def learned(self, chunks: int) -> tuple[Weighed, NDArray[np.float64]]:
-        """Gives the totals of some chunks, and how probable each component's loss is where the top fails."""
+        """Return the weight totals, and each component's failure probability given the top event."""
         shares = np.zeros(len(self.program.events))
-        whole = sum((self._chunk(number, shares) for number in range(chunks)), Weighed())
-        return whole, shares / whole.total if whole.total else shares
+        totals = sum((self._chunk(number, shares) for number in range(chunks)), Weighed())
+        return totals, shares / totals.total if totals.total else shares
 
     def _chunk(self, number: int, shares: NDArray[np.float64]) -> Weighed:
         from meshlab.availability.sampling.kernels.worlds import weighted
 
-        p = self.program
+        program = self.program
         cuts = self.cuts
-        ways = len(self.tilts) + 1
-        names = [f"{self.label}/{j}" for j in range(ways)]
-        own = np.stack([streams(self.seed, name, number, p.events) for name in names])
-        drawn = np.concatenate([self.tilts, p.q[None, :]])
-        wide = np.linspace(_STRUCK + _CLOSE, TILE, len(self.tilts)).round().astype(np.int64)
-        bounds = np.concatenate([[_STRUCK], wide])
+        proposal_count = len(self.tilts) + 1
+        names = [f"{self.label}/{j}" for j in range(proposal_count)]
+        rng_states = np.stack([streams(self.seed, name, number, program.events) for name in names])
+        proposal_q = np.concatenate([self.tilts, program.q[None, :]])
+        uniform_bounds = np.linspace(_STRUCK + _CLOSE, TILE, len(self.tilts)).round().astype(np.int64)
+        bounds = np.concatenate([[_STRUCK], uniform_bounds])
         sums = np.zeros(4 + len(self.tilts))
-        totals = np.zeros(ways)
+        totals = np.zeros(proposal_count)
         weighted(
-            *p.gates,
-            own,
-            scales(drawn),
-            np.zeros(own.shape, np.int64),
-            p.rows(),
-            p.planes(),
+            *program.gates,
+            rng_states,
+            scales(proposal_q),
+            np.zeros(rng_states.shape, np.int64),
+            program.rows(),
+            program.planes(),
             bounds,
-            *_logarithms(p.q, self.tilts),
+            *_logarithms(program.q, self.tilts),
             streams(self.seed, self.label, number, ["which cut set"]),
             cuts.running(),
             cuts.starts,
@@ -151,19 +150,19 @@ class Weighted:
             totals,
             shares,
         )
-        drawn_worlds = np.diff(bounds, prepend=0) * 64 * TILES
-        variance = float(sums[2] - (totals**2 / drawn_worlds).sum())
+        stratum_sizes = np.diff(bounds, prepend=0) * 64 * TILES
+        variance = float(sums[2] - (totals**2 / stratum_sizes).sum())
         return Weighed(CHUNK, int(sums[0]), float(sums[1]), float(sums[2]), variance, float(sums[3]))
 
 
 def _logarithms(
     q: NDArray[np.float64], tilts: NDArray[np.float64]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Gives log(g/p) of the world without losses per tilt, and what each loss adds to it (components x tilts)."""
+    """Return log(g/p) of the all-up sample per tilt, and the increment for each failure (components x tilts)."""
     with np.errstate(divide="ignore", invalid="ignore"):
-        kept = np.log1p(-tilts) - np.log1p(-q)
-        lost = np.log(tilts) - np.log(q)
+        if_up = np.log1p(-tilts) - np.log1p(-q)
+        if_down = np.log(tilts) - np.log(q)
     fixed = (q <= 0) | (q >= 1)
-    kept = np.where(fixed, 0.0, kept)
-    lost = np.where(fixed, 0.0, lost)
-    return kept.sum(axis=1), np.ascontiguousarray((lost - kept).T)
+    if_up = np.where(fixed, 0.0, if_up)
+    if_down = np.where(fixed, 0.0, if_down)
+    return if_up.sum(axis=1), np.ascontiguousarray((if_down - if_up).T)

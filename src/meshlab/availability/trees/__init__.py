@@ -1,1 +1,5 @@
-"""Formulas, circuits and fault trees, before anything is solved."""
+"""Representations of failure logic: formulas, fault trees and circuits.
+
+Start at `circuit`, the form that every solver takes. `formula` describes cluster services, and `fault_tree`
+holds models read by `open_psa`.
+"""

@@ -1,4 +1,4 @@
-"""A fault tree as a circuit of signed gates: the one form that every engine here works on."""
+"""A fault tree as a Boolean circuit with signed literals, the input format of every solver."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ class Gate(NamedTuple):
 
 @dataclass(frozen=True)
 class Circuit:
-    """A Boolean function of basic events: `top` holds when the undesired thing happens.
+    """A Boolean function of basic events. `top` is the literal of the undesired (top) event.
 
-    A literal is a node's number, negative where the node is negated. Node 1 is the constant true, the nodes from
-    2 on are the events in their order, those after them the gates; a gate speaks of lower numbers only. There is
-    no "or": it is an "and" of negations, negated (so a gate and its dual are one gate).
+    A literal is a node number, negative if negated. Node 1 is the constant true. Events are numbered from 2,
+    followed by the gates. A gate refers only to lower numbers. OR is stored as a negated AND of negations, so a
+    gate and its dual share one node.
     """
 
     events: tuple[str, ...]
@@ -46,20 +46,20 @@ class Circuit:
         return node >= self.first_gate
 
     def used_events(self) -> tuple[str, ...]:
-        """Gives the events that the top depends on, in the order of `events`."""
+        """Return the events that a gate or `top` refers to, in the order of `events`."""
         seen = {abs(arg) for gate in self.gates for arg in gate.args} | {abs(self.top)}
         return tuple(name for i, name in enumerate(self.events) if i + 2 in seen)
 
     def holds(self, failed: Iterable[str]) -> bool:
-        """Whether the top holds when exactly these events do: one walk, the readable twin of the diagrams."""
-        lost = set(failed)
-        value = [False, True, *(name in lost for name in self.events)]
+        """Return whether the top event occurs when exactly these events do. This is the reference for the solvers."""
+        failed_names = set(failed)
+        value = [False, True, *(name in failed_names for name in self.events)]
 
-        def of(literal: int) -> bool:
+        def evaluate_literal(literal: int) -> bool:
             return value[literal] if literal > 0 else not value[-literal]
 
         for gate in self.gates:
-            count = sum(map(of, gate.args))
+            count = sum(map(evaluate_literal, gate.args))
             match gate.op:
                 case "and":
                     value.append(count == len(gate.args))
@@ -67,11 +67,11 @@ class Circuit:
                     value.append(count >= gate.k)
                 case "xor":
                     value.append(count % 2 == 1)
-        return of(self.top)
+        return evaluate_literal(self.top)
 
 
 class CircuitBuilder:
-    """Builds a circuit from the events up; equal gates become one, constants and repeats go at once."""
+    """Builds a circuit bottom-up, sharing identical gates and folding constants and repeated arguments."""
 
     def __init__(self, events: Sequence[str]) -> None:
         self.events = tuple(events)
@@ -94,7 +94,7 @@ class CircuitBuilder:
         return -self.all_of(-literal for literal in literals)
 
     def at_least(self, k: int, literals: Iterable[int]) -> int:
-        """Gives "k of these hold"; a literal that is named twice counts twice."""
+        """Return the literal of a k-out-of-n gate. A repeated literal counts each time."""
         args = list(literals)
         k -= args.count(TRUE)
         args = [literal for literal in args if literal not in (TRUE, FALSE)]
@@ -107,7 +107,6 @@ class CircuitBuilder:
         return self.all_of(args) if k == len(args) else self._gate("atleast", k, args)
 
     def xor(self, a: int, b: int) -> int:
-        """Gives "one of the two holds, and not both"."""
         sign = 1 if (a > 0) == (b > 0) else -1
         low, high = sorted((abs(a), abs(b)))
         if low == high:
@@ -118,11 +117,11 @@ class CircuitBuilder:
 
     def _gate(self, op: Op, k: int, args: Iterable[int]) -> int:
         gate = Gate(op, k, tuple(args))
-        same = gate._replace(args=tuple(sorted(gate.args)))
-        if same not in self._known:
+        canonical = gate._replace(args=tuple(sorted(gate.args)))
+        if canonical not in self._known:
             self._gates.append(gate)
-            self._known[same] = len(self.events) + 1 + len(self._gates)
-        return self._known[same]
+            self._known[canonical] = len(self.events) + 1 + len(self._gates)
+        return self._known[canonical]
 
     def circuit(self, top: int, name: str = "top") -> Circuit:
         return Circuit(self.events, tuple(self._gates), top, name)

@@ -38,15 +38,15 @@ def delay_event(component: str, seconds: int) -> str:
 def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
     """Return each event's probability, and the mean repair time of its component in seconds."""
     delays = sorted({replacement_seconds(w) for w in topology.applications if not obstacle(w)})
-    found = {}
+    shares = {}
     for component in topology if delays else ():
         machines = len(topology.machines_in(component.name))
         if machines and component.reliability and (repair := component.reliability.repair).mean > 0:
             zones = len({machine.place for machine in topology.machines_in(component.name)})
             queued = (machines / zones - 1) / 2 / _mean("node.eviction-rate")
             for seconds in delays:
-                found[delay_event(component.name, seconds)] = _share(repair, seconds + queued), repair.mean
-    return found
+                shares[delay_event(component.name, seconds)] = _share(repair, seconds + queued), repair.mean
+    return shares
 
 
 @lru_cache(maxsize=1_000)

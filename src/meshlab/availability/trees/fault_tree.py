@@ -1,4 +1,4 @@
-"""A fault tree as the Open-PSA exchange format has it: named gates and events, with what is known of each event."""
+"""A fault tree in the terms of the Open-PSA exchange format: named gates, basic events and house events."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ Connective = Literal[
 
 @dataclass(frozen=True)
 class Formula:
-    """A connective over gates, basic and house events by name.
+    """A connective over named gates, basic events and house events.
 
-    `least` and `most` are the bounds of "atleast" and "cardinality"; `least` is a constant's value.
+    `minimum` and `maximum` are the bounds of "atleast" and "cardinality". For "constant", `minimum` is the value.
     """
 
     connective: Connective
@@ -28,11 +28,11 @@ class Formula:
 
 @dataclass(frozen=True)
 class FaultTree:
-    """Gates by name, the top among them, the basic events' probabilities, the house events' states.
+    """Named gates, basic event probabilities and house event states.
 
-    A formula within another is a gate too; its name has a blank, which the format does not allow in names. `file`
-    is the one that its top stands in, `mission_hours` is what ``system-mission-time`` was taken as (none where
-    nothing asks for it).
+    A nested formula becomes a gate whose name contains a space, which the format forbids in names. `file` is
+    the file that defines the top gate. `mission_hours` is the value used for ``system-mission-time``, or None
+    if the model does not refer to it.
     """
 
     top: str
@@ -43,19 +43,19 @@ class FaultTree:
     mission_hours: float | None = None
 
     def circuit(self) -> Circuit:
-        """Gives the tree as a circuit over the basic events below its top, in the order of the file.
+        """Convert to a circuit over the basic events reachable from the top gate, in file order.
 
         House events are folded in.
         """
-        needed = in_order([self.top], lambda name: self.gates[name].parts if name in self.gates else ())
-        below = set(needed)
-        builder = CircuitBuilder([name for name in self.events if name in below])
-        known: dict[str, int] = {name: builder.event(name) for name in builder.events}
-        known |= {name: TRUE if on else FALSE for name, on in self.houses.items()}
-        for name in needed:
-            if name not in known:
-                known[name] = _literal(self.gates[name], builder, known)
-        return builder.circuit(known[self.top], self.top)
+        ordered = in_order([self.top], lambda name: self.gates[name].parts if name in self.gates else ())
+        reachable = set(ordered)
+        builder = CircuitBuilder([name for name in self.events if name in reachable])
+        literals: dict[str, int] = {name: builder.event(name) for name in builder.events}
+        literals |= {name: TRUE if on else FALSE for name, on in self.houses.items()}
+        for name in ordered:
+            if name not in literals:
+                literals[name] = _literal(self.gates[name], builder, literals)
+        return builder.circuit(literals[self.top], self.top)
 
 
 def _literal(formula: Formula, builder: CircuitBuilder, known: dict[str, int]) -> int:

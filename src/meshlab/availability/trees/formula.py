@@ -13,7 +13,7 @@ from meshlab.availability.trees.circuit import Circuit, CircuitBuilder
 
 @dataclass(frozen=True)
 class Works:
-    """The component of that name works."""
+    """The event that the named component works."""
 
     name: str
 
@@ -35,7 +35,7 @@ class _Gate:
 
 @dataclass(frozen=True)
 class AllOf(_Gate):
-    """Every part holds; of no parts: true."""
+    """A conjunction. True if there are no parts."""
 
     parts: tuple[Formula, ...]
     __hash__ = _Gate.__hash__
@@ -43,7 +43,7 @@ class AllOf(_Gate):
 
 @dataclass(frozen=True)
 class AnyOf(_Gate):
-    """At least one part holds; of no parts: false."""
+    """A disjunction. False if there are no parts."""
 
     parts: tuple[Formula, ...]
     __hash__ = _Gate.__hash__
@@ -62,7 +62,7 @@ Formula = Works | AllOf | AnyOf | AtLeast
 
 
 def all_of(parts: Iterable[Formula]) -> Formula:
-    """Gives the conjunction, flat and without repeats."""
+    """Return the flattened conjunction without duplicates."""
     flat: dict[Formula, None] = {}
     for part in parts:
         flat.update(dict.fromkeys(part.parts if isinstance(part, AllOf) else (part,)))
@@ -70,7 +70,7 @@ def all_of(parts: Iterable[Formula]) -> Formula:
 
 
 def any_of(parts: Iterable[Formula]) -> Formula:
-    """Gives the disjunction, flat and without repeats."""
+    """Return the flattened disjunction without duplicates."""
     flat: dict[Formula, None] = {}
     for part in parts:
         flat.update(dict.fromkeys(part.parts if isinstance(part, AnyOf) else (part,)))
@@ -78,7 +78,7 @@ def any_of(parts: Iterable[Formula]) -> Formula:
 
 
 def holds(formula: Formula, works: Mapping[str, bool]) -> bool:
-    """Whether the formula holds in a world; a component that the world does not name works."""
+    """Evaluate a formula. Components missing from `works` are assumed to work."""
     match formula:
         case Works(name):
             return works.get(name, True)
@@ -91,67 +91,71 @@ def holds(formula: Formula, works: Mapping[str, bool]) -> bool:
 
 
 def events(formula: Formula) -> tuple[str, ...]:
-    """Gives the components a formula speaks of, in the order of a depth-first walk (a good order for a BDD)."""
-    found: dict[str, None] = {}
+    """Return the formula's components in depth-first order, which is a good BDD variable order."""
+    names: dict[str, None] = {}
     visited: set[int] = set()
     stack: list[Formula] = [formula]
     while stack:
         node = stack.pop()
         if isinstance(node, Works):
-            found[node.name] = None
+            names[node.name] = None
         elif id(node) not in visited:
             visited.add(id(node))
             stack.extend(reversed(node.parts))
-    return tuple(found)
+    return tuple(names)
 
 
 def single_points(formula: Formula) -> set[str]:
     """Return the components whose failure alone makes a formula false; none if it is false already."""
 
     @cache
-    def fatal(node: Formula) -> set[str] | None:
+    def find_fatal(node: Formula) -> set[str] | None:
         if isinstance(node, Works):
             return {node.name}
-        working = [names for names in map(fatal, node.parts) if names is not None]
+        working = [names for names in map(find_fatal, node.parts) if names is not None]
         spare = len(working) - required(node)
         if spare <= 0:
             return None if spare else set().union(*working)
         return {name for name, count in Counter(chain(*working)).items() if count > spare}
 
-    return fatal(formula) or set()
+    return find_fatal(formula) or set()
 
 
 def required(gate: AllOf | AnyOf | AtLeast) -> int:
     """Return how many of a gate's parts must hold."""
-    return gate.k if isinstance(gate, AtLeast) else len(gate.parts) if isinstance(gate, AllOf) else 1
+    if isinstance(gate, AtLeast):
+        return gate.k
+    return len(gate.parts) if isinstance(gate, AllOf) else 1
 
 
 def at_least(k: int, parts: Iterable[Formula]) -> Formula:
-    """Gives "k of these parts hold"; of no more than k parts, or of one: the plain form."""
+    """Return a k-out-of-n formula, simplified to a constant, conjunction or disjunction where possible."""
     group = tuple(parts)
     if k <= 0:
         return AllOf(())
-    if k == 1 or k > len(group):
-        return any_of(group) if k == 1 else AnyOf(())
+    if k == 1:
+        return any_of(group)
+    if k > len(group):
+        return AnyOf(())
     return all_of(group) if k == len(group) else AtLeast(k, group)
 
 
 def failure(formula: Formula, name: str = "top") -> Circuit:
-    """Gives "the formula does not hold" as a circuit over the events "this component has failed"."""
+    """Return the negated formula as a circuit over component failure events."""
     builder = CircuitBuilder(events(formula))
-    known: dict[Formula, int] = {}
+    literals: dict[Formula, int] = {}
 
-    def lost(part: Formula) -> int:
-        if part not in known:
+    def negate(part: Formula) -> int:
+        if part not in literals:
             match part:
                 case Works(component):
-                    known[part] = builder.event(component)
+                    literals[part] = builder.event(component)
                 case AllOf(parts):
-                    known[part] = builder.any_of(map(lost, parts))
+                    literals[part] = builder.any_of(map(negate, parts))
                 case AnyOf(parts):
-                    known[part] = builder.all_of(map(lost, parts))
+                    literals[part] = builder.all_of(map(negate, parts))
                 case AtLeast(k, parts):
-                    known[part] = builder.at_least(len(parts) - k + 1, map(lost, parts))
-        return known[part]
+                    literals[part] = builder.at_least(len(parts) - k + 1, map(negate, parts))
+        return literals[part]
 
-    return builder.circuit(lost(formula), name)
+    return builder.circuit(negate(formula), name)

@@ -1,4 +1,4 @@
-"""Things that rest on others, each after those: without a call for each level, for some files are deep."""
+"""Topological sort. It is iterative because some fault trees are deeper than the recursion limit."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 
 class Circle(Exception):
-    """Something rests on itself: `names` from it by way of the others to it again."""
+    """A dependency cycle. `names` lists it, starting and finishing with the same name."""
 
     def __init__(self, names: list[str]) -> None:
         self.names = names
@@ -14,32 +14,32 @@ class Circle(Exception):
 
 
 def in_order(first: Iterable[str], below: Callable[[str], Iterable[str]]) -> list[str]:
-    """Gives `first` and all that it rests on, each once and after what is `below` it.
+    """Return `roots` and their transitive dependencies, each once and with dependencies first.
 
     Raises
     ------
-    Circle
-        One rests on itself.
+    DependencyCycleError
+        A name depends on itself.
     """
     done: dict[str, bool] = {}
-    found: list[str] = []
+    ordered: list[str] = []
     for start in first:
         if start in done:
             continue
         done[start] = False
-        way: list[tuple[str, Iterator[str]]] = [(start, iter(below(start)))]
-        while way:
-            name, rest = way[-1]
-            for one in rest:
-                if one not in done:
-                    done[one] = False
-                    way.append((one, iter(below(one))))
+        stack: list[tuple[str, Iterator[str]]] = [(start, iter(below(start)))]
+        while stack:
+            name, remaining = stack[-1]
+            for dependency in remaining:
+                if dependency not in done:
+                    done[dependency] = False
+                    stack.append((dependency, iter(below(dependency))))
                     break
-                if not done[one]:
-                    names = [name for name, _ in way]
-                    raise Circle([*names[names.index(one) :], one])
+                if not done[dependency]:
+                    names = [name for name, _ in stack]
+                    raise Circle([*names[names.index(dependency) :], dependency])
             else:
-                way.pop()
+                stack.pop()
                 done[name] = True
-                found.append(name)
-    return found
+                ordered.append(name)
+    return ordered

@@ -1,4 +1,4 @@
-"""From rates of failure and repair to probabilities: steady state, at a moment, and how uncertain they are."""
+"""Convert failure and repair rates to steady-state and point unavailability, and sample their uncertainty."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ class Rates:
 
     @property
     def steady(self) -> float:
-        """The share of time that it is down in the long run."""
+        """The steady-state fraction of time that the component is down."""
         return self.fails / (self.fails + self.repairs) if self.fails else 0.0
 
     def at(self, seconds: float) -> float:
-        """The probability that it is down at a moment, having begun as new; repair times exponential."""
+        """Return the probability of being down after `seconds`, starting up and with exponential repair times."""
         return self.steady * -math.expm1(-(self.fails + self.repairs) * seconds)
 
 
@@ -61,46 +61,53 @@ def _rates(reliability: Reliability) -> Rates:
 
 
 def sampled(topology: Topology, samples: int = SAMPLES, seed: int = SEED) -> dict[str, NDArray[np.float64]]:
-    """Gives each component's steady unavailability in every sample, its failure rate drawn from what is known.
+    """Sample each component's steady-state unavailability from the uncertainty of its failure rate.
 
     Notes
     -----
-    `low` and `high` of a rate are its 5 % and 95 % points, the rate itself the median: two half lognormals, one
-    on each side. Components with the same rate, bounds and source share one draw: what is not known of one zone
-    is not known of the other either (state-of-knowledge correlation), which widens the answer, rightly. Draws are
-    stratified: each of the n slices of a distribution gives one sample.
+    A rate follows a two-piece lognormal distribution, with the nominal rate as the median and `low` and `high`
+    as the 5th and 95th percentiles. Components with the same rate, bounds and source share their draws. This
+    state-of-knowledge correlation correctly widens the interval. Draws are stratified, with one from each of n
+    equally likely slices.
 
     References
     ----------
     Apostolakis and Kaplan, Pitfalls in risk calculations, Reliability Engineering 2, 1981.
     """
-    found = {name: np.broadcast_to(share, samples) for name, (share, _) in delay_shares(topology).items()}
+    draws = {name: np.broadcast_to(share, samples) for name, (share, _) in delay_shares(topology).items()}
     for component in topology:
-        r = component.reliability
-        if r is None or r.rate <= 0 or r.repair.mean <= 0:
+        reliability = component.reliability
+        if reliability is None or reliability.rate <= 0 or reliability.repair.mean <= 0:
             continue
-        load = _drawn((r.rate, r.low, r.high, r.source or component.source), samples, seed) * r.repair.mean
-        found[component.name] = load / (1 + load)
-    return found
+        load = (
+            _drawn(
+                (reliability.rate, reliability.low, reliability.high, reliability.source or component.source),
+                samples,
+                seed,
+            )
+            * reliability.repair.mean
+        )
+        draws[component.name] = load / (1 + load)
+    return draws
 
 
 @lru_cache(maxsize=1_000)
 def _drawn(known: tuple[float, float, float, str], samples: int, seed: int) -> NDArray[np.float64]:
-    """Gives the failure rate in every sample: what is `known` is the rate, its low and high bounds, its source."""
+    """Draw failure rates for an `estimate` of (rate, low, high, source)."""
     from scipy.special import ndtri
 
-    from meshlab.simulate.streams import Streams  # the whole simulator comes with it
+    from meshlab.simulate.streams import Streams  # deferred because it imports the simulator
 
     rate, low, high, _ = known
     stream = Streams(seed, 0).of(repr(known))
     z = ndtri((stream.permutation(samples) + stream.random(samples)) / samples)
-    below = math.log(rate / low) / _NORMAL_95 if 0 < low < rate else 0.0
-    above = math.log(high / rate) / _NORMAL_95 if high > rate else 0.0
-    found: NDArray[np.float64] = rate * np.exp(np.where(z < 0, below, above) * z)
-    found.flags.writeable = False
-    return found
+    sigma_low = math.log(rate / low) / _NORMAL_95 if 0 < low < rate else 0.0
+    sigma_high = math.log(high / rate) / _NORMAL_95 if high > rate else 0.0
+    draws: NDArray[np.float64] = rate * np.exp(np.where(z < 0, sigma_low, sigma_high) * z)
+    draws.flags.writeable = False
+    return draws
 
 
 def steady(found: Mapping[str, Rates]) -> dict[str, float]:
-    """Gives every component's long-run unavailability."""
-    return {name: one.steady for name, one in found.items()}
+    """Return each component's steady-state unavailability."""
+    return {name: rate.steady for name, rate in found.items()}

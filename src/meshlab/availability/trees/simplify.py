@@ -1,4 +1,4 @@
-"""A smaller circuit of the same function: chains of like gates become one gate, what nothing needs goes."""
+"""Simplify a circuit by merging nested gates of the same type and removing unused gates."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from meshlab.availability.trees.circuit import Circuit, CircuitBuilder
 
 
 def simplified(circuit: Circuit) -> Circuit:
-    """Gives a circuit of the same function without chains, unused gates and repeats of one gate.
+    """Return an equivalent circuit without gate chains, unused gates or duplicate gates.
 
-    A conjunction inside a conjunction (and so a disjunction inside a disjunction) is merged where it has no other
-    user, or where it is small: it is the only step here that could cost sharing. Done again until nothing changes.
+    An AND inside an AND (and so an OR inside an OR) is merged only if it has no other parent, which preserves
+    sharing. Passes repeat until nothing changes.
     """
     while True:
         smaller = _once(circuit)
@@ -21,21 +21,21 @@ def simplified(circuit: Circuit) -> Circuit:
 
 
 def _once(circuit: Circuit) -> Circuit:
-    needed = _needed(circuit)
-    users = Counter(
-        abs(arg) for node in needed if circuit.is_gate(node) for arg in set(circuit.gate(node).args)
+    reachable = _needed(circuit)
+    fanout = Counter(
+        abs(arg) for node in reachable if circuit.is_gate(node) for arg in set(circuit.gate(node).args)
     )
-    users[abs(circuit.top)] += 1
-    gates = [(node, circuit.gate(node)) for node in needed if circuit.is_gate(node)]
+    fanout[abs(circuit.top)] += 1
+    gates = [(node, circuit.gate(node)) for node in reachable if circuit.is_gate(node)]
     conjunctions = {node for node, gate in gates if gate.op == "and"}
     merged = {
-        arg for node in conjunctions for arg in circuit.gate(node).args if users[arg] == 1
+        arg for node in conjunctions for arg in circuit.gate(node).args if fanout[arg] == 1
     } & conjunctions
     builder = CircuitBuilder(circuit.events)
-    now: dict[int, int] = {node: node for node in range(1, circuit.first_gate)}
+    new_literals: dict[int, int] = {node: node for node in range(1, circuit.first_gate)}
 
-    def of(literal: int) -> int:
-        return now[literal] if literal > 0 else -now[-literal]
+    def map_literal(literal: int) -> int:
+        return new_literals[literal] if literal > 0 else -new_literals[-literal]
 
     for node, gate in gates:
         if node in merged:
@@ -49,38 +49,38 @@ def _once(circuit: Circuit) -> Circuit:
                     if arg in merged:
                         stack.extend(reversed(circuit.gate(arg).args))
                     else:
-                        flat.append(of(arg))
-                now[node] = builder.all_of(flat)
+                        flat.append(map_literal(arg))
+                new_literals[node] = builder.all_of(flat)
             case "atleast":
-                now[node] = builder.at_least(gate.k, map(of, gate.args))
+                new_literals[node] = builder.at_least(gate.k, map(map_literal, gate.args))
             case "xor":
-                now[node] = builder.xor(*map(of, gate.args))
-    built = builder.circuit(of(circuit.top), circuit.name)
+                new_literals[node] = builder.xor(*map(map_literal, gate.args))
+    built = builder.circuit(map_literal(circuit.top), circuit.name)
     return without_unused(built)
 
 
 def without_unused(circuit: Circuit) -> Circuit:
-    """Gives the circuit with only the gates that the top needs; the events stay, so that numbers stay."""
+    """Return the circuit without gates that are unreachable from the top. Event numbers do not change."""
     needed = [node for node in _needed(circuit) if circuit.is_gate(node)]
     if len(needed) == len(circuit.gates):
         return circuit
     number = {node: node for node in range(1, circuit.first_gate)}
     number |= {node: circuit.first_gate + i for i, node in enumerate(needed)}
 
-    def of(literal: int) -> int:
+    def map_literal(literal: int) -> int:
         return number[literal] if literal > 0 else -number[-literal]
 
     gates = []
     for node in needed:
         gate = circuit.gate(node)
-        gates.append(gate._replace(args=tuple(map(of, gate.args))))
-    return Circuit(circuit.events, tuple(gates), of(circuit.top), circuit.name)
+        gates.append(gate._replace(args=tuple(map(map_literal, gate.args))))
+    return Circuit(circuit.events, tuple(gates), map_literal(circuit.top), circuit.name)
 
 
 def _needed(circuit: Circuit) -> list[int]:
-    """Gives the nodes that the top needs, children before parents."""
-    wanted = {abs(circuit.top)}
+    """Return the nodes reachable from the top, children before parents."""
+    reachable = {abs(circuit.top)}
     for node in range(circuit.first_gate + len(circuit.gates) - 1, circuit.first_gate - 1, -1):
-        if node in wanted:
-            wanted.update(map(abs, circuit.gate(node).args))
-    return sorted(wanted)
+        if node in reachable:
+            reachable.update(map(abs, circuit.gate(node).args))
+    return sorted(reachable)

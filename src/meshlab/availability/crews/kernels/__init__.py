@@ -1,1 +1,1 @@
-"""The compiled inner loop of the chain's equations."""
+"""The compiled inner loop of the Markov chain solver; see `sweeps`."""

@@ -1,4 +1,4 @@
-"""Gauss and Seidel's iteration on the equations of a Markov chain."""
+"""Gauss-Seidel iteration for the reward equations of a Markov chain."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ def sweep(
     given: NDArray[np.float64],
     found: NDArray[np.float64],
 ) -> float:
-    """Solves each state's equation for itself, one after the other; gives the largest relative change.
+    """Run one Gauss-Seidel sweep in place and return the largest relative change.
 
-    The equation of state s is ``exits[s] found[s] = given[s] + sum of rates[s, t] found[t]``, for each column;
-    ``found[0]`` stays 0. Nothing is subtracted, so small answers are as exact as large ones.
+    For each column, state s satisfies ``exits[s] solution[s] = rewards[s] + sum of rates[s, t] solution[t]``.
+    ``solution[0]`` stays 0. There is no subtraction, so small results keep full relative precision.
     """
     states, columns = found.shape
     change = 0.0

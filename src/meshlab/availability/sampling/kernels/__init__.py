@@ -1,1 +1,4 @@
-"""Compiled kernels of sampling: 64 worlds to a word, failures placed one by one. Readable twins are in the tests."""
+"""Compiled sampling kernels that pack 64 samples into a word.
+
+Start at `bits`. The tests contain plain Python reference implementations.
+"""

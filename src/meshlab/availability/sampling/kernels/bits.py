@@ -1,4 +1,4 @@
-"""Words of 64 worlds: placing failures in them by geometric skips, counting ones."""
+"""Bit-parallel primitives on words of 64 samples: population count, and placing failures by geometric skips."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.simulate.kernels.draws import GOLDEN, mixed
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-Int = Any  # an integer: Python's where called from Python, 64 bits inside
+Int = Any  # a Python int at the call site, int64 in compiled code
 NONE = np.uint64(0)
 ONE = np.uint64(1)
 ALL = np.uint64(0xFFFFFFFFFFFFFFFF)
@@ -41,7 +41,7 @@ INVERSES = 1.0 / (1.0 + (np.arange(256) + 0.5) / 256)
 
 @inlined
 def ones(word: np.uint64) -> Int:
-    """Counts the ones of a word; LLVM makes one instruction of it."""
+    """Count the set bits. LLVM compiles this to one instruction."""
     word = word - ((word >> _S1) & _M1)
     word = (word & _M2) + ((word >> _S2) & _M2)
     word = (word + (word >> _S4)) & _M4
@@ -50,42 +50,42 @@ def ones(word: np.uint64) -> Int:
 
 @inlined
 def drawn(state: np.uint64) -> tuple[float, np.uint64]:
-    """Draws minus the logarithm of a uniform number, to 1e-13, without a library's logarithm; and the stream after it.
+    """Return -log(U) for a uniform U, accurate to 1e-13, and the next stream state.
 
-    A uniform number is 2^-e (1 + f) / 2 with e geometric (zeros of the low bits) and f uniform (the high bits); the
-    logarithm of 1 + f is that of the middle of f's cell, from a table, and a short series. So it is quick, and has
-    the same bits on every machine.
+    U is 2^-e (1 + f) / 2, where e is geometric (trailing zeros of the low bits) and f is uniform (the high
+    bits). log(1 + f) comes from a lookup table and a short series. Avoiding the math library makes this fast
+    and bit-identical on every machine.
     """
     state = state + GOLDEN
     word = mixed(state)
-    halves = 1
+    exponent = 1
     low = word & _LOW
     while low == NONE:
-        halves += 12
+        exponent += 12
         state += GOLDEN
         low = mixed(state) & _LOW
-    halves += ones((low & (~low + ONE)) - ONE)
+    exponent += ones((low & (~low + ONE)) - ONE)
     cell = np.int64(word >> _S56)
-    rest = (np.float64(np.int64((word >> _S12) & _REST)) - _HALF) * _STEP * INVERSES[cell]
-    log = LOGS[cell] + rest * (1.0 - rest * (0.5 - rest * (1.0 / 3.0 - rest * 0.25)))
-    return np.float64(halves) * LN2 - log, state
+    offset = (np.float64(np.int64((word >> _S12) & _REST)) - _HALF) * _STEP * INVERSES[cell]
+    log = LOGS[cell] + offset * (1.0 - offset * (0.5 - offset * (1.0 / 3.0 - offset * 0.25)))
+    return np.float64(exponent) * LN2 - log, state
 
 
 @inlined
 def exponential(streams: NDArray[np.uint64], which: int) -> float:
-    """Draws from an exponential distribution of mean 1."""
+    """Draw from an exponential distribution with mean 1, advancing the stream in place."""
     value, streams[which] = drawn(streams[which])
     return value
 
 
 @inlined
 def passed_over(value: float, scale: float) -> Int:
-    """Gives how many worlds are passed over before the next failure: geometric, by inversion of its tail.
+    """Convert an exponential draw into the number of samples before the next failure.
 
-    `value` is an exponential draw, `scale` -1 / log(1 - p), a tiny number where p is 1; not asked where p is 0.
+    `scale` is -1 / log(1 - p), or a tiny number for p = 1. Do not call this for p = 0.
     """
-    worlds = value * scale
-    return np.int64(worlds) if worlds < _FAR else np.int64(NEVER)
+    skip = value * scale
+    return np.int64(skip) if skip < _FAR else np.int64(NEVER)
 
 
 @part
@@ -99,30 +99,30 @@ def place(
     begin: int,
     end: int,
 ) -> None:
-    """Adds which worlds lose each component to the words `begin` to `end` of the rows from `row` on.
+    """Set each component's failure bits in words `begin` to `end`, in the rows starting at `row`.
 
-    ``ahead[source, c]`` counts the worlds until component c's next failure; it is carried over from call to call,
-    so that the work is in proportion to the failures and not to the worlds.
+    ``next_failure[proposal, c]`` counts the samples until component c next fails. It carries over between
+    calls, so the cost is proportional to the number of failures rather than samples.
     """
     span = (end - begin) << _SIX
     for c in range(ahead.shape[1]):
-        at = ahead[source, c]
-        if at < span:
+        position = ahead[source, c]
+        if position < span:
             scale = scales[source, c]
             state = streams[source, c]
-            while at < span:
-                lost[row + c, begin + (at >> _SIX)] |= ONE << np.uint64(at & _WITHIN)
+            while position < span:
+                lost[row + c, begin + (position >> _SIX)] |= ONE << np.uint64(position & _WITHIN)
                 value, state = drawn(state)
-                at += 1 + passed_over(value, scale)
+                position += 1 + passed_over(value, scale)
             streams[source, c] = state
-        ahead[source, c] = min(at, NEVER) - span
+        ahead[source, c] = min(position, NEVER) - span
 
 
 @part
 def begun(
     streams: NDArray[np.uint64], ahead: NDArray[np.int64], scales: NDArray[np.float64], source: int
 ) -> None:
-    """Draws how far ahead every component's first failure is; a scale of zero means "never"."""
+    """Draw the position of each component's first failure. A component with scale 0 never fails."""
     for c in range(ahead.shape[1]):
         scale = scales[source, c]
         if scale > 0.0:

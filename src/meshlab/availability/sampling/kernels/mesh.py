@@ -1,7 +1,7 @@
-"""A mesh of machines and links, a row of words for each, 64 worlds per word: is enough of it in one connected piece?
+"""Bit-parallel connectivity kernel: test whether one partition of a mesh meets every quorum, 64 samples per word.
 
-A cause is drawn for a tile of worlds when somebody first asks for it there, from that tile's own stretch of its stream.
-So what is lost in a world does not depend on who asks, and the links of a full mesh that no way needs cost nothing.
+Failure causes are drawn lazily per tile, from a stream segment reserved for that tile. Results therefore do not
+depend on evaluation order, and links that no path needs cost nothing.
 """
 
 from __future__ import annotations
@@ -20,62 +20,62 @@ if TYPE_CHECKING:
     Words = NDArray[np.uint64]
     Lists = tuple[NDArray[np.int64], NDArray[np.int64]]
     Causes = tuple[Words, NDArray[np.float64], Words, NDArray[np.int64]]
-    """Each cause's stream and scale, the worlds that lose it, and the tile that these are of."""
+    """For each cause: its stream state, skip scale, failure bits, and the tile that those bits belong to."""
 
 STRETCH = np.uint64(1 << 32)
-"""Draws of a stream that belong to one tile."""
+"""Length of the stream segment reserved for one tile."""
 
 
 @part
 def draw(causes: Causes, c: int, tile: int) -> None:
-    """Finds the worlds of a tile that lose cause c, by geometric skips."""
-    streams, scales, lost, of_tile = causes
-    row = lost[c]
+    """Draw the failure bits of cause `c` for a tile, by geometric skips."""
+    streams, scales, failed, drawn_tile = causes
+    row = failed[c]
     for w in range(row.shape[0]):
         row[w] = NONE
     state = streams[c] + np.uint64(tile) * STRETCH * GOLDEN
     scale = scales[c]
-    at = -1
+    position = -1
     while True:
         value, state = drawn(state)
-        at += 1 + passed_over(value, scale)
-        if at >= 64 * row.shape[0]:
+        position += 1 + passed_over(value, scale)
+        if position >= 64 * row.shape[0]:
             break
-        row[np.uint64(at >> 6)] |= ONE << np.uint64(at & 63)
-    of_tile[c] = tile
+        row[np.uint64(position >> 6)] |= ONE << np.uint64(position & 63)
+    drawn_tile[c] = tile
 
 
 @inlined
 def spared(causes: Causes, lists: Lists, which: int, tile: int, worlds: Words) -> None:
-    """Leaves of the worlds those in which none of a thing's causes is lost."""
-    its, starts = lists
+    """Clear the bits of `mask` in which any failure cause of machine or link `index` occurs."""
+    cause_ids, starts = lists
     for i in range(starts[which], starts[which + 1]):
-        if causes[3][its[i]] != tile:
-            draw(causes, its[i], tile)
-        lost = causes[2][its[i]]
+        if causes[3][cause_ids[i]] != tile:
+            draw(causes, cause_ids[i], tile)
+        failed = causes[2][cause_ids[i]]
         for w in range(worlds.shape[0]):
-            worlds[w] &= ~lost[w]
+            worlds[w] &= ~failed[w]
 
 
 @part
 def along(
     tree: NDArray[np.int64], link_causes: Lists, causes: Causes, tile: int, up: Words, reached: Words
 ) -> None:
-    """Fills in `reached`, which has the root's worlds, with those in which each machine is reached by one way alone.
+    """Propagate the root's row of `reached` along a spanning tree.
 
-    A row of `tree` is a machine, the one before it on that way and the link between them; or none, if there is no way.
+    Each row of `tree` is (machine, parent, link). The parent is -1 if there is no path.
     """
     for j in range(tree.shape[0]):
-        mine = reached[tree[j, 0]]
+        machine_reached = reached[tree[j, 0]]
         alive = up[tree[j, 0]]
         if tree[j, 1] < 0:
-            for w in range(mine.shape[0]):
-                mine[w] = NONE
+            for w in range(machine_reached.shape[0]):
+                machine_reached[w] = NONE
             continue
-        theirs = reached[tree[j, 1]]
-        for w in range(mine.shape[0]):
-            mine[w] = theirs[w] & alive[w]
-        spared(causes, link_causes, tree[j, 2], tile, mine)
+        peer_reached = reached[tree[j, 1]]
+        for w in range(machine_reached.shape[0]):
+            machine_reached[w] = peer_reached[w] & alive[w]
+        spared(causes, link_causes, tree[j, 2], tile, machine_reached)
 
 
 @part
@@ -91,53 +91,53 @@ def reach(
     reached: Words,
     way: Words,
 ) -> None:
-    """Adds to `reached`, which has the root's worlds, those in which each machine is reached from it.
+    """Propagate the root's row of `reached` over all links until nothing changes.
 
-    A machine asks its neighbours in turn, and only as long as it is missing in a world.
+    A machine tries its neighbours only while it is still unreached in some sample.
     """
     neighbours, starts = near
     start = reached[root]
-    more = True
-    left = True
-    while more and left:
-        more = False
-        left = False
+    changed = True
+    incomplete = True
+    while changed and incomplete:
+        changed = False
+        incomplete = False
         for j in range(tree.shape[0]):
             m = tree[j, 0]
-            mine = reached[m]
+            machine_reached = reached[m]
             alive = up[m]
             missing = NONE
             for w in range(way.shape[0]):
-                missing |= start[w] & alive[w] & ~mine[w]
+                missing |= start[w] & alive[w] & ~machine_reached[w]
             for i in range(starts[m], starts[m + 1]):
                 if missing == NONE:
                     break
-                theirs = reached[neighbours[i]]
+                peer_reached = reached[neighbours[i]]
                 offered = NONE
                 for w in range(way.shape[0]):
-                    way[w] = start[w] & theirs[w] & alive[w] & ~mine[w]
+                    way[w] = start[w] & peer_reached[w] & alive[w] & ~machine_reached[w]
                     offered |= way[w]
                 if offered == NONE:
                     continue
                 spared(causes, link_causes, over[i], tile, way)
                 missing = NONE
-                got = NONE
+                gained = NONE
                 for w in range(way.shape[0]):
-                    mine[w] |= way[w]
-                    got |= way[w]
-                    missing |= start[w] & alive[w] & ~mine[w]
-                more |= got != NONE
-            left |= missing != NONE
+                    machine_reached[w] |= way[w]
+                    gained |= way[w]
+                    missing |= start[w] & alive[w] & ~machine_reached[w]
+                changed |= gained != NONE
+            incomplete |= missing != NONE
 
 
 @part
 def enough(
     needs: NDArray[np.int64], groups: Lists, reached: Words, planes: Words, carry: Words, good: Words
 ) -> None:
-    """Leaves of the `good` worlds those in which every group has as many members reached as it needs.
+    """Clear the bits of `serving` in which some group has too few members reached.
 
-    Counted is what is missing, in binary, one plane per digit, from so high a start that one too many overflows;
-    two members at a time, by a full adder.
+    Missing members are counted in binary, with one bit plane per digit. The counter is preset so that it
+    overflows at one too many. A full adder adds two members at a time.
     """
     members, starts = groups
     for g in range(needs.shape[0]):
@@ -145,27 +145,27 @@ def enough(
         digits = 0
         while digits == 0 or spare >> digits:
             plane = planes[digits]
-            first = NONE if (spare >> digits) & 1 else ALL
+            initial = NONE if (spare >> digits) & 1 else ALL
             for w in range(good.shape[0]):
-                plane[w] = first
+                plane[w] = initial
             digits += 1
         last = starts[g + 1] - 1
         units = planes[0]
         for i in range(starts[g], last + 1, 2):
-            first_there = reached[members[i]]
-            second_there = reached[members[min(i + 1, last)]]
-            counts = ALL if i < last else NONE
+            first_reached = reached[members[i]]
+            second_reached = reached[members[min(i + 1, last)]]
+            second_mask = ALL if i < last else NONE
             for w in range(good.shape[0]):
-                one = ~first_there[w]
-                other = ~second_there[w] & counts
-                carry[w] = (one & other) | (units[w] & (one ^ other))
-                units[w] ^= one ^ other
+                first_missing = ~first_reached[w]
+                second_missing = ~second_reached[w] & second_mask
+                carry[w] = (first_missing & second_missing) | (units[w] & (first_missing ^ second_missing))
+                units[w] ^= first_missing ^ second_missing
             for d in range(1, digits):
                 plane = planes[d]
                 for w in range(good.shape[0]):
-                    both = plane[w] & carry[w]
+                    next_carry = plane[w] & carry[w]
                     plane[w] ^= carry[w]
-                    carry[w] = both
+                    carry[w] = next_carry
             for w in range(good.shape[0]):
                 good[w] &= ~carry[w]
 
@@ -187,20 +187,20 @@ def count(
     room: Words,
     worlds: int,
 ) -> int:
-    """Counts the worlds in which no connected piece of the mesh has what is needed; `room` is three rows to work in.
+    """Count the samples in which no partition meets every quorum. `scratch` has three rows.
 
-    A piece that has it contains one of the roots; the second root is asked only where the first one's piece
-    does not serve, and so on. In nearly all worlds the shortest ways are enough: others are tried in the rest only.
+    A serving partition contains one of the roots, so each root is tried on the samples that are still
+    unresolved. Shortest paths resolve nearly all samples, and other paths are searched only for the rest.
     """
-    asked = room[0]
-    good = room[1]
-    way = room[2]
-    width = asked.shape[0]
-    found = 0
+    unresolved = room[0]
+    serving = room[1]
+    work_row = room[2]
+    width = unresolved.shape[0]
+    failures = 0
     for tile in range((worlds + 64 * width - 1) // (64 * width)):
         for w in range(width):
-            there = max(0, worlds - 64 * (tile * width + w))
-            asked[w] = ALL if there >= 64 else (ONE << np.uint64(there)) - ONE
+            remaining = max(0, worlds - 64 * (tile * width + w))
+            unresolved[w] = ALL if remaining >= 64 else (ONE << np.uint64(remaining)) - ONE
         for m in range(up.shape[0]):
             alive = up[m]
             for w in range(width):
@@ -210,16 +210,16 @@ def count(
             start = reached[roots[r]]
             alive = up[roots[r]]
             for w in range(width):
-                start[w] = good[w] = alive[w] & asked[w]
+                start[w] = serving[w] = alive[w] & unresolved[w]
             along(trees[r], link_causes, causes, tile, up, reached)
-            enough(needs, groups, reached, planes, way, good)
+            enough(needs, groups, reached, planes, work_row, serving)
             for w in range(width):
-                asked[w] &= ~good[w]
-                start[w] = good[w] = start[w] & asked[w]
-            reach(roots[r], trees[r], near, over, link_causes, causes, tile, up, reached, way)
-            enough(needs, groups, reached, planes, way, good)
+                unresolved[w] &= ~serving[w]
+                start[w] = serving[w] = start[w] & unresolved[w]
+            reach(roots[r], trees[r], near, over, link_causes, causes, tile, up, reached, work_row)
+            enough(needs, groups, reached, planes, work_row, serving)
             for w in range(width):
-                asked[w] &= ~good[w]
+                unresolved[w] &= ~serving[w]
         for w in range(width):
-            found += ones(asked[w])
-    return found
+            failures += ones(unresolved[w])
+    return failures

@@ -1,4 +1,4 @@
-"""Components that fail and wait for one of a few repair crews, told in time; the circuit is asked at each change."""
+"""Event-driven kernel for failures and repairs with limited crews. The circuit is updated after every event."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
     Uses = tuple[NDArray[np.int64], NDArray[np.int64], NDArray[np.int64]]
-    """The gates that use each node, 1 or -1 where they negate it, and where each node's begin."""
+    """The parent gates of all nodes, the sign of each use (-1 if negated), and each node's start offset."""
 
 CONSTANT = 0
 EXPONENTIAL = 1
@@ -33,7 +33,7 @@ IN_REPAIR = 2
 
 @part
 def repair_time(streams: NDArray[np.uint64], c: int, kind: int, a: float, b: float) -> float:
-    """Draws how long a crew takes; a lognormal one by Box and Muller."""
+    """Draw a repair time. Lognormal times use the Box-Muller transform."""
     if kind == EXPONENTIAL:
         return a * exponential(streams, c)
     if kind == LOGNORMAL:
@@ -46,7 +46,7 @@ def repair_time(streams: NDArray[np.uint64], c: int, kind: int, a: float, b: flo
 
 @part
 def flip(node: int, uses: Uses, value: NDArray[np.uint8], held: NDArray[np.int64]) -> None:
-    """Turns a node's value round, and tells the gates that use it."""
+    """Invert a node's value and update the counts of its parent gates."""
     gates, signs, starts = uses
     value[node] ^= 1
     for i in range(starts[node], starts[node + 1]):
@@ -63,17 +63,17 @@ def holds(
     value: NDArray[np.uint8],
     held: NDArray[np.int64],
 ) -> bool:
-    """Whether the top holds; `held` counts each gate's arguments that do, and gates that have changed are turned."""
-    first = value.shape[0] - ops.shape[0]
+    """Update every gate from its count of true arguments, and return whether the top event occurs."""
+    first_gate = value.shape[0] - ops.shape[0]
     for g in range(ops.shape[0]):
         if ops[g] == AND:
-            now = held[g] == starts[g + 1] - starts[g]
+            is_true = held[g] == starts[g + 1] - starts[g]
         elif ops[g] == AT_LEAST:
-            now = held[g] >= thresholds[g]
+            is_true = held[g] >= thresholds[g]
         else:
-            now = held[g] & 1 == 1
-        if now != (value[first + g] == 1):
-            flip(first + g, uses, value, held)
+            is_true = held[g] & 1 == 1
+        if is_true != (value[first_gate + g] == 1):
+            flip(first_gate + g, uses, value, held)
     return bool(value[top] == 1) if top > 0 else bool(value[-top] == 0)
 
 
@@ -87,15 +87,15 @@ def inspect(
     now: float,
     due: NDArray[np.float64],
 ) -> None:
-    """Draws anew when free crews are done with each waiting component: exponential times remember nothing."""
+    """Redraw when each waiting component's inspection finishes. This is valid because the times are memoryless."""
     for c in range(state.shape[0]):
         if state[c] == WAITING:
             due[c] = np.inf
             if free > 0:
-                there = 0
+                colocated = 0
                 for other in range(state.shape[0]):
-                    there += state[other] == WAITING and places[other] == places[c]
-                due[c] = now + exponential(streams, c) * inspection * there / free
+                    colocated += state[other] == WAITING and places[other] == places[c]
+                due[c] = now + exponential(streams, c) * inspection * colocated / free
 
 
 @compiled
@@ -125,13 +125,14 @@ def play(
     since: NDArray[np.float64],
     sums: NDArray[np.float64],
 ) -> None:
-    """Plays histories from all well at 0 to `end`, and adds up what is seen from `begin` on.
+    """Simulate histories from all up at time 0 until `end`, and add the statistics from `begin` on to `sums`.
 
-    Lives are exponential. A component that fails waits for a crew: `in_line` the longest waiting is next, else any
-    of the least rank; ``crews`` of 0 is as many as are needed. `inspection` is the mean of a stage before each
-    repair; where there are `places`, free crews inspect all of them at once, and mend where they are done first.
-    `due` is when an up component fails, an inspection of a waiting one or a repair is done; `since` when waiting
-    began.
+    Times to failure are exponential. A failed component waits for one of `crews` crews (0 is unlimited). With
+    `fifo` the longest-waiting component is next, otherwise a random one of the lowest rank.
+
+    `inspection` is the mean duration of a stage before each repair. If `places` is not empty, free crews
+    inspect all locations at once and repair where they finish first. `due` holds the time of each component's
+    next event: failure, end of inspection or end of repair.
     """
     count = fails.shape[0]
     search = places.shape[0] > 0
@@ -150,49 +151,49 @@ def play(
         down_time = 0.0
         outages = 0
         down = holds(ops, thresholds, starts, uses, top, value, held)
-        seen = down and begin <= 0.0
+        had_outage = down and begin <= 0.0
         while True:
-            next_one = -1
-            when = end
+            component = -1
+            event_time = end
             for c in range(count):
-                if due[c] < when:
-                    next_one = c
-                    when = due[c]
-            if down and when > begin:
-                down_time += when - max(now, begin)
-                seen = True
-            now = when
-            if next_one < 0:
+                if due[c] < event_time:
+                    component = c
+                    event_time = due[c]
+            if down and event_time > begin:
+                down_time += event_time - max(now, begin)
+                had_outage = True
+            now = event_time
+            if component < 0:
                 break
-            if state[next_one] == UP:
-                flip(FIRST_EVENT + next_one, uses, value, held)
+            if state[component] == UP:
+                flip(FIRST_EVENT + component, uses, value, held)
                 waiting += 1
-                state[next_one] = WAITING
-                since[next_one] = now
-                due[next_one] = np.inf
-            elif state[next_one] == WAITING:
-                state[next_one] = IN_REPAIR
-                due[next_one] = now + repair_time(
-                    streams, next_one, kinds[next_one], repairs[next_one, 0], repairs[next_one, 1]
+                state[component] = WAITING
+                since[component] = now
+                due[component] = np.inf
+            elif state[component] == WAITING:
+                state[component] = IN_REPAIR
+                due[component] = now + repair_time(
+                    streams, component, kinds[component], repairs[component, 0], repairs[component, 1]
                 )
                 busy = busy + 1
                 waiting = waiting - 1
             else:
-                flip(FIRST_EVENT + next_one, uses, value, held)
-                state[next_one] = UP
-                due[next_one] = now + exponential(streams, next_one) / fails[next_one]
+                flip(FIRST_EVENT + component, uses, value, held)
+                state[component] = UP
+                due[component] = now + exponential(streams, component) / fails[component]
                 busy -= 1
             if search and waiting:
                 inspect(streams, state, places, crews - busy, inspection, now, due)
             while not search and waiting and (crews == 0 or busy < crews):
                 chosen = -1
-                least = np.inf
+                best_key = np.inf
                 for c in range(count):
                     if state[c] == WAITING:
-                        turn = since[c] if in_line else ranks[c] + uniform(streams, c)
-                        if turn < least:
+                        key = since[c] if in_line else ranks[c] + uniform(streams, c)
+                        if key < best_key:
                             chosen = c
-                            least = turn
+                            best_key = key
                 state[chosen] = IN_REPAIR
                 due[chosen] = now + repair_time(
                     streams, chosen, kinds[chosen], repairs[chosen, 0], repairs[chosen, 1]
@@ -201,12 +202,13 @@ def play(
                     due[chosen] += inspection * exponential(streams, chosen)
                 busy = busy + 1
                 waiting = waiting - 1
-            was, down = down, holds(ops, thresholds, starts, uses, top, value, held)
-            if down and not was and now >= begin:
+            was_down = down
+            down = holds(ops, thresholds, starts, uses, top, value, held)
+            if down and not was_down and now >= begin:
                 outages += 1
-        share = down_time / (end - begin)
-        sums[SHARE] += share
-        sums[SQUARES] += share * share
+        down_fraction = down_time / (end - begin)
+        sums[SHARE] += down_fraction
+        sums[SQUARES] += down_fraction * down_fraction
         sums[OUTAGES] += outages
-        sums[WITH_OUTAGE] += 1.0 if seen else 0.0
-        sums[LARGEST] = max(sums[LARGEST], share)
+        sums[WITH_OUTAGE] += 1.0 if had_outage else 0.0
+        sums[LARGEST] = max(sums[LARGEST], down_fraction)

@@ -1,4 +1,4 @@
-"""A circuit in 64 worlds per word: how many of them fail, plainly or weighted by what a tilt has changed."""
+"""Bit-parallel circuit kernels for plain and importance sampling, with 64 samples per word."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ROOM = 4
 
 @part
 def clear(rows: NDArray[np.uint64], events: int, width: int) -> None:
-    """Mends every component in every world of the tile."""
+    """Mark every component as up in every sample of the tile."""
     for row in range(FIRST_EVENT, FIRST_EVENT + events):
         for w in range(width):
             rows[row, w] = NONE
@@ -42,7 +42,7 @@ def evaluate(
     planes: NDArray[np.uint64],
     width: int,
 ) -> None:
-    """Gives every gate's row from the events' rows. "At least k" counts in binary, one plane of words per digit."""
+    """Compute every gate's row from the event rows. At-least gates count in binary, with one bit plane per digit."""
     gate_row = rows.shape[0] - ops.shape[0]
     for g in range(ops.shape[0]):
         out = gate_row + g
@@ -56,40 +56,40 @@ def evaluate(
                     planes[d, w] = NONE
             for i in range(starts[g], starts[g + 1]):
                 node = abs(args[i])
-                flip = ALL if args[i] < 0 else NONE
+                negation_mask = ALL if args[i] < 0 else NONE
                 for w in range(width):
-                    carry = rows[node, w] ^ flip
+                    carry = rows[node, w] ^ negation_mask
                     d = 0
                     while carry:
-                        both = planes[d, w] & carry
+                        next_carry = planes[d, w] & carry
                         planes[d, w] ^= carry
-                        carry = both
+                        carry = next_carry
                         d += 1
             k = thresholds[g]
             for w in range(width):
-                more = NONE
-                same = ALL
+                greater = NONE
+                equal = ALL
                 for d in range(digits - 1, -1, -1):
                     plane = planes[d, w]
                     if (k >> d) & 1:
-                        same &= plane
+                        equal &= plane
                     else:
-                        more |= same & plane
-                        same &= ~plane
-                rows[out, w] = more | same
+                        greater |= equal & plane
+                        equal &= ~plane
+                rows[out, w] = greater | equal
             continue
-        begin = ALL if op == AND else NONE
+        identity = ALL if op == AND else NONE
         for w in range(width):
-            rows[out, w] = begin
+            rows[out, w] = identity
         for i in range(starts[g], starts[g + 1]):
             node = abs(args[i])
-            flip = ALL if args[i] < 0 else NONE
+            negation_mask = ALL if args[i] < 0 else NONE
             if op == AND:
                 for w in range(width):
-                    rows[out, w] &= rows[node, w] ^ flip
+                    rows[out, w] &= rows[node, w] ^ negation_mask
             else:
                 for w in range(width):
-                    rows[out, w] ^= rows[node, w] ^ flip
+                    rows[out, w] ^= rows[node, w] ^ negation_mask
 
 
 @compiled
@@ -106,26 +106,26 @@ def count(
     planes: NDArray[np.uint64],
     worlds: int,
 ) -> int:
-    """Counts the worlds of `worlds` in which the top holds."""
+    """Count the samples in which the top event occurs."""
     tile = rows.shape[1]
     begun(streams, ahead, scales, 0)
     node = abs(top)
-    flip = ALL if top < 0 else NONE
-    found = 0
-    left = worlds
-    while left > 0:
-        width = min(tile, (left + 63) // 64)
+    negation_mask = ALL if top < 0 else NONE
+    failures = 0
+    remaining = worlds
+    while remaining > 0:
+        width = min(tile, (remaining + 63) // 64)
         clear(rows, ahead.shape[1], width)
         place(streams, ahead, scales, 0, rows, FIRST_EVENT, 0, width)
         evaluate(ops, thresholds, starts, args, rows, planes, width)
         for w in range(width):
-            word = rows[node, w] ^ flip
-            there = left - 64 * w
-            if there < 64:
-                word &= (ONE << np.uint64(there)) - ONE
-            found += ones(word)
-        left -= 64 * width
-    return found
+            word = rows[node, w] ^ negation_mask
+            valid_bits = remaining - 64 * w
+            if valid_bits < 64:
+                word &= (ONE << np.uint64(valid_bits)) - ONE
+            failures += ones(word)
+        remaining -= 64 * width
+    return failures
 
 
 @part
@@ -137,7 +137,7 @@ def strike(
     rows: NDArray[np.uint64],
     end: int,
 ) -> None:
-    """Adds to each world of the words before `end` the losses of one cut set, drawn by its running share."""
+    """Fail one cut set, drawn from `cut_cdf`, in each sample of the first `end` words."""
     for w in range(end):
         bit = ONE
         while bit:
@@ -162,7 +162,7 @@ def contained(
     rows: NDArray[np.uint64],
     counts: NDArray[np.int64],
 ) -> None:
-    """Counts for each world of the tile how many of the cut sets are lost in it."""
+    """Count the failed cut sets in each sample of the tile."""
     for i in range(counts.shape[0]):
         counts[i] = 0
     for k in range(cut_starts.shape[0] - 1):
@@ -203,21 +203,24 @@ def weighted(
     totals: NDArray[np.float64],
     shares: NDArray[np.float64],
 ) -> None:
-    """Adds up the weights of the failed worlds; worlds come from several ways, a fixed part of each tile from each.
+    """Sum the importance weights of failed samples. Each proposal fills a fixed part of every tile.
 
-    The words before ``bounds[0]`` are worlds as they are with one known cut set lost besides; those from
-    ``bounds[j]`` on come from tilt j. A world's weight is its probability over what the mixture gives it. How much
-    more probable a world is than in truth: in the first way, the number of known cut sets in it over `cut_total`,
-    the sum of their probabilities; in tilt j, exp of ``bases[j]`` plus ``slopes[c, j]`` for each lost component.
-    `totals` are the weights' sums of each way of drawing. ``shares[c]`` (where asked) adds up the weights with c
-    lost. `sums` has room for the tilts' logarithms behind its four totals.
+    Words before ``bounds[0]`` use the true probabilities plus one forced cut set. Words from ``bounds[j]`` use
+    tilt j. A sample's weight is its true probability divided by its probability under the mixture.
+
+    The ratio of proposal to true probability for forced cut sets is the number of failed known cut sets divided
+    by `cut_total`, the sum of all their probabilities. For tilt j it is the exponential of ``bases[j]`` plus
+    ``slopes[c, j]`` for each failed component c.
+
+    `totals` receives the weight sum per proposal. Unless `shares` is empty, ``shares[c]`` receives the weight
+    sum of samples with c down. `sums` holds four totals, followed by scratch space for one logarithm per tilt.
     """
     tile = rows.shape[1]
     tilts = bases.shape[0]
     for j in range(tilts + 1):
         begun(streams, ahead, scales, j)
     node = abs(top)
-    flip = ALL if top < 0 else NONE
+    negation_mask = ALL if top < 0 else NONE
     events = slopes.shape[0]
     for _ in range(tiles):
         clear(rows, events, tile)
@@ -227,11 +230,11 @@ def weighted(
             place(streams, ahead, scales, j, rows, FIRST_EVENT, bounds[j], bounds[j + 1])
         evaluate(ops, thresholds, starts, args, rows, planes, tile)
         contained(cut_starts, cut_events, rows, counts)
-        way = 0
+        proposal = 0
         for w in range(tile):
-            while w >= bounds[way]:
-                way += 1
-            word = rows[node, w] ^ flip
+            while w >= bounds[proposal]:
+                proposal += 1
+            word = rows[node, w] ^ negation_mask
             while word:
                 bit = word & (~word + ONE)
                 word ^= bit
@@ -241,13 +244,13 @@ def weighted(
                     if rows[FIRST_EVENT + c, w] & bit:
                         for j in range(tilts):
                             sums[ROOM + j] += slopes[c, j]
-                given = bounds[0] * counts[64 * w + ones(bit - ONE)] / cut_total
+                mixture_ratio = bounds[0] * counts[64 * w + ones(bit - ONE)] / cut_total
                 for j in range(tilts):
-                    given += (bounds[j + 1] - bounds[j]) * np.exp(sums[ROOM + j])
-                weight = tile / given
+                    mixture_ratio += (bounds[j + 1] - bounds[j]) * np.exp(sums[ROOM + j])
+                weight = tile / mixture_ratio
                 sums[HITS] += 1.0
                 sums[TOTAL] += weight
-                totals[way] += weight
+                totals[proposal] += weight
                 sums[SQUARES] += weight * weight
                 sums[LARGEST] = max(sums[LARGEST], weight)
                 if shares.shape[0]:
@@ -271,31 +274,31 @@ def reduced(
     order: NDArray[np.int64],
     failed: NDArray[np.uint64],
 ) -> int:
-    """Draws one tile and mends, in all its failed worlds, each lost component in `order` without which they still fail.
+    """Draw one tile and reduce each failed sample to a cut set, which is minimal if the circuit is coherent.
 
-    What is lost in them then are minimal cut sets (of a coherent circuit). Gives how many worlds failed, and
-    which of each word in `failed`.
+    Components are repaired in `order` wherever the top event persists without them. Store the mask of failed
+    samples in `failed` and return their count.
     """
     tile = rows.shape[1]
-    before = rows.shape[0] - 1  # a row of its own, which no gate writes
+    backup_row = rows.shape[0] - 1  # a spare row that no gate writes
     node = abs(top)
-    flip = ALL if top < 0 else NONE
+    negation_mask = ALL if top < 0 else NONE
     begun(streams, ahead, scales, 0)
     clear(rows, ahead.shape[1], tile)
     place(streams, ahead, scales, 0, rows, FIRST_EVENT, 0, tile)
-    evaluate(ops, thresholds, starts, args, rows[:before], planes, tile)
-    found = 0
+    evaluate(ops, thresholds, starts, args, rows[:backup_row], planes, tile)
+    failures = 0
     for w in range(tile):
-        failed[w] = rows[node, w] ^ flip
-        found += ones(failed[w])
-    if found == 0:
+        failed[w] = rows[node, w] ^ negation_mask
+        failures += ones(failed[w])
+    if failures == 0:
         return 0
     for i in range(order.shape[0]):
         row = FIRST_EVENT + order[i]
         for w in range(tile):
-            rows[before, w] = rows[row, w]
+            rows[backup_row, w] = rows[row, w]
             rows[row, w] &= ~failed[w]
-        evaluate(ops, thresholds, starts, args, rows[:before], planes, tile)
+        evaluate(ops, thresholds, starts, args, rows[:backup_row], planes, tile)
         for w in range(tile):
-            rows[row, w] |= rows[before, w] & failed[w] & ~(rows[node, w] ^ flip)
-    return found
+            rows[row, w] |= rows[backup_row, w] & failed[w] & ~(rows[node, w] ^ negation_mask)
+    return failures

@@ -1,1 +1,1 @@
-"""The Open-PSA model exchange format, read and written."""
+"""Reader and writer for the Open-PSA Model Exchange Format. Start at `read` or `write`."""

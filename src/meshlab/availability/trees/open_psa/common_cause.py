@@ -1,4 +1,4 @@
-"""Common-cause groups: each member fails of its own or with others, and each such cause is an event."""
+"""Expand common-cause failure groups into one basic event for each subset of members that can fail together."""
 
 from __future__ import annotations
 
@@ -18,28 +18,32 @@ _MOST_CAUSES = 100_000
 def common_causes(
     group: Definition, names: Names, expressions: Expressions
 ) -> tuple[dict[str, Formula], dict[str, float]]:
-    """Gives the members of a group as gates, and the causes that fail them as events; InputError where it is none."""
+    """Return a group's members as gates and their failure causes as events. Raise InputError if it is invalid."""
     element = group.element
     model = text(group.element, "model")
     if model not in _MODELS:
         raise wrong(element, f"unsupported common-cause model {model!r}", f"known: {', '.join(_MODELS)}")
-    found = (names.events.find(text(one, "name"), group.scope, "event") for one in members(element))
-    failing = [one.name for one in found if one]
-    if len(failing) < 2:
+    definitions = (
+        names.events.find(text(member, "name"), group.scope, "event") for member in members(element)
+    )
+    member_names = [member.name for member in definitions if member]
+    if len(member_names) < 2:
         raise wrong(
-            element, f"common-cause group {group.name!r} has {len(failing)} members", "add at least two"
+            element, f"common-cause group {group.name!r} has {len(member_names)} members", "add at least two"
         )
     total = None
     factors = {}
-    last = _first_level(model, len(failing)) - 1
+    level = _first_level(model, len(member_names)) - 1
     for part in parts(element):
         if part.tag == "distribution":
             total = expressions.probability(only(part), group.scope)
-        for factor in parts(part) if part.tag == "factors" else [part] if part.tag == "factor" else []:
-            last = whole(factor, "level") if text(factor, "level") else last + 1
-            if last in factors:
-                raise wrong(factor, f"duplicate common-cause factor for level {last}", "keep one per level")
-            factors[last] = expressions.probability(only(factor), group.scope)
+        if part.tag not in ("factors", "factor"):
+            continue
+        for factor in parts(part) if part.tag == "factors" else [part]:
+            level = whole(factor, "level") if text(factor, "level") else level + 1
+            if level in factors:
+                raise wrong(factor, f"duplicate common-cause factor for level {level}", "keep one per level")
+            factors[level] = expressions.probability(only(factor), group.scope)
     if total is None:
         raise wrong(
             element,
@@ -47,7 +51,7 @@ def common_causes(
             "add a <distribution> with the members' failure probability",
         )
     try:
-        return spread(failing, shares(model, len(failing), factors), total)
+        return spread(member_names, shares(model, len(member_names), factors), total)
     except ValueError as error:
         raise wrong(element, f"group {group.name!r}: {error}") from None
 
@@ -57,18 +61,18 @@ def _first_level(model: str, members: int) -> int:
 
 
 def shares(model: str, members: int, factors: Mapping[int, float]) -> dict[int, float]:
-    """Gives what part of a member's probability belongs to each event that fails a certain set of k members.
+    """Return, for each k, the fraction of a member's probability due to one event that fails k specific members.
 
     Parameters
     ----------
     factors
-        By level: how many members they are about. The beta factor has the level of all members; the factors of MGL
-        begin with 2, those of alpha and phi with 1.
+        Factors by level, the number of members that fail together. The beta factor's level is the group size.
+        Multiple Greek letter (MGL) factors start at level 2, and alpha and phi factors at level 1.
 
     Raises
     ------
     ValueError
-        A factor is missing, or has a level that the model does not have.
+        A factor is missing, or its level is invalid for the model.
 
     References
     ----------
@@ -83,9 +87,9 @@ def shares(model: str, members: int, factors: Mapping[int, float]) -> dict[int, 
         case "beta-factor":
             return {1: 1 - factors[members], members: factors[members]}
         case "MGL":
-            passed = {k: prod(factors[j] for j in range(2, k + 1)) for k in range(1, last + 1)}
-            stay = {k: 1 - factors.get(k + 1, 0.0) for k in passed}
-            return {k: passed[k] * stay[k] / comb(members - 1, k - 1) for k in passed}
+            reaches_level = {k: prod(factors[j] for j in range(2, k + 1)) for k in range(1, last + 1)}
+            stops_at_level = {k: 1 - factors.get(k + 1, 0.0) for k in reaches_level}
+            return {k: reaches_level[k] * stops_at_level[k] / comb(members - 1, k - 1) for k in reaches_level}
         case "alpha-factor":
             total = fsum(k * factor for k, factor in factors.items())
             if not total:
@@ -100,19 +104,20 @@ def shares(model: str, members: int, factors: Mapping[int, float]) -> dict[int, 
 def spread(
     members: list[str], levels: Mapping[int, float], total: float
 ) -> tuple[dict[str, Formula], dict[str, float]]:
-    """Gives each member as a gate over the causes that fail it, and the causes as events: ``[a b]`` fails both.
+    """Return an OR gate per member and an event per cause. The event ``[a b]`` fails both a and b.
 
-    `levels` are the `shares` of the members' probability `total`. ValueError where there are too many causes.
+    `levels` comes from `compute_level_shares`, and `total` is a member's failure probability. Raise ValueError
+    if there are too many causes.
     """
     count = sum(comb(len(members), k) for k in levels)
     if count > _MOST_CAUSES:
         raise ValueError(f"the group expands to {count} member combinations; the limit is {_MOST_CAUSES}")
     events: dict[str, float] = {}
-    failing: dict[str, list[str]] = {member: [] for member in members}
+    causes_by_member: dict[str, list[str]] = {member: [] for member in members}
     for k, share in levels.items():
-        for some in combinations(members, k):
-            name = f"[{' '.join(some)}]"
+        for subset in combinations(members, k):
+            name = f"[{' '.join(subset)}]"
             events[name] = share * total
-            for member in some:
-                failing[member].append(name)
-    return {member: Formula("or", tuple(names)) for member, names in failing.items()}, events
+            for member in subset:
+                causes_by_member[member].append(name)
+    return {member: Formula("or", tuple(names)) for member, names in causes_by_member.items()}, events

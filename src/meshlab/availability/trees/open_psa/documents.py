@@ -1,4 +1,4 @@
-"""An Open-PSA document with its includes in their places: files of one folder, within the limits of all reading."""
+"""Load an Open-PSA document and expand its includes, confined to one folder and subject to the input limits."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _CHILD_STEPS = re.compile(r"(?:xpointer\()?(?P<steps>(?:/[\w*-]+)+)\)?")
 
 
 class Deadline:
-    """The moment by which files are to be read; made when the reading begins."""
+    """A time limit for reading files, measured from its creation."""
 
     def __init__(self, seconds: float = float("inf")) -> None:
         self._seconds = seconds
@@ -26,11 +26,11 @@ class Deadline:
 
     @property
     def left(self) -> float:
-        """Seconds until then; negative afterwards."""
+        """The time left, which is negative after the deadline."""
         return self._end - time.monotonic()
 
     def check(self, file: str) -> None:
-        """Raises InputError when it has passed."""
+        """Raise InputError if the deadline has passed."""
         if self.left < 0:
             raise InputError.single(
                 file,
@@ -40,26 +40,26 @@ class Deadline:
 
 
 def document(path: Path, deadline: Deadline) -> Element:
-    """Gives a document's root element; in the place of an include stands what it includes.
+    """Return a document's root element with its includes expanded.
 
-    Read are ``<xi:include href="…"/>`` (W3C XInclude) and the format's own ``<include file="…"/>``. A file that is
-    included lies in the folder of `path` or below it.
+    Supports ``<xi:include href="…"/>`` (W3C XInclude) and Open-PSA's ``<include file="…"/>``. Included files
+    must be in or below the folder of `path`.
 
     Raises
     ------
     InputError
-        A file is not there, not XML, outside of the folder, includes itself, or all of them are beyond the limits.
+        A file is missing, is not XML, is outside the folder or includes itself, or the total exceeds the limits.
     """
     return _Including(path, deadline).root
 
 
 class _Including:
-    """Reads one document and what it includes; counts elements, for a file may be included many times over."""
+    """Reads a document and its includes. Limits the total element count, since a file can be included many times."""
 
     def __init__(self, path: Path, deadline: Deadline) -> None:
         self._folder = path.resolve().parent
         self._deadline = deadline
-        self._limits = replace(XML, depth=XML.values).raised()  # nothing here goes down a level with a call
+        self._limits = replace(XML, depth=XML.values).raised()  # no recursion, so deep nesting is safe
         self._elements = 0
         self.root = self._read(path, ())
 
@@ -71,7 +71,7 @@ class _Including:
         try:
             root = parse_xml(data, file, limits)
         except InputError:
-            self._deadline.check(file)  # it may be that which ended the reading
+            self._deadline.check(file)  # report a timeout if that caused the error
             raise
         if within or b"include" in data:
             self._include(root, (*within, path.resolve()))
@@ -89,47 +89,48 @@ class _Including:
                     "values",
                     element.line,
                 )
-            own = [child for child in element.children if not _includes(child)]
-            stack.extend(own)
-            if len(own) < len(element.children):
-                element.children = [
-                    one
-                    for child in element.children
-                    for one in (self._included(child, within) if _includes(child) else [child])
-                ]
+            regular_children = [child for child in element.children if not _includes(child)]
+            stack.extend(regular_children)
+            if len(regular_children) < len(element.children):
+                expanded: list[Element] = []
+                for child in element.children:
+                    expanded.extend(self._included(child, within) if _includes(child) else [child])
+                element.children = expanded
 
     def _included(self, include: Element, within: tuple[Path, ...]) -> list[Element]:
-        """What stands in the place of one include."""
+        """Return the elements that replace an include."""
 
-        def refused(message: str, hint: str) -> InputError:
+        def make_error(message: str, hint: str) -> InputError:
             return InputError.single(include.file, message, hint, include.line)
 
         name = include.attributes.get("href") or include.attributes.get("file", "")
         path = Path(include.file).parent / unquote(name)
         if not name or "://" in name or include.attributes.get("parse", "xml") != "xml":
-            raise refused(f"unsupported include {name!r}", 'include an XML file: href="data.xml"')
+            raise make_error(f"unsupported include {name!r}", 'include an XML file: href="data.xml"')
         if not path.resolve().is_relative_to(self._folder):
-            raise refused(
+            raise make_error(
                 f"included file {name!r} is outside the main file's folder", "copy it into that folder"
             )
         if path.resolve() in within:
-            circle = [one.name for one in within[within.index(path.resolve()) :]]
-            raise refused(f"a file includes itself: {' → '.join([*circle, path.name])}", "remove the cycle")
+            cycle = [parent.name for parent in within[within.index(path.resolve()) :]]
+            raise make_error(f"a file includes itself: {' → '.join([*cycle, path.name])}", "remove the cycle")
         if len(within) > _DEEPEST_INCLUDE:
-            raise refused(f"includes are nested more than {_DEEPEST_INCLUDE} deep", "merge some of the files")
+            raise make_error(
+                f"includes are nested more than {_DEEPEST_INCLUDE} deep", "merge some of the files"
+            )
         fallback = [child for child in include.children if child.tag.endswith("fallback")]
         if not path.exists():
             if fallback:
                 return fallback[0].children
-            raise refused(f"included file {name!r} does not exist", near_file(path))
-        found = [replace(include, children=[self._read(path, within)])]
+            raise make_error(f"included file {name!r} does not exist", near_file(path))
+        selected = [replace(include, children=[self._read(path, within)])]
         pointer = include.attributes.get("xpointer", "/*")
         steps = _CHILD_STEPS.fullmatch(pointer)
         if not steps:
-            raise refused(f"unsupported xpointer={pointer!r}", 'use xpointer="xpointer(/opsa-mef/*)"')
+            raise make_error(f"unsupported xpointer={pointer!r}", 'use xpointer="xpointer(/opsa-mef/*)"')
         for step in steps["steps"][1:].split("/"):
-            found = [child for one in found for child in one.children if step in ("*", child.tag)]
-        return found
+            selected = [child for parent in selected for child in parent.children if step in ("*", child.tag)]
+        return selected
 
 
 def _includes(element: Element) -> bool:

@@ -1,4 +1,4 @@
-"""What an element says: its parts, its attributes as XML Schema means them, and what is wrong with it."""
+"""Read the children and XML Schema typed attributes of Open-PSA elements, with errors at their source location."""
 
 from __future__ import annotations
 
@@ -15,55 +15,57 @@ _BOOLEANS = {"true": True, "1": True, "false": False, "0": False}
 
 
 def problem(element: Element, message: str, hint: str = "") -> Problem:
-    """Gives a problem in the element's place."""
+    """Return a problem located at the element."""
     return Problem(element.file, element.line, 0, message, hint)
 
 
 def wrong(element: Element, message: str, hint: str = "") -> InputError:
-    """Gives the error of one problem in the element's place."""
+    """Return an InputError located at the element."""
     return InputError([problem(element, message, hint)])
 
 
 def parts(element: Element) -> list[Element]:
-    """Gives the children that say something: all but labels and attributes."""
+    """Return the children other than ``<label>`` and ``<attributes>``."""
     children = element.children
     return [child for child in children if child.tag not in _IGNORED] if children else children
 
 
 def only(element: Element) -> Element:
-    """Gives the one part of an element; InputError where there are more or none."""
-    said = parts(element)
-    if len(said) != 1:
+    """Return the element's single child, or raise InputError."""
+    children = parts(element)
+    if len(children) != 1:
         name = text(element, "name")
-        what = f"<{element.tag}>" + (f" {name!r}" if name else "")
-        raise wrong(element, f"{what} has {len(said) or 'no'} values", "use exactly one, such as a <float>")
-    return said[0]
+        label = f"<{element.tag}>" + (f" {name!r}" if name else "")
+        raise wrong(
+            element, f"{label} has {len(children) or 'no'} values", "use exactly one, such as a <float>"
+        )
+    return children[0]
 
 
 def text(element: Element, attribute: str) -> str:
-    """Gives an attribute without the blanks around it; empty where there is none."""
+    """Return an attribute without surrounding whitespace, or "" if it is missing."""
     return element.attributes.get(attribute, "").strip()
 
 
 def boolean(element: Element) -> bool:
-    """Gives the ``value``, an xsd:boolean (1 is true); InputError where it is none."""
-    said = text(element, "value")
-    if said not in _BOOLEANS:
-        raise wrong(element, f"<{element.tag}> must be true or false, got {said[:40]!r}", 'use value="true"')
-    return _BOOLEANS[said]
+    """Parse ``value`` as an xsd:boolean, or raise InputError."""
+    raw = text(element, "value")
+    if raw not in _BOOLEANS:
+        raise wrong(element, f"<{element.tag}> must be true or false, got {raw[:40]!r}", 'use value="true"')
+    return _BOOLEANS[raw]
 
 
 def whole(element: Element, attribute: str = "value") -> int:
-    """Gives an attribute that is an xsd:integer; InputError where it is none."""
-    said = text(element, attribute)
-    if not _WHOLE.fullmatch(said):
-        raise wrong(element, f"<{element.tag}> {attribute}= must be an integer, got {said[:40]!r}")
-    return int(said)
+    """Parse an attribute as an xsd:integer, or raise InputError."""
+    raw = text(element, attribute)
+    if not _WHOLE.fullmatch(raw):
+        raise wrong(element, f"<{element.tag}> {attribute}= must be an integer, got {raw[:40]!r}")
+    return int(raw)
 
 
 def number(element: Element) -> float:
-    """Gives the ``value``, an xsd:double that is finite; InputError where it is none."""
-    said = text(element, "value")
-    if not _DOUBLE.fullmatch(said) or math.isinf(float(said)):
-        raise wrong(element, f"<{element.tag}> value= must be a finite number, got {said[:40]!r}")
-    return float(said)
+    """Parse ``value`` as a finite xsd:double, or raise InputError."""
+    raw = text(element, "value")
+    if not _DOUBLE.fullmatch(raw) or math.isinf(float(raw)):
+        raise wrong(element, f"<{element.tag}> value= must be a finite number, got {raw[:40]!r}")
+    return float(raw)

@@ -1,4 +1,4 @@
-"""Numbers of Open-PSA expressions: what the probability of an event, or a parameter, comes to."""
+"""Evaluate Open-PSA expressions, which define event probabilities and parameters."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from meshlab.availability.trees.open_psa.names import Definition, Names
 from meshlab.model.parsing import Element
 
 _PAIRS = {"histogram": ("bin", 0), "switch": ("case", -1)}
-"""Elements whose arguments come in pairs: what holds a pair, and where the one stands that has no other."""
+"""For elements with paired arguments: the tag of a pair, and the index of the single unpaired argument."""
 
 
 class Expressions:
-    """Evaluates expressions; random deviates count with their means.
+    """Evaluates expressions, replacing random deviates with their means.
 
-    ``system-mission-time`` is `mission_hours`; `asked` tells whether one wanted to know.
+    ``system-mission-time`` evaluates to `mission_hours`.
     """
 
     def __init__(self, names: Names, mission_hours: float) -> None:
@@ -27,34 +27,34 @@ class Expressions:
         self.asked = False
 
     def parameters(self) -> None:
-        """Evaluates all parameters, each after those that it speaks of; InputError names a circle."""
-        defined = {one.name: one for one in self._names.of("parameter")}
-        below: dict[str, list[str]] = {}
-        for one in defined.values():
-            spoken = [e for e in _within(only(one.element)) if e.tag == "parameter"]
-            below[one.name] = [self._meant(e, one.scope).name for e in spoken]
+        """Evaluate all parameters in dependency order. Raise InputError on a cycle."""
+        defined = {definition.name: definition for definition in self._names.of("parameter")}
+        dependencies: dict[str, list[str]] = {}
+        for definition in defined.values():
+            references = [e for e in _within(only(definition.element)) if e.tag == "parameter"]
+            dependencies[definition.name] = [self._meant(e, definition.scope).name for e in references]
         try:
-            order = in_order(defined, below.__getitem__)
-        except Circle as circle:
-            message = f"parameter {circle.names[0]!r} depends on itself: {circle}"
-            raise wrong(defined[circle.names[0]].element, message, "remove the cycle") from None
+            order = in_order(defined, dependencies.__getitem__)
+        except Circle as cycle:
+            message = f"parameter {cycle.names[0]!r} depends on itself: {cycle}"
+            raise wrong(defined[cycle.names[0]].element, message, "remove the cycle") from None
         for name in order:
             self._known[name] = self.of(only(defined[name].element), defined[name].scope)
 
     def probability(self, expression: Element, scope: str) -> float:
-        """Gives the number of an expression that is a probability; InputError where it is none."""
-        found = self.of(expression, scope)
-        if not 0.0 <= found <= 1.0:
-            raise wrong(expression, f"{found:g} is not a probability between 0 and 1")
-        return found
+        """Evaluate an expression, and raise InputError unless it is between 0 and 1."""
+        value = self.of(expression, scope)
+        if not 0.0 <= value <= 1.0:
+            raise wrong(expression, f"{value:g} is not a probability between 0 and 1")
+        return value
 
     def of(self, expression: Element, scope: str) -> float:
-        """Gives the number that an expression in a container comes to; InputError where it comes to none."""
-        found: list[float] = []
+        """Evaluate an expression in a container's scope. Raise InputError if it is invalid."""
+        stack: list[float] = []
         for element in reversed(_within(expression)):
-            args = [found.pop() for _ in _arguments(element)]
-            found.append(self._number(element, args, scope))
-        return found.pop()
+            args = [stack.pop() for _ in _arguments(element)]
+            stack.append(self._number(element, args, scope))
+        return stack.pop()
 
     def _number(self, element: Element, args: list[float], scope: str) -> float:
         tag = element.tag
@@ -74,12 +74,12 @@ class Expressions:
                     return self._mission_hours
         if tag not in FUNCTIONS:
             raise wrong(element, f"<{tag}> is not supported in an expression")
-        (low, high), of = FUNCTIONS[tag]
+        (low, high), function = FUNCTIONS[tag]
         if not low <= len(args) <= high:
-            wanted = low if low == high else f"{low} or more"
-            raise wrong(element, f"<{tag}> has {len(args)} arguments, expected {wanted}")
+            expected = low if low == high else f"{low} or more"
+            raise wrong(element, f"<{tag}> has {len(args)} arguments, expected {expected}")
         try:
-            value = float(of(*args))
+            value = float(function(*args))
         except (ArithmeticError, ValueError) as error:
             raise wrong(element, f"cannot evaluate <{tag}>: {error}") from None
         if not math.isfinite(value):
@@ -88,42 +88,44 @@ class Expressions:
 
     def _meant(self, reference: Element, scope: str) -> Definition:
         name = text(reference, "name")
-        found = self._names.parameter(name, scope)
-        if found is None:
+        definition = self._names.parameter(name, scope)
+        if definition is None:
             raise wrong(reference, f"parameter {name!r} is used but not defined", "add a <define-parameter>")
-        _same_unit(reference, text(found.element, "unit"))
-        return found
+        _same_unit(reference, text(definition.element, "unit"))
+        return definition
 
 
 def _within(expression: Element) -> list[Element]:
-    """Gives an expression and all in it, each before what is in it, in the order of the text."""
-    found = []
+    """Return an expression and all its subexpressions in document order."""
+    elements = []
     stack = [expression]
     while stack:
         element = stack.pop()
-        found.append(element)
+        elements.append(element)
         stack.extend(reversed(_arguments(element)))
-    return found
+    return elements
 
 
 def _arguments(element: Element) -> list[Element]:
-    said = parts(element)
-    if element.tag not in _PAIRS or not said:
-        return said
-    pair, place = _PAIRS[element.tag]
-    alone = said.pop(place)
-    if alone.tag == pair or any(one.tag != pair or len(parts(one)) != 2 for one in said):
-        where = "before" if place == 0 else "after"
+    children = parts(element)
+    if element.tag not in _PAIRS or not children:
+        return children
+    pair_tag, unpaired_index = _PAIRS[element.tag]
+    unpaired = children.pop(unpaired_index)
+    if unpaired.tag == pair_tag or any(child.tag != pair_tag or len(parts(child)) != 2 for child in children):
+        position = "before" if unpaired_index == 0 else "after"
         raise wrong(
-            element, f"<{element.tag}> needs <{pair}>s of two values each, and one value {where} them"
+            element, f"<{element.tag}> needs <{pair_tag}>s of two values each, and one value {position} them"
         )
-    pairs = [value for one in said for value in parts(one)]
-    return [alone, *pairs] if place == 0 else [*pairs, alone]
+    pairs = [value for child in children for value in parts(child)]
+    return [unpaired, *pairs] if unpaired_index == 0 else [*pairs, unpaired]
 
 
 def _same_unit(reference: Element, unit: str) -> None:
-    asked = text(reference, "unit")
-    if asked and asked != unit:
+    requested = text(reference, "unit")
+    if requested and requested != unit:
         raise wrong(
-            reference, f"the parameter is used in {asked} but defined in {unit or 'no unit'}", "use one unit"
+            reference,
+            f"the parameter is used in {requested} but defined in {unit or 'no unit'}",
+            "use one unit",
         )

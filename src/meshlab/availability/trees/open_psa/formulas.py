@@ -1,4 +1,4 @@
-"""Gates: what an Open-PSA formula says, each formula within another as a gate of its own."""
+"""Parse the formulas of Open-PSA gates. Each nested formula becomes a separate gate."""
 
 from __future__ import annotations
 
@@ -18,30 +18,30 @@ _LONG_XOR = "nest two-argument xors: tools disagree on whether a longer xor mean
 
 
 def formulas(gate: Definition, meaning: Callable[[Element], str]) -> Iterator[tuple[str, Formula]]:
-    """Gives a gate's formula, and each formula within it under a name of its own.
+    """Yield (name, formula) for a gate and for each nested formula, which gets a generated name.
 
-    `meaning` gives the name of the event that a reference means. InputError where a formula is none.
+    `resolve` maps a reference element to an event name. Raise InputError if a formula is invalid.
     """
-    said = parts(gate.element)
-    if len(said) != 1:
-        message = f"gate {gate.name!r} has {len(said)} formulas"
+    children = parts(gate.element)
+    if len(children) != 1:
+        message = f"gate {gate.name!r} has {len(children)} formulas"
         raise wrong(gate.element, message, "a gate must have exactly one formula")
     count = 0
-    stack = [(gate.name, said[0])]
+    stack = [(gate.name, children[0])]
     while stack:
         name, element = stack.pop()
         if element.tag in REFERENCES:
             yield name, Formula("pass", (meaning(element),))
             continue
-        below = []
+        arguments = []
         for child in parts(element):
             if child.tag in REFERENCES:
-                below.append(meaning(child))
+                arguments.append(meaning(child))
             else:
                 count += 1
-                below.append(f"{gate.name} {count}")
-                stack.append((below[-1], child))
-        yield name, _formula(element, tuple(below))
+                arguments.append(f"{gate.name} {count}")
+                stack.append((arguments[-1], child))
+        yield name, _formula(element, tuple(arguments))
 
 
 def _formula(element: Element, below: tuple[str, ...]) -> Formula:
@@ -53,28 +53,28 @@ def _formula(element: Element, below: tuple[str, ...]) -> Formula:
         )
     low, high = _ARITY.get(tag, (1, math.inf))
     if not low <= count <= high:
-        wanted = str(low) if low == high else f"{low} or more"
+        expected = str(low) if low == high else f"{low} or more"
         hint = _LONG_XOR if tag == "xor" and count > 2 else ""
-        raise wrong(element, f"<{tag}> has {count} arguments, expected {wanted}", hint)
-    least = most = 0
+        raise wrong(element, f"<{tag}> has {count} arguments, expected {expected}", hint)
+    minimum = maximum = 0
     match tag:
         case "constant":
-            least = int(boolean(element))
+            minimum = int(boolean(element))
         case "atleast":
-            least = whole(element, "min")
-            if least > count:
-                raise wrong(element, f"<atleast min={least}> has only {count} arguments")
-            if least < 1:
+            minimum = whole(element, "min")
+            if minimum > count:
+                raise wrong(element, f"<atleast min={minimum}> has only {count} arguments")
+            if minimum < 1:
                 hint = 'use min="1" or more, or <constant value="true"/>'
-                raise wrong(element, f"<atleast min={least}> is always true", hint)
+                raise wrong(element, f"<atleast min={minimum}> is always true", hint)
         case "cardinality":
-            least = whole(element, "min")
-            most = whole(element, "max")
-            if not 0 <= least <= most <= count:
-                message = f"<cardinality min={least} max={most}> has {count} arguments"
+            minimum = whole(element, "min")
+            maximum = whole(element, "max")
+            if not 0 <= minimum <= maximum <= count:
+                message = f"<cardinality min={minimum} max={maximum}> has {count} arguments"
                 raise wrong(
                     element,
                     message,
                     "min must not exceed max, and max must not exceed the number of arguments",
                 )
-    return Formula(cast(Connective, tag), below, least, most)
+    return Formula(cast(Connective, tag), below, minimum, maximum)

@@ -1,4 +1,4 @@
-"""The functions of Open-PSA expressions: how many arguments each takes, and what it gives for numbers."""
+"""The built-in functions of Open-PSA expressions, with their arities."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _MANY = 10**9
 
 
 class Function(NamedTuple):
-    """A function of the format; `takes` are the numbers of arguments that it has, from and to."""
+    """A built-in function with its minimum and maximum number of arguments."""
 
     takes: tuple[int, int]
     of: Callable[..., float]
@@ -30,7 +30,7 @@ def _exponential(rate: float, time: float) -> float:
 
 
 def _glm(on_demand: float, rate: float, repair: float, time: float) -> float:
-    """Fails on demand or at a rate, is repaired at a rate: the two-state Markov chain."""
+    """Return the unavailability of a two-state Markov chain that may also fail on demand."""
     _needs(rate > 0 and repair >= 0 and time >= 0, "rates and time must be >= 0, and the failure rate > 0")
     _needs(0 <= on_demand <= 1, "the first argument must be a probability")
     limit = rate / (rate + repair)
@@ -44,23 +44,27 @@ def _weibull(scale: float, shape: float, begins: float, time: float) -> float:
 
 
 def _periodic_test(*args: float) -> float:
-    """4 arguments: rate, every, first, time; 5: a rate of repair after the rate; 11: all."""
+    """Evaluate ``<periodic-test>``.
+
+    Four arguments are failure rate, test interval, first test and time. Five add the repair rate in second
+    place. Eleven are those of `unavailability_with_repair`.
+    """
     _needs(len(args) in (4, 5, 11), f"expected 4, 5 or 11 arguments, got {len(args)}")
     _needs(min(args) >= 0, "rates, times and probabilities must not be negative")
     if len(args) == 4:
-        rate, every, first, time = args
-        _needs(every > 0, "the test interval must be positive")
-        return renewed_by_tests(rate, every, first, time)
+        rate, interval, first_test, time = args
+        _needs(interval > 0, "the test interval must be positive")
+        return renewed_by_tests(rate, interval, first_test, time)
     if len(args) == 5:
-        rate, repair, every, first, time = args
-        args = (rate, rate, repair, every, first, 0, 0, 1, 1, 0, time)
+        rate, repair, interval, first_test, time = args
+        args = (rate, rate, repair, interval, first_test, 0, 0, 1, 1, 0, time)
     _needs(args[3] > 0 and args[6] <= args[3], "the test interval must be > 0 and >= the test duration")
     _needs(max(args[5], *args[8:10]) <= 1, "a probability must not exceed 1")
     return repaired_after_tests(*args)
 
 
 def _lognormal(mean: float, second: float, level: float | None = None) -> float:
-    """The mean: the first of (mean, error factor, level); that of (mu, sigma) of the logarithm otherwise."""
+    """Return the mean, given either (mean, error factor, confidence level) or (mu, sigma) of the logarithm."""
     if level is None:
         _needs(second > 0, "sigma must be positive")
         return math.exp(mean + second**2 / 2)
@@ -90,19 +94,19 @@ def _beta(alpha: float, beta: float) -> float:
 
 
 def _histogram(low: float, *bins: float) -> float:
-    """The lowest bound, then the upper bound and the weight of each bin."""
+    """Return the mean, given the lowest bound followed by each bin's upper bound and weight."""
     bounds = (low, *bins[::2])
     weights = bins[1::2]
     _needs(all(a < b for a, b in pairwise(bounds)), "bin boundaries must increase")
     _needs(min(weights) >= 0 and sum(weights) > 0, "weights must be non-negative and not all 0")
-    middles = [(a + b) / 2 for a, b in pairwise(bounds)]
-    return math.fsum(map(math.prod, zip(middles, weights, strict=True))) / math.fsum(weights)
+    midpoints = [(a + b) / 2 for a, b in pairwise(bounds)]
+    return math.fsum(map(math.prod, zip(midpoints, weights, strict=True))) / math.fsum(weights)
 
 
 def _switch(*args: float) -> float:
-    """Conditions, each with its value, and the value where none holds."""
-    for holds, value in zip(args[:-1:2], args[1:-1:2], strict=True):
-        if holds:
+    """Return the value of the first true (condition, value) pair. The last argument is the default."""
+    for condition, value in zip(args[:-1:2], args[1:-1:2], strict=True):
+        if condition:
             return value
     return args[-1]
 
@@ -118,7 +122,7 @@ def _quotient(first: float, *rest: float) -> float:
 
 
 def _modulo(a: float, b: float) -> float:
-    """Of the whole parts, with the sign of the first (as in C)."""
+    """Return the remainder of the integer parts, with the sign of `a` as in C."""
     return math.fmod(int(a), int(b))
 
 
@@ -165,7 +169,7 @@ FUNCTIONS = {
     "gt": _two(lambda a, b: a > b),
     "leq": _two(lambda a, b: a <= b),
     "geq": _two(lambda a, b: a >= b),
-    "ite": Function((3, 3), lambda holds, then, other: then if holds else other),
+    "ite": Function((3, 3), lambda condition, then, other: then if condition else other),
     "switch": _some(_switch),
 } | {
     name: _one(getattr(math, name))
@@ -175,4 +179,4 @@ FUNCTIONS = {
     )
 }
 FUNCTIONS["abs"] = _one(abs)
-"""By the name of the element. Of a random deviate it is the mean; a truth is 1 or 0."""
+"""Functions by element name. Random deviates evaluate to their mean, and Booleans to 1 or 0."""

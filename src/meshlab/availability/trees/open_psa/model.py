@@ -1,4 +1,4 @@
-"""One model of Open-PSA documents: its gates and events, and which of the gates are on top."""
+"""Assemble Open-PSA documents into one model and extract its fault trees."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from meshlab.model.parsing import Element
 
 
 class Model:
-    """What some documents say together; its problems are gathered, and raised together."""
+    """The combined definitions of some documents. Problems are collected and raised together."""
 
     def __init__(self, documents: Sequence[Element], deadline: Deadline) -> None:
         self.file = " + ".join(document.file for document in documents)
@@ -34,21 +34,21 @@ class Model:
                 self._formulas.update(formulas(gate, partial(self._meant, gate)))
 
     def trees(self, top: str | None, mission_hours: float) -> list[FaultTree]:
-        """Gives a fault tree for each top gate, or for the one that is named; see `fault_trees`."""
+        """Return a fault tree for each top gate, or only for `top`. See `read_fault_trees`."""
         self._raise()
         tops = self._tops()
         if top is not None:
-            found = self.names.events.find(top, "", "gate")
-            if found is None:
+            definition = self.names.events.find(top, "", "gate")
+            if definition is None:
                 raise InputError.single(self.file, f"unknown gate {top!r}", f"top gates: {_told(tops)}")
-            tops = [found.name]
-        expressions = Expressions(self.names, mission_hours)
-        expressions.parameters()
+            tops = [definition.name]
+        evaluator = Expressions(self.names, mission_hours)
+        evaluator.parameters()
         events: dict[str, float] = {}
         for event in self.names.of("basic-event"):
             with self._gathered():
                 if event.element.tag == "define-basic-event":
-                    events[event.name] = expressions.probability(only(event.element), event.scope)
+                    events[event.name] = evaluator.probability(only(event.element), event.scope)
         houses: dict[str, bool] = {}
         for house in self.names.of("house-event"):
             with self._gathered():
@@ -56,19 +56,21 @@ class Model:
         gates = dict(self._formulas)
         for group in self.names.of("CCF-group"):
             with self._gathered():
-                replaced, causes = common_causes(group, self.names, expressions)
-                gates |= replaced
+                member_gates, causes = common_causes(group, self.names, evaluator)
+                gates |= member_gates
                 events |= causes
         self._raise()
-        hours = mission_hours if expressions.asked else None
-        return [FaultTree(one, gates, events, houses, self._gates[one].element.file, hours) for one in tops]
+        hours = mission_hours if evaluator.asked else None
+        return [
+            FaultTree(name, gates, events, houses, self._gates[name].element.file, hours) for name in tops
+        ]
 
     def _tops(self) -> list[str]:
-        """Gives the gates that no other gate of their fault tree uses; InputError where one rests on itself."""
+        """Return the gates that no other gate of their fault tree uses. Raise InputError on a cycle."""
         try:
             in_order(self._gates, lambda name: self._formulas[name].parts if name in self._formulas else ())
-        except Circle as circle:
-            names = list(dict.fromkeys(name for name in circle.names if name in self._gates))
+        except Circle as cycle:
+            names = list(dict.fromkeys(name for name in cycle.names if name in self._gates))
             message = f"gate {names[0]!r} depends on itself: {' → '.join([*names, names[0]])}"
             raise wrong(self._gates[names[0]].element, message, "remove the cycle") from None
         if not self._gates:
@@ -76,22 +78,22 @@ class Model:
         return [gate.name for gate in self._gates.values() if (_tree(gate), gate.name) not in self._used]
 
     def _meant(self, gate: Definition, reference: Element) -> str:
-        """Gives the name of the event that a gate speaks of, and notes that it does."""
+        """Return the name of the referenced event, and record it as used."""
         name = text(reference, "name")
         kind = text(reference, "type") or reference.tag
-        found = self.names.events.find(name, gate.scope, kind)
-        if found is None:
+        definition = self.names.events.find(name, gate.scope, kind)
+        if definition is None:
             other = self.names.events.find(name, gate.scope, "event")
-            known = f"defined as a {other.kind}" if other else "not defined"
+            status = f"defined as a {other.kind}" if other else "not defined"
             hint = f"use <{other.kind} name={name!r}/>" if other else "define it"
-            self._problems.append(problem(reference, f"{kind} {name!r} is used but {known}", hint))
+            self._problems.append(problem(reference, f"{kind} {name!r} is used but {status}", hint))
             return name
-        self._used.add((_tree(gate), found.name))
-        return found.name
+        self._used.add((_tree(gate), definition.name))
+        return definition.name
 
     @contextmanager
     def _gathered(self) -> Iterator[None]:
-        """Keeps the problems of one definition, so that the next is read too."""
+        """Record the errors of one definition, so that reading continues with the next."""
         self._deadline.check(self.file)
         try:
             yield

@@ -1,4 +1,4 @@
-"""Who is meant by a name: definitions of Open-PSA documents by their containers, public and private ones."""
+"""Name resolution for Open-PSA documents, with nested scopes and public and private definitions."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ _KINDS = {
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """What one element defines.
+    """A named definition and its XML element.
 
-    `name` is its own name where it is public and its path (``tree.component.name``) where it is private; `scope` is
-    the path of the container that it stands in, and empty at the model's own level.
+    `name` is the plain name if it is public, or the path (``tree.component.name``) if it is private. `scope` is
+    the path of the enclosing container, and is empty at model level.
     """
 
     kind: str
@@ -36,33 +36,33 @@ class Definition:
 
 @dataclass(slots=True)
 class Table:
-    """Definitions that must differ in name: by name and by path."""
+    """The definitions of one namespace."""
 
     named: dict[str, Definition] = field(default_factory=dict)
     paths: dict[str, Definition] = field(default_factory=dict)
 
     def find(self, reference: str, scope: str, kind: str) -> Definition | None:
-        """Gives what a reference in a container means.
+        """Resolve a reference made in `scope`.
 
-        That is what the container has, else what is public, else by the whole path, else what a container around it
-        has. The first three are SCRAM's order, which knows no other; the format allows the last.
+        The lookup order is local name, public name, full path, then enclosing scopes. SCRAM uses only the first
+        three, in this order; the format also allows the last.
         """
-        places = [(self.paths, f"{scope}.{reference}"), (self.named, reference), (self.paths, reference)]
-        for table, name in places:
-            found = table.get(name)
-            if found and kind in (found.kind, "event"):
-                return found
-        around = scope.rpartition(".")[0]
-        return self.find(reference, around, kind) if around else None
+        lookups = [(self.paths, f"{scope}.{reference}"), (self.named, reference), (self.paths, reference)]
+        for table, name in lookups:
+            definition = table.get(name)
+            if definition and kind in (definition.kind, "event"):
+                return definition
+        parent_scope = scope.rpartition(".")[0]
+        return self.find(reference, parent_scope, kind) if parent_scope else None
 
 
 class Names:
-    """All definitions of some documents that make one model, in their order.
+    """All definitions of a model, in document order.
 
     Notes
     -----
-    What a component or one of its definitions says of its ``role`` holds for what is in it; a fault tree is public.
-    Gates, basic events and house events share their names; parameters and common-cause groups have their own.
+    A ``role`` is inherited by nested definitions, and fault trees are public. Gates, basic events and house
+    events share a namespace. Parameters and common-cause groups each have a separate one.
     """
 
     def __init__(self, documents: Sequence[Element]) -> None:
@@ -77,8 +77,8 @@ class Names:
                 self._problem(document, message, "the root element must be <opsa-mef>")
 
     def of(self, kind: str) -> Iterator[Definition]:
-        """Gives the definitions of a kind."""
-        return (one for one in self._tables.get(kind, self.events).named.values() if one.kind == kind)
+        table = self._tables.get(kind, self.events)
+        return (definition for definition in table.named.values() if definition.kind == kind)
 
     def parameter(self, reference: str, scope: str) -> Definition | None:
         return self._tables["parameter"].find(reference, scope, "parameter")
@@ -107,13 +107,13 @@ class Names:
                 for member in members(element) if element.tag == "define-CCF-group" else ():
                     self._new("basic-event", member, scope, private)
             else:
-                known = "gates, basic and house events, parameters, common-cause groups"
+                supported = "gates, basic and house events, parameters, common-cause groups"
                 self._problem(
-                    element, f"<{element.tag}> is not supported", f"supported in fault trees: {known}"
+                    element, f"<{element.tag}> is not supported", f"supported in fault trees: {supported}"
                 )
 
     def _new(self, kind: str, element: Element, scope: str, private: bool) -> str:
-        """Enters a definition under its name and its path; gives the path."""
+        """Register a definition under its name and path, and return the path."""
         name = text(element, "name")
         path = f"{scope}.{name}" if scope else name
         if not name:
@@ -122,16 +122,16 @@ class Names:
         if private and not scope:
             self._problem(element, f"{name!r} is private but outside any fault tree", "make it public")
         table = self._tables.get(kind, self.events)
-        known = path if private or kind == "container" else name
-        before = table.named.get(known) or table.paths.get(path)
-        if before:
-            where = f"{before.element.file}:{before.element.line}"
-            self._problem(element, f"{known!r} is defined twice", f"also defined in {where}")
+        key = path if private or kind == "container" else name
+        existing = table.named.get(key) or table.paths.get(path)
+        if existing:
+            location = f"{existing.element.file}:{existing.element.line}"
+            self._problem(element, f"{key!r} is defined twice", f"also defined in {location}")
             return path
-        table.named[known] = table.paths[path] = Definition(kind, known, scope, element)
+        table.named[key] = table.paths[path] = Definition(kind, key, scope, element)
         return path
 
 
 def members(group: Element) -> list[Element]:
-    """Gives the members that a common-cause group names."""
+    """Return the member elements of a common-cause group."""
     return [member for child in group.children if child.tag == "members" for member in parts(child)]

@@ -1,4 +1,4 @@
-"""A component whose failures show only when it is tested: how likely it is out of service at a moment."""
+"""Point unavailability of a periodically tested component, whose failures stay hidden until a test."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ import numpy as np
 
 
 def renewed_by_tests(rate: float, every: float, first: float, time: float) -> float:
-    """Gives the unavailability of a component that fails at a rate and is as new after each test.
+    """Return the unavailability of a component that each test restores instantly.
 
-    Tests begin at `first` and come `every` so often; at the moment of a test it is that before the test.
+    At the exact time of a test, return the value just before it.
     """
-    since = time if time <= first else math.fmod(time - first, every) or every
-    return -math.expm1(-rate * since)
+    since_test = time if time <= first else math.fmod(time - first, every) or every
+    return -math.expm1(-rate * since_test)
 
 
 def repaired_after_tests(
@@ -29,24 +29,24 @@ def repaired_after_tests(
     fails_at_restart: float,
     time: float,
 ) -> float:
-    """Gives the unavailability of a component that is repaired when a test has found it failed.
+    """Return the unavailability of a component that is repaired after a test detects its failure.
 
     Parameters
     ----------
-    rate, rate_in_test, repair
-        Rates of failure in service, of failure under test, and of repair.
-    every, first, lasts
-        Time between the beginnings of two tests, until the first one, and that a test takes.
+    rate, rate_in_test, repair_rate
+        Failure rate in service, failure rate under test, and repair rate.
+    interval, first_test, test_duration
+        Time between test starts, time of the first test, and length of a test.
     fails_at_test, detected, fails_at_restart
-        Probabilities: the test breaks it, the test finds it failed, it fails when it is put back after a repair.
-    serves_in_test
-        0 where it is out of service while under test.
+        Probabilities that a test causes a failure, that it detects one, and that a restart after repair fails.
+    available_in_test
+        0 if the component is out of service during tests.
 
     Notes
     -----
-    A Markov chain of three states, (works, failed and nobody knows, in repair); a whole period between two tests is
-    one matrix, and n of them are its n-th power, so that a million tests cost no more than twenty. What the format
-    leaves open is as in SCRAM 0.16.2: what breaks under test is repaired from the next phase on.
+    The model is a Markov chain with the states working, failed undetected, and in repair. One test period is
+    one transition matrix, so n periods take O(log n) matrix products. Behaviour that the format leaves
+    unspecified follows SCRAM 0.16.2: a failure during a test is repaired from the next phase on.
 
     References
     ----------
@@ -55,37 +55,45 @@ def repaired_after_tests(
     if time <= first:
         return -math.expm1(-rate * time)
 
-    def back(span: float) -> float:
-        """In repair before, failed unseen after the span."""
+    def p_fails_again(span: float) -> float:
+        """Return the probability of moving from "in repair" to "failed undetected" within `span`."""
         repaired = -math.expm1(-repair * span)
-        again = math.exp(-repair * span)
-        both = span * again if rate == repair else (again - math.exp(-rate * span)) / (rate - repair)
-        return fails_at_restart * repaired + (1 - fails_at_restart) * (repaired - repair * both)
+        unrepaired = math.exp(-repair * span)
+        convolution = (
+            span * unrepaired if rate == repair else (unrepaired - math.exp(-rate * span)) / (rate - repair)
+        )
+        return fails_at_restart * repaired + (1 - fails_at_restart) * (repaired - repair * convolution)
 
-    def between(span: float) -> np.ndarray:
-        lost = -math.expm1(-rate * span)
-        stays = math.exp(-repair * span)
-        return np.array([[1 - lost, 0, 1 - stays - back(span)], [lost, 1, back(span)], [0, 0, stays]])
-
-    def test(span: float) -> np.ndarray:
-        breaks = fails_at_test + (1 - fails_at_test) * -math.expm1(-rate_in_test * span)
-        stays = math.exp(-repair * span)
-        missed = 1 - detected
+    def build_service_matrix(span: float) -> np.ndarray:
+        fails = -math.expm1(-rate * span)
+        unrepaired = math.exp(-repair * span)
         return np.array(
             [
-                [1 - breaks, 0, 1 - stays - back(span)],
-                [missed * breaks, missed, back(span)],
-                [detected * breaks, detected, stays],
+                [1 - fails, 0, 1 - unrepaired - p_fails_again(span)],
+                [fails, 1, p_fails_again(span)],
+                [0, 0, unrepaired],
             ]
         )
 
-    periods, rest = divmod(time - first, every)
+    def build_test_matrix(span: float) -> np.ndarray:
+        breaks = fails_at_test + (1 - fails_at_test) * -math.expm1(-rate_in_test * span)
+        unrepaired = math.exp(-repair * span)
+        missed = 1 - detected
+        return np.array(
+            [
+                [1 - breaks, 0, 1 - unrepaired - p_fails_again(span)],
+                [missed * breaks, missed, p_fails_again(span)],
+                [detected * breaks, detected, unrepaired],
+            ]
+        )
+
+    periods, remainder = divmod(time - first, every)
     failed = -math.expm1(-rate * first)
-    period = between(every - lasts) @ test(lasts)
+    period = build_service_matrix(every - lasts) @ build_test_matrix(lasts)
     state = np.linalg.matrix_power(period, int(periods)) @ [1 - failed, failed, 0]
-    if rest > lasts:
-        return float(1 - (between(rest - lasts) @ test(lasts) @ state)[0])
-    after = test(rest)
+    if remainder > lasts:
+        return float(1 - (build_service_matrix(remainder - lasts) @ build_test_matrix(lasts) @ state)[0])
+    partial_test = build_test_matrix(remainder)
     if not serves_in_test:
-        after[0, 0] = 0  # what works and is under test does not serve
-    return float(1 - (after @ state)[0])
+        partial_test[0, 0] = 0  # a working component is unavailable during the test
+    return float(1 - (partial_test @ state)[0])

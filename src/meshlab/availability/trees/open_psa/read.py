@@ -1,4 +1,4 @@
-"""Open-PSA model exchange format: fault trees read with the file and the line of every problem."""
+"""Read fault trees in the Open-PSA Model Exchange Format, reporting the file and line of every problem."""
 
 from __future__ import annotations
 
@@ -22,34 +22,35 @@ def fault_trees(
     mission_hours: float = HOURS_OF_A_YEAR,
     timeout: float = float("inf"),
 ) -> list[FaultTree]:
-    """Gives the fault trees of some files, in their order.
+    """Read the fault trees of some files, in file order.
 
-    A file that says all that it speaks of is a model of its own; files that need each other are one model. Each gate
-    that no other of its fault tree uses is the top of one.
+    A self-contained file is a separate model. Files that refer to each other form one model. Every gate that no
+    other gate of its fault tree uses is a top gate.
 
     Parameters
     ----------
     top
-        A gate by its name, or by its path (``tree.component.gate``): the only one to give.
+        Return only the tree of this gate, selected by name or by path (``tree.component.gate``).
     mission_hours
-        What ``system-mission-time`` is.
+        The value of ``system-mission-time``.
     timeout
-        Seconds that reading may take.
+        Time limit for reading, in seconds.
 
     Raises
     ------
     InputError
-        A file is not XML, says what cannot be read, or contradicts itself: every problem with its line.
+        A file is not XML, uses an unsupported feature or is inconsistent. Lists every problem with its line.
 
     Notes
     -----
-    Read are gates with every connective, basic and house events, components with public and private names,
-    parameters, all expressions but those that ask an event tree or foreign code, common-cause groups (each member
-    becomes a gate over the causes that fail it) and includes. Random deviates count with their means.
+    Supports all connectives, basic and house events, components with public and private names, parameters,
+    common-cause groups and includes. All expressions are supported except event-tree tests and external
+    functions. Each member of a common-cause group becomes a gate over its causes. Random deviates evaluate to
+    their means.
 
     References
     ----------
-    Epstein and Rauzy (editors), Open-PSA Model Exchange Format 2.0d; what it leaves open is as in SCRAM 0.16.2.
+    Epstein and Rauzy (editors), Open-PSA Model Exchange Format 2.0d. Unspecified behaviour follows SCRAM 0.16.2.
     """
     deadline = Deadline(timeout)
     models = _models([document(path, deadline) for path in files])
@@ -57,7 +58,7 @@ def fault_trees(
 
 
 def read_open_psa(path: Path, top: str | None = None) -> FaultTree:
-    """Gives the one fault tree of a file; see `fault_trees`. InputError where it has several and `top` names none."""
+    """Read a file's single fault tree. Raise InputError if it has several and `top` selects none."""
     trees = fault_trees([path], top)
     if len(trees) > 1:
         tops = ", ".join(tree.top for tree in trees[:5])
@@ -66,20 +67,23 @@ def read_open_psa(path: Path, top: str | None = None) -> FaultTree:
 
 
 def _models(documents: list[Element]) -> list[list[Element]]:
-    """Gives documents in groups: who speaks of what only another defines is in its group."""
+    """Group each document with those that define its unresolved names."""
     if len(documents) == 1:
         return [documents]
-    defined, wanted = zip(*map(_speaks_of, documents), strict=True)
-    group = list(range(len(documents)))
-    for i, names in enumerate(wanted):
+    defined, unresolved = zip(*map(_speaks_of, documents), strict=True)
+    labels = list(range(len(documents)))
+    for i, names in enumerate(unresolved):
         for j, others in enumerate(defined):
             if names & others:
-                group = [group[i] if one == group[j] else one for one in group]
-    return [[documents[i] for i, one in enumerate(group) if one == kind] for kind in dict.fromkeys(group)]
+                labels = [labels[i] if label == labels[j] else label for label in labels]
+    models: dict[int, list[Element]] = {}
+    for label, root in zip(labels, documents, strict=True):
+        models.setdefault(label, []).append(root)
+    return list(models.values())
 
 
 def _speaks_of(document: Element) -> tuple[set[str], set[str]]:
-    """Gives the names that a document defines, and those that it uses and does not define."""
+    """Return the names that a document defines, and those that it uses without defining them."""
     defined = set()
     used = set()
     stack = [document]

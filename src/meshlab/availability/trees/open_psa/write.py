@@ -1,4 +1,4 @@
-"""A service's structure as an Open-PSA fault tree, so that anyone can check our number with their tool."""
+"""Export a service's structure function as an Open-PSA fault tree, so that other tools can check the results."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from meshlab.availability.trees.formula import AllOf, AnyOf, AtLeast, Formula, W
 
 
 def open_psa(formula: Formula, down: Mapping[str, float], name: str) -> str:
-    """Gives the XML of "the formula does not hold": a gate per part, a basic event per component.
+    """Return the XML fault tree of a formula's failure, with one basic event per component.
 
-    `down` is each component's probability of being down; 0 where not named. Names become identifiers of the
-    format (letters, digits, single dashes and underscores); the name itself stands in the label.
+    `down` holds each component's unavailability, which defaults to 0. Names are converted to valid identifiers,
+    and the original name goes into the label.
     """
     names = _Names()
     root = xml.Element("opsa-mef")
@@ -30,7 +30,7 @@ def open_psa(formula: Formula, down: Mapping[str, float], name: str) -> str:
 
 
 class _Names:
-    """Identifiers of the format, one for each name and no two alike."""
+    """Assigns each name a unique, valid Open-PSA identifier."""
 
     def __init__(self) -> None:
         self._known: dict[str, str] = {}
@@ -38,29 +38,29 @@ class _Names:
 
     def of(self, name: str) -> str:
         if name not in self._known:
-            plain = re.sub(r"[^A-Za-z0-9]+", "_", name).strip("_") or "x"
-            plain = plain if plain[0].isalpha() else f"x_{plain}"
-            found = plain
+            base = re.sub(r"[^A-Za-z0-9]+", "_", name).strip("_") or "x"
+            base = base if base[0].isalpha() else f"x_{base}"
+            identifier = base
             number = 2
-            while found in self._taken:
-                found = f"{plain}_{number}"
+            while identifier in self._taken:
+                identifier = f"{base}_{number}"
                 number = number + 1
-            self._taken.add(found)
-            self._known[name] = found
+            self._taken.add(identifier)
+            self._known[name] = identifier
         return self._known[name]
 
 
 def _gate(tree: xml.Element, formula: Formula, name: str, gates: dict[Formula, str], names: _Names) -> str:
-    """Writes the gate of "the formula does not hold" after the gates that it needs; gives its name."""
+    """Write the gate for a formula's failure after its child gates, and return its identifier."""
     if formula in gates:
         return gates[formula]
     parts = (formula,) if isinstance(formula, Works) else formula.parts
-    below = []
+    references = []
     for i, part in enumerate(parts, 1):
         if isinstance(part, Works):
-            below.append(("basic-event", names.of(part.name)))
+            references.append(("basic-event", names.of(part.name)))
         else:
-            below.append(("gate", _gate(tree, part, f"{name}-{i}", gates, names)))
+            references.append(("gate", _gate(tree, part, f"{name}-{i}", gates, names)))
     gates[formula] = names.of(name)
     gate = xml.SubElement(tree, "define-gate", name=gates[formula])
     match formula:
@@ -75,6 +75,6 @@ def _gate(tree: xml.Element, formula: Formula, name: str, gates: dict[Formula, s
             gate = xml.SubElement(gate, "atleast", min=str(len(group) - k + 1))
         case _:
             pass
-    for kind, reference in below:
+    for kind, reference in references:
         xml.SubElement(gate, kind, name=reference)
     return gates[formula]
