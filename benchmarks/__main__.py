@@ -1,8 +1,8 @@
-"""All benchmarks, each in a process of its own; then one table: ours, theirs, and how many times as fast ours is.
+"""Run each benchmark in a separate process, then print a table comparing meshlab with the baselines.
 
-python benchmarks                 # all of them, minutes
-python benchmarks des raft        # these
-python benchmarks --small         # that they work, in seconds; the numbers say nothing
+python benchmarks                 # all benchmarks; takes minutes
+python benchmarks des raft        # only these
+python benchmarks --small         # quick smoke test; the timings are meaningless
 """
 
 from __future__ import annotations
@@ -22,32 +22,25 @@ FOLDER = Path(__file__).parent
 NAMES = sorted(path.stem for path in FOLDER.glob("*.py") if path.stem not in ("__main__", "common"))
 PACKAGES = ("numpy", "numba", "scipy", "networkx", "simpy", "dd")
 BUSY = 0.5
-"""Load per core above which a wall time says little."""
+"""Wall times are unreliable above this load."""
 
 
 def documents(name: str, *, small: bool) -> list[Document]:
-    """Runs one benchmark, shows what it says while it does, and gives its documents.
-
-    Raises
-    ------
-    SystemExit
-        It failed.
-    """
+    """Run one benchmark, echo its output, and return its JSON documents. Raise SystemExit if it fails."""
     print(f"== {name}", flush=True)
     command = [sys.executable, str(FOLDER / f"{name}.py"), *(["--small"] if small else [])]
-    found = []
+    results = []
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         for line in process.stdout:
             print(line, end="", flush=True)
-            found.append(json.loads(line))
+            results.append(json.loads(line))
     if process.returncode:
         raise SystemExit(f"{name} ended with exit code {process.returncode}")
-    return found
+    return results
 
 
 def table(rows: Sequence[Row]) -> str:
-    """Gives the table as text: one line for each row."""
     cells = [("what", "ours", "theirs", "ratio", "unit", "threads", "note")]
     cells += [
         (
@@ -62,14 +55,15 @@ def table(rows: Sequence[Row]) -> str:
         for row in rows
     ]
     widths = [max(len(line[column]) for line in cells) for column in range(len(cells[0]))]
-    left = (0, 4, 6)
-    return "\n".join(
-        "  ".join(
-            cell.ljust(width) if column in left else cell.rjust(width)
+    left_aligned = (0, 4, 6)
+    lines = []
+    for line in cells:
+        padded = [
+            cell.ljust(width) if column in left_aligned else cell.rjust(width)
             for column, (cell, width) in enumerate(zip(line, widths, strict=True))
-        ).rstrip()
-        for line in cells
-    )
+        ]
+        lines.append("  ".join(padded).rstrip())
+    return "\n".join(lines)
 
 
 def _number(value: float | None) -> str:
@@ -79,12 +73,12 @@ def _number(value: float | None) -> str:
 
 
 def machine(before: Sequence[float], after: Sequence[float]) -> str:
-    """Gives the lines below the table: machine, versions, date and load."""
-    known = about(*PACKAGES)
-    versions = ", ".join(f"{name} {number}" for name, number in known["versions"].items())
+    """Describe the machine, package versions, date and load."""
+    env = about(*PACKAGES)
+    versions = ", ".join(f"{name} {number}" for name, number in env["versions"].items())
     busy = max(before[0], after[0]) > BUSY * (os.cpu_count() or 1)
     lines = [
-        f"{known['date']}: {_processor()}, {known['cpus']} CPUs, {platform.system()} {platform.release()}; {versions}",
+        f"{env['date']}: {_processor()}, {env['cpus']} CPUs, {platform.system()} {platform.release()}; {versions}",
         f"load before {before[0]:.1f}, after {after[0]:.1f}"
         + ("; busy: only CPU seconds say something" if busy else ""),
         "where both sides use one thread, times and rates are of CPU seconds; best of several, warm-up apart",
@@ -107,13 +101,13 @@ def main() -> None:
     )
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"of {', '.join(NAMES)}; default: all")
     parser.add_argument("--small", action="store_true", help="seconds: that they work, not how fast they are")
-    asked = parser.parse_args()
-    unknown = set(asked.names) - set(NAMES)
+    args = parser.parse_args()
+    unknown = set(args.names) - set(NAMES)
     if unknown:
         parser.error(f"no benchmark {', '.join(sorted(unknown))}; known: {', '.join(NAMES)}")
     before = os.getloadavg()
-    found = [doc for name in asked.names or NAMES for doc in documents(name, small=asked.small)]
-    rows = [Row(**row) for document in found for row in document["rows"]]
+    results = [doc for name in args.names or NAMES for doc in documents(name, small=args.small)]
+    rows = [Row(**row) for document in results for row in document["rows"]]
     print(f"\n{table(rows)}\n\n{machine(before, os.getloadavg())}")
 
 

@@ -1,8 +1,8 @@
-"""All-pairs quickest delays of a full mesh of 1,000 machines, beside scipy's floyd_warshall on the same matrix.
+"""Benchmark all-pairs shortest delays in a full mesh of 1,000 machines against scipy's floyd_warshall.
 
-Target: 300 ms. Machines lie in a plane, delays are their distances with a noise, so that many pairs are
-quicker over others (`relayed_pairs`). CPU and wall, best of several: on a busy machine only the CPU time says
-something. One JSON line; `--small`: 60 machines.
+Target: 300 ms. Machines are points in a plane, and delays are noisy distances, so many pairs are faster through
+a relay (`relayed_pairs`). Reports the best CPU and wall time of several runs; on a busy machine only CPU time
+is meaningful. `--small` uses 60 machines.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ REPEATS = 7
 
 def mesh(count: int) -> np.ndarray:
     rng = np.random.default_rng(5)
-    at = rng.random((count, 2))
-    delay = 0.04 * np.linalg.norm(at[:, None] - at[None], axis=2) + 0.005
+    positions = rng.random((count, 2))
+    delay = 0.04 * np.linalg.norm(positions[:, None] - positions[None], axis=2) + 0.005
     delay *= rng.lognormal(0.0, 0.1, (count, count))
     np.fill_diagonal(delay, 0.0)
     return delay
@@ -38,26 +38,28 @@ def measure(small: bool) -> list[Document]:
     direct = mesh(machines)
     start = time.perf_counter()
     all_pairs(direct[:256, :256])
-    first = time.perf_counter() - start
-    *ours, found = best(lambda: all_pairs(direct), REPEATS)
-    *alone, again = best(lambda: all_pairs(direct, threads=1), REPEATS)
-    *theirs, known = best(lambda: floyd_warshall(direct), REPEATS)
-    if not np.array_equal(found, again):
+    first_use_s = time.perf_counter() - start
+    *meshlab_times, delays = best(lambda: all_pairs(direct), REPEATS)
+    *single_thread, single_thread_delays = best(lambda: all_pairs(direct, threads=1), REPEATS)
+    *scipy_times, expected = best(lambda: floyd_warshall(direct), REPEATS)
+    if not np.array_equal(delays, single_thread_delays):
         raise SystemExit("the number of threads changed a bit")
-    worst = float(np.abs(found - known).max())
-    if worst > 1e-12:
-        raise SystemExit(f"scipy and ours differ by {worst} s")
+    max_error = float(np.abs(delays - expected).max())
+    if max_error > 1e-12:
+        raise SystemExit(f"scipy and ours differ by {max_error} s")
     name = f"all-pairs delays of {machines:,} machines"
     return [
         {
             "benchmark": "all_pairs",
             "machines": machines,
-            "relayed_pairs": round(float((found < direct).mean()), 3),
-            "ours_s": seconds(*ours),
-            "ours_one_thread_s": seconds(*alone),
-            "scipy_floyd_warshall_s": seconds(*theirs),
-            "first_use_s": round(first, 2),
-            "rows": [Row(name, alone[0], theirs[0], "s", note="scipy floyd_warshall; budget 0.3 s")],
+            "relayed_pairs": round(float((delays < direct).mean()), 3),
+            "ours_s": seconds(*meshlab_times),
+            "ours_one_thread_s": seconds(*single_thread),
+            "scipy_floyd_warshall_s": seconds(*scipy_times),
+            "first_use_s": round(first_use_s, 2),
+            "rows": [
+                Row(name, single_thread[0], scipy_times[0], "s", note="scipy floyd_warshall; budget 0.3 s")
+            ],
         }
     ]
 

@@ -1,12 +1,19 @@
-"""Fault trees of the Aralia set and the reference cluster: ours against SCRAM and dd/CUDD; one JSON line.
+"""Benchmark the Aralia fault trees against SCRAM and dd/CUDD, and time the reference cluster.
 
-Per model and side: seconds of wall and of processor time, and the answer. Ours gives probability, the number of
-minimal cut sets and every importance; SCRAM in its fair mode (`--bdd --probability 1 -l 1`) the probability only;
-dd.cudd the probability, in depth-first order with CUDD's own reordering. Arguments: names of models (all of them
-where none is named); `--no-cudd` leaves that side out, `--timeout S` bounds ours per model (the others: `--other S`).
-Warm-up apart: the kernels are compiled before the first measure. `--small`: two models that take moments. The table
-compares processor seconds over the models that both sides solved; dd.cudd's are without Python's start and imports.
-`--processes` compares whole commands instead, with start, imports and the loading of kernels.
+Reports wall time, CPU time and the result for each model and solver. meshlab computes the probability, the
+number of minimal cut sets and all importance measures. SCRAM (`--bdd --probability 1 -l 1`) and dd.cudd
+(depth-first order with dynamic reordering) compute only the probability.
+
+The table compares CPU seconds over the models that both solvers finished. It excludes kernel compilation for
+meshlab, and Python start-up and imports for dd.cudd.
+
+Positional arguments select models; the default is all of them. Options:
+
+    --timeout S   time limit per model for meshlab
+    --other S     time limit per model for the baselines
+    --no-cudd     skip dd.cudd
+    --processes   compare whole commands, including start-up, imports and kernel loading
+    --small       use two easy models
 """
 
 from __future__ import annotations
@@ -35,7 +42,7 @@ from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.model.spec import reference
 
 DATA = Path(__file__).parents[2] / "shared" / "data" / "aralia"
-ERRATA = {"das9204": 2.16942e-11}  # three engines agree; the published table has another number
+ERRATA = {"das9204": 2.16942e-11}  # three engines agree on this; the published value differs
 REFERENCE_RUNS = 7
 PROCESS_RUNS = 3
 SMALL = ("chinese", "isp9606")
@@ -43,7 +50,7 @@ TREES = "Aralia fault trees"
 
 
 def published() -> dict[str, tuple[int | None, float | None]]:
-    """Gives cut sets and probability per model, as printed in the README beside the models."""
+    """Return each model's cut set count and probability from the data set's README."""
     rows: dict[str, tuple[int | None, float | None]] = {}
     for line in (DATA.parent / "README.md").read_text().splitlines():
         cells = [cell.strip() for cell in line.strip("|").split("|")]
@@ -56,44 +63,45 @@ def published() -> dict[str, tuple[int | None, float | None]]:
 
 
 def timed(work: Callable[[], Any]) -> tuple[Any, float, float]:
-    wall = time.perf_counter()
-    processor = time.process_time()
-    answer = work()
-    return answer, time.perf_counter() - wall, time.process_time() - processor
+    wall_s = time.perf_counter()
+    cpu_s = time.process_time()
+    result = work()
+    return result, time.perf_counter() - wall_s, time.process_time() - cpu_s
 
 
 def ours(model: str, timeout: float) -> dict[str, Any]:
     file = DATA / f"{model}.xml"
-    answer, wall, processor = timed(lambda: solve(read_open_psa(file), file, timeout=timeout))
+    result, wall_s, cpu_s = timed(lambda: solve(read_open_psa(file), file, timeout=timeout))
     return {
-        "s": round(wall, 3),
-        "cpu_s": round(processor, 3),
-        "status": answer.status,
-        "p": answer.probability,
-        "bounds": list(answer.bounds),
-        "cut_sets": answer.cut_set_count,
-        "importances": len(answer.importance),
+        "s": round(wall_s, 3),
+        "cpu_s": round(cpu_s, 3),
+        "status": result.status,
+        "p": result.probability,
+        "bounds": list(result.bounds),
+        "cut_sets": result.cut_set_count,
+        "importances": len(result.importance),
     }
 
 
 def child(command: list[str], timeout: float) -> tuple[str | None, float, float]:
+    """Return a command's output (None on failure or timeout), wall seconds and CPU seconds."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
     start = time.perf_counter()
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=timeout)
-        output: str | None = done.stdout if done.returncode == 0 else None
+        process = subprocess.run(command, capture_output=True, text=True, timeout=timeout)
+        output: str | None = process.stdout if process.returncode == 0 else None
     except subprocess.TimeoutExpired:
         output = None
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    processor = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-    return output, time.perf_counter() - start, processor
+    cpu_s = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+    return output, time.perf_counter() - start, cpu_s
 
 
 def scram(model: str, timeout: float) -> dict[str, Any]:
     command = ["scram", "--bdd", "--probability", "1", "-l", "1", str(DATA / f"{model}.xml")]
-    output, wall, processor = child(command, timeout)
-    found = re.search(r'<sum-of-products [^>]*probability="([^"]+)"', output or "")
-    return {"s": round(wall, 3), "cpu_s": round(processor, 3), "p": float(found[1]) if found else None}
+    output, wall_s, cpu_s = child(command, timeout)
+    match = re.search(r'<sum-of-products [^>]*probability="([^"]+)"', output or "")
+    return {"s": round(wall_s, 3), "cpu_s": round(cpu_s, 3), "p": float(match[1]) if match else None}
 
 
 CUDD = """
@@ -109,75 +117,77 @@ m = BDD(memory_estimate=4 * 2**30)
 m.configure(reordering=True, max_memory=4 * 2**30)
 order = depth_first(c)
 m.declare(*(c.events[n - 2] for n in order))
-made = [None, m.true, *(m.var(e) if n + 2 in set(order) else m.false for n, e in enumerate(c.events))]
+nodes = [None, m.true, *(m.var(e) if n + 2 in set(order) else m.false for n, e in enumerate(c.events))]
 for gate in c.gates:
-    args = [made[a] if a > 0 else ~made[-a] for a in gate.args]
+    args = [nodes[a] if a > 0 else ~nodes[-a] for a in gate.args]
     if gate.op == "and":
-        held = m.true
+        output = m.true
         for a in args:
-            held &= a
+            output &= a
     else:
         row = [m.true] + [m.false] * gate.k
         for a in args:
             for j in range(gate.k, 0, -1):
                 row[j] = row[j] | (a & row[j - 1])
-        held = row[gate.k]
-    made.append(held)
-root = made[c.top] if c.top > 0 else ~made[-c.top]
+        output = row[gate.k]
+    nodes.append(output)
+root = nodes[c.top] if c.top > 0 else ~nodes[-c.top]
 down = tree.events
-known = {}
-def of(edge):
+cache = {}
+def evaluate(edge):
     if edge == m.true or edge == m.false:
         return (1.0, 0.0) if edge == m.true else (0.0, 1.0)
     plain = ~edge if edge.negated else edge
-    if int(plain) not in known:
+    if int(plain) not in cache:
         q = down[plain.var]
-        (a, b), (c, d) = of(plain.low), of(plain.high)
-        known[int(plain)] = ((1 - q) * a + q * c, (1 - q) * b + q * d)
-    p, no = known[int(plain)]
-    return (no, p) if edge.negated else (p, no)
+        (a, b), (c, d) = evaluate(plain.low), evaluate(plain.high)
+        cache[int(plain)] = ((1 - q) * a + q * c, (1 - q) * b + q * d)
+    p_true, p_false = cache[int(plain)]
+    return (p_false, p_true) if edge.negated else (p_true, p_false)
 sys.setrecursionlimit(10000)
-print(of(root)[0], time.process_time() - start)
+print(evaluate(root)[0], time.process_time() - start)
 """
 
 
 def cudd(model: str, timeout: float) -> dict[str, Any]:
-    output, wall, processor = child([sys.executable, "-c", CUDD, str(DATA / f"{model}.xml")], timeout)
+    output, wall_s, cpu_s = child([sys.executable, "-c", CUDD, str(DATA / f"{model}.xml")], timeout)
     if output:
-        p, processor = map(float, output.split())
-    return {"s": round(wall, 3), "cpu_s": round(processor, 3), "p": p if output else None}
+        p, cpu_s = map(float, output.split())
+    return {"s": round(wall_s, 3), "cpu_s": round(cpu_s, 3), "p": p if output else None}
 
 
 def judged(model: dict[str, Any], count: int | None, probability: float | None) -> dict[str, Any]:
-    """Adds whether probability (six digits) and cut sets are those published."""
-    mine = model["ours"]
-    same = probability is not None and mine["p"] is not None and abs(mine["p"] / probability - 1) < 5e-6
-    return {**model, "p_as_published": same, "cut_sets_as_published": mine["cut_sets"] == count}
+    """Add whether the probability (to six digits) and the cut set count match the published values."""
+    result = model["ours"]
+    matches = (
+        probability is not None and result["p"] is not None and abs(result["p"] / probability - 1) < 5e-6
+    )
+    return {**model, "p_as_published": matches, "cut_sets_as_published": result["cut_sets"] == count}
 
 
 def cluster() -> dict[str, float]:
-    """Gives the seconds of all services of the reference cluster: the first time, and once diagrams are known."""
+    """Time all services of the reference cluster with a cold and a warm BDD cache."""
     topology = reference()
     from meshlab.availability.exact.exact import service_diagrams
 
     service_diagrams.cache_clear()
-    _, first, first_cpu = timed(lambda: availability(topology))
-    again = [timed(lambda: availability(topology))[1:] for _ in range(REFERENCE_RUNS)]
+    _, cold_s, cold_cpu_s = timed(lambda: availability(topology))
+    warm_runs = [timed(lambda: availability(topology))[1:] for _ in range(REFERENCE_RUNS)]
     return {
-        "first_s": round(first, 4),
-        "first_cpu_s": round(first_cpu, 4),
-        "again_s": round(min(wall for wall, _ in again), 4),
-        "again_cpu_s": round(min(processor for _, processor in again), 4),
+        "first_s": round(cold_s, 4),
+        "first_cpu_s": round(cold_cpu_s, 4),
+        "again_s": round(min(wall_s for wall_s, _ in warm_runs), 4),
+        "again_cpu_s": round(min(cpu_s for _, cpu_s in warm_runs), 4),
         "target_s": 0.05,
     }
 
 
 def other_sides(no_cudd: bool) -> tuple[dict[str, Callable[[str, float], Document]], list[str]]:
-    """Gives the other sides that can be run here, and of those that cannot the reason."""
-    sides: dict[str, Callable[[str, float], Document]] = {}
+    """Return the available baseline solvers, and the reason for each missing one."""
+    baselines: dict[str, Callable[[str, float], Document]] = {}
     missing = []
     if shutil.which("scram"):
-        sides["scram"] = scram
+        baselines["scram"] = scram
     else:
         missing.append("SCRAM: not on PATH")
     if no_cudd:
@@ -185,21 +195,21 @@ def other_sides(no_cudd: bool) -> tuple[dict[str, Callable[[str, float], Documen
     elif importlib.util.find_spec("dd") is None or importlib.util.find_spec("dd.cudd") is None:
         missing.append("dd.cudd: not in this Python (pip install dd)")
     else:
-        sides["cudd"] = cudd
-    return sides, missing
+        baselines["cudd"] = cudd
+    return baselines, missing
 
 
 def as_processes(models: Sequence[str], timeout: float) -> Row:
-    """Gives the row of whole commands: one of ours for all the models, one of SCRAM for each; best of three."""
+    """Compare one meshlab process for all models with one SCRAM process per model, best of three."""
     files = [str(DATA / f"{model}.xml") for model in models]
     command = [sys.executable, "-m", "meshlab", "availability", "--json", "--open-psa", *files]
     ours_s = []
     theirs_s = []
     for _ in range(PROCESS_RUNS):
-        output, _, processor = child(command, timeout)
+        output, _, cpu_s = child(command, timeout)
         if output is None:
             raise SystemExit(f"no answer within {timeout:g} s: {' '.join(command)}")
-        ours_s.append(processor)
+        ours_s.append(cpu_s)
         if shutil.which("scram"):
             theirs_s.append(sum(scram(model, timeout)["cpu_s"] for model in models))
     name = f"{len(models)} fault trees, whole processes"
@@ -207,33 +217,33 @@ def as_processes(models: Sequence[str], timeout: float) -> Row:
 
 
 def warm_up() -> None:
-    """Has all kernels compiled or loaded, also those that only a tree that is not coherent takes."""
+    """Compile or load all kernels, including those used only for non-coherent trees."""
     solve(read_open_psa(DATA / "baobab2.xml"), timeout=30)
     builder = CircuitBuilder("ab")
     minimal_cut_sets(compiled(builder.circuit(builder.xor(*map(builder.event, "ab"))))).count()
 
 
 def aralia(asked: argparse.Namespace) -> Document:
-    """Measures the models on each side that there is."""
+    """Run the selected models on every available solver."""
     if not DATA.is_dir():
         return {"skipped": "no ../shared/data/aralia beside the project"}
-    known = published()
-    sides, missing = other_sides(asked.no_cudd)
+    expected = published()
+    baselines, missing = other_sides(asked.no_cudd)
     warm_up()
     models = []
-    for name in asked.models or (SMALL if asked.small else sorted(known)):
+    for name in asked.models or (SMALL if asked.small else sorted(expected)):
         row: Document = {"model": name, "ours": ours(name, asked.timeout)}
-        row |= {side: work(name, asked.other) for side, work in sides.items()}
-        models.append(judged(row, *known[name]))
+        row |= {solver: run(name, asked.other) for solver, run in baselines.items()}
+        models.append(judged(row, *expected[name]))
         print(json.dumps(models[-1]), file=sys.stderr, flush=True)
-    solvable = [m for m in models if known[m["model"]][1] is not None]
+    solvable = [m for m in models if expected[m["model"]][1] is not None]
     totals = {
-        side: {
-            "solved": sum(m[side]["p"] is not None for m in solvable),
-            "s": round(sum(m[side]["s"] for m in solvable), 2),
-            "cpu_s": round(sum(m[side]["cpu_s"] for m in solvable), 2),
+        solver: {
+            "solved": sum(m[solver]["p"] is not None for m in solvable),
+            "s": round(sum(m[solver]["s"] for m in solvable), 2),
+            "cpu_s": round(sum(m[solver]["cpu_s"] for m in solvable), 2),
         }
-        for side in ("ours", *sides)
+        for solver in ("ours", *baselines)
     }
     return {
         "models": models,
@@ -247,25 +257,25 @@ def aralia(asked: argparse.Namespace) -> Document:
 
 
 def rows(trees: Document, reference_cluster: Document) -> list[Row]:
-    """Gives one row per other side, over what both solved; one for each that is missing; one for the cluster."""
-    found = []
-    for side in trees.get("totals", ()):
-        if side != "ours":
-            found.append(beside(side, trees))
-    if not found and "totals" in trees:
-        found = [Row(TREES, trees["totals"]["ours"]["cpu_s"], None, "s", note="budget 4 s")]
+    """Return a row for each baseline, available or missing, and one for the reference cluster."""
+    table = []
+    for solver in trees.get("totals", ()):
+        if solver != "ours":
+            table.append(beside(solver, trees))
+    if not table and "totals" in trees:
+        table = [Row(TREES, trees["totals"]["ours"]["cpu_s"], None, "s", note="budget 4 s")]
     missing = [trees["skipped"]] if "skipped" in trees else trees["missing"]
-    found += [Row(TREES, None, None, "s", note=f"missing: {why}") for why in missing]
-    again = reference_cluster["again_cpu_s"]
-    return [*found, Row("availability of the reference", again, None, "s", note="again; budget 0.05 s")]
+    table += [Row(TREES, None, None, "s", note=f"missing: {reason}") for reason in missing]
+    warm_cpu_s = reference_cluster["again_cpu_s"]
+    return [*table, Row("availability of the reference", warm_cpu_s, None, "s", note="again; budget 0.05 s")]
 
 
 def beside(side: str, trees: Document) -> Row:
-    """Gives the row of ours and one other side, over the models that both solved."""
-    both = [m for m in trees["models"] if m["ours"]["p"] is not None and m[side]["p"] is not None]
-    ours_s, theirs_s = (sum(m[one]["cpu_s"] for m in both) for one in ("ours", side))
-    ours_of, theirs_of = (trees["totals"][one]["solved"] for one in ("ours", side))
-    note = f"{side}, {len(both)} models: of {trees['of']} it solved {theirs_of}, ours {ours_of}"
+    """Compare meshlab with one baseline over the models that both solved."""
+    solved_by_both = [m for m in trees["models"] if m["ours"]["p"] is not None and m[side]["p"] is not None]
+    ours_s, theirs_s = (sum(m[name]["cpu_s"] for m in solved_by_both) for name in ("ours", side))
+    ours_solved, theirs_solved = (trees["totals"][name]["solved"] for name in ("ours", side))
+    note = f"{side}, {len(solved_by_both)} models: of {trees['of']} it solved {theirs_solved}, ours {ours_solved}"
     return Row(TREES, ours_s, theirs_s, "s", note=note)
 
 
@@ -275,19 +285,19 @@ def measure(asked: argparse.Namespace) -> list[Document]:
         return [{"benchmark": "availability-processes", "rows": [row]}]
     availability(reference())
     trees = aralia(asked)
-    found = cluster()
-    document = {"benchmark": "availability", **trees, "reference_cluster": found}
-    return [document | {"rows": rows(trees, found)}]
+    cluster_times = cluster()
+    document = {"benchmark": "availability", **trees, "reference_cluster": cluster_times}
+    return [document | {"rows": rows(trees, cluster_times)}]
 
 
 def parser() -> argparse.ArgumentParser:
-    found = argparse.ArgumentParser()
-    found.add_argument("models", nargs="*")
-    found.add_argument("--timeout", type=float, default=30.0)
-    found.add_argument("--other", type=float, default=30.0)
-    found.add_argument("--no-cudd", action="store_true")
-    found.add_argument("--processes", action="store_true")
-    return found
+    arg_parser = argparse.ArgumentParser()
+    arg_parser.add_argument("models", nargs="*")
+    arg_parser.add_argument("--timeout", type=float, default=30.0)
+    arg_parser.add_argument("--other", type=float, default=30.0)
+    arg_parser.add_argument("--no-cudd", action="store_true")
+    arg_parser.add_argument("--processes", action="store_true")
+    return arg_parser
 
 
 if __name__ == "__main__":

@@ -76,58 +76,63 @@ def forecasts(days: Values, values: Values, cycle: float) -> Iterator[list[float
         if not len(t) or not (trend := fit_trend(t * DAY, y)).fitted:
             continue
         window = cycle or trend.window_days
-        ago = np.floor(t[-1] - t)
-        whole = np.unique(ago[ago < history])
-        lines = np.polyfit(t, y, 1), np.polyfit(t[-1] - whole, [y[ago == k].max() for k in whole], 1)
+        days_ago = np.floor(t[-1] - t)
+        day_offsets = np.unique(days_ago[days_ago < history])
+        lines = (
+            np.polyfit(t, y, 1),
+            np.polyfit(t[-1] - day_offsets, [y[days_ago == k].max() for k in day_offsets], 1),
+        )
         for end in (origin + history // 2, origin + history):
             ahead = np.flatnonzero((days > max(end - window, origin)) & (days <= end))
             if len(ahead) and y.max() > 0:
                 peak = ahead[values[ahead].argmax()]
                 low, mid, high = trend.interval(days[peak] - t[-1])
-                theirs = [max(np.polyval(line, days[peak]), 0) for line in lines]
-                errors = np.abs(np.array([mid, *theirs, y[t > t[-1] - window].max()]) - values[peak])
+                linear_forecasts = [max(np.polyval(line, days[peak]), 0) for line in lines]
+                errors = np.abs(
+                    np.array([mid, *linear_forecasts, y[t > t[-1] - window].max()]) - values[peak]
+                )
                 yield [low <= values[peak] <= high, *(errors / max(y.max(), values[peak]))]
 
 
 def scored(name: str, cases: Iterable[Case]) -> Document:
     """Return coverage and errors, with each series weighted equally."""
-    each = [found for case in cases if (found := list(forecasts(*case)))]
-    if not each:
+    per_series = [results for case in cases if (results := list(forecasts(*case)))]
+    if not per_series:
         raise SystemExit(f"{name}: no series covers two weeks")
-    means = 100 * np.array([np.mean(found, axis=0) for found in each])
+    means = 100 * np.array([np.mean(results, axis=0) for results in per_series])
     coverage, *errors = means.mean(axis=0).round(2).tolist()
     return {
         "benchmark": "backtest",
         "set": name,
-        "series": len(each),
-        "forecasts": sum(map(len, each)),
+        "series": len(per_series),
+        "forecasts": sum(map(len, per_series)),
         "coverage_percent": coverage,
-        "coverage_standard_error": round(float(means[:, 0].std() / np.sqrt(len(each))), 1),
+        "coverage_standard_error": round(float(means[:, 0].std() / np.sqrt(len(per_series))), 1),
         "error_percent": dict(zip(METHODS, errors, strict=True)),
         "rows": [Row(f"backtest, {name}", errors[0], errors[1], "% error", note="predict_linear")],
     }
 
 
 def speed(days: int) -> Row:
-    """Time one fit of hourly samples, beside least squares."""
+    """Time one fit of hourly samples against least squares."""
     times = np.arange(days * 24) * 3_600.0
     values = times / DAY + np.random.default_rng(0).normal(100, 1, len(times))
-    ours = best(lambda: fit_trend(times, values), 5)[0]
-    theirs = best(lambda: np.polyfit(times, values, 1), 5)[0]
-    return Row(f"trend fit, {days} days", ours, theirs, "s", note="numpy.polyfit")
+    meshlab_s = best(lambda: fit_trend(times, values), 5)[0]
+    polyfit_s = best(lambda: np.polyfit(times, values, 1), 5)[0]
+    return Row(f"trend fit, {days} days", meshlab_s, polyfit_s, "s", note="numpy.polyfit")
 
 
 def measure(small: bool, seed: int = 1, folders: Iterable[Path] = ()) -> list[Document]:
     """Return one document per kind of synthetic series and per folder. Seed 0 was used in development."""
     rng = np.random.default_rng(seed)
-    found = [scored(kind, (synthetic(kind, rng) for _ in range(3 if small else 200))) for kind in KINDS]
-    found += [scored(folder.name, real(folder)) for folder in folders]
-    return [*found, {"benchmark": "backtest", "rows": [speed(30), speed(300)]}]
+    results = [scored(kind, (synthetic(kind, rng) for _ in range(3 if small else 200))) for kind in KINDS]
+    results += [scored(folder.name, real(folder)) for folder in folders]
+    return [*results, {"benchmark": "backtest", "rows": [speed(30), speed(300)]}]
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("folders", nargs="*", type=Path)
     parser.add_argument("--seed", type=int, default=1)
-    asked = options(parser)
-    said(measure(asked.small, asked.seed, asked.folders), "numpy", "scipy")
+    args = options(parser)
+    said(measure(args.small, args.seed, args.folders), "numpy", "scipy")

@@ -1,7 +1,7 @@
-"""What all benchmarks share: the clock, the row of the table, what machine it was, and `--small`.
+"""Shared benchmark helpers: timing, table rows, machine details and the `--small` flag.
 
-A benchmark is a module with `measure(small)`, which gives its documents. `said` prints them, one JSON line each. A
-document's `rows` are what `python benchmarks` makes the table of.
+Each benchmark is a script whose `measure` function returns result documents. `print_results` prints each as one
+JSON line. `python benchmarks` builds its table from their `rows`.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from typing import Any
 
 Document = dict[str, Any]
 FASTER_IS_MORE = "/s"
-"""How a unit ends of which more is better; of the others less is."""
+"""Higher is better for units with this suffix, and lower is better for all others."""
 
 
 @dataclass(frozen=True)
 class Row:
-    """One line of the table: ours and theirs in one unit, on so many threads; `note` says what either side is.
+    """One table row, with meshlab's result (`ours`) and the baseline's (`theirs`) in the same unit.
 
-    `theirs` is None where there is no other side: then `note` names the budget, or what is missing.
+    `note` names the baseline. If `theirs` is None, it states the budget or the missing dependency instead.
     """
 
     name: str
@@ -38,28 +38,28 @@ class Row:
 
     @property
     def ratio(self) -> float | None:
-        """How many times as fast as theirs ours is; below 1, theirs is faster."""
+        """meshlab's speedup over the baseline. Below 1, the baseline is faster."""
         if not self.ours or not self.theirs:
             return None
         return self.ours / self.theirs if self.unit.endswith(FASTER_IS_MORE) else self.theirs / self.ours
 
 
 def best(work: Callable[[], Any], runs: int) -> tuple[float, float, Any]:
-    """Gives the least CPU and wall seconds of several runs, and the last result."""
+    """Return the minimum CPU and wall seconds over several runs, and the last result."""
     cpu = []
     wall = []
     result = None
     for _ in range(runs):
-        start = time.process_time()
-        began = time.perf_counter()
+        cpu_start = time.process_time()
+        wall_start = time.perf_counter()
         result = work()
-        cpu.append(time.process_time() - start)
-        wall.append(time.perf_counter() - began)
+        cpu.append(time.process_time() - cpu_start)
+        wall.append(time.perf_counter() - wall_start)
     return min(cpu), min(wall), result
 
 
 def about(*packages: str) -> Document:
-    """Gives the machine, its load, the date, and the versions of Python and of these packages."""
+    """Return the machine type, load, date, and the versions of Python and `packages`."""
     return {
         "versions": {"python": platform.python_version()} | {name: _version(name) for name in packages},
         "machine": platform.machine(),
@@ -77,14 +77,14 @@ def _version(package: str) -> str:
 
 
 def said(documents: Iterable[Document], *packages: str) -> None:
-    """Prints documents, one JSON line each, with machine, versions, load and date."""
+    """Print each document as one JSON line, with a description of the environment."""
     for document in documents:
         rows = [asdict(row) for row in document.get("rows", ())]
         print(json.dumps({**document, "rows": rows, "about": about(*packages)}), flush=True)
 
 
 def options(parser: argparse.ArgumentParser | None = None) -> argparse.Namespace:
-    """Reads the command line; every benchmark has `--small`."""
+    """Parse the command line, adding the `--small` flag that every benchmark has."""
     parser = parser or argparse.ArgumentParser()
     parser.add_argument("--small", action="store_true", help="seconds: that it works, not how fast it is")
     return parser.parse_args()

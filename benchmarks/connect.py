@@ -1,7 +1,8 @@
-"""`meshlab.connect` beside `kubectl get nodes,pods -A -o json`, at 60 and 600 nodes with ten pods each.
+"""Benchmark `meshlab.connect` against `kubectl get nodes,pods -A -o json` at 60 and 600 nodes, ten pods each.
 
 Both are whole processes that read the same kube-apiserver, so imports count. `connect` also lists a Deployment and a
-ReplicaSet for every five pods, and builds the model. kube-apiserver and kubectl come from MESHLAB_VENDOR_BIN or PATH.
+ReplicaSet for every five pods, and builds the model. kube-apiserver and kubectl come from MESHLAB_VENDOR_BIN or
+PATH.
 `--small`: 6 nodes.
 """
 
@@ -21,7 +22,7 @@ from meshlab.live.kubernetes_snapshot import reader_role
 CONNECT = """
 import sys, meshlab
 cluster = meshlab.connect(sys.argv[1], context="lab")
-assert sum(len(one.machines) for one in cluster.applications) == int(sys.argv[2])
+assert sum(len(app.machines) for app in cluster.applications) == int(sys.argv[2])
 """
 
 
@@ -39,10 +40,10 @@ def populate(plane: ControlPlane, node_count: int) -> None:
 def resource_use(command: list[str]) -> tuple[float, float]:
     """Run a command and return its CPU seconds and its peak memory in MiB."""
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
-        _, status, used = os.wait4(process.pid, 0)
+        _, status, usage = os.wait4(process.pid, 0)
     if status:
         raise SystemExit(f"{command[0]} failed")
-    return used.ru_utime + used.ru_stime, used.ru_maxrss / (2**20 if sys.platform == "darwin" else 2**10)
+    return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / (2**20 if sys.platform == "darwin" else 2**10)
 
 
 def measure(node_count: int, runs: int) -> Document:

@@ -1,12 +1,15 @@
-"""Repair crews, exact: the workstation cluster that model checkers are measured on. One JSON line for each.
+"""Benchmark the repair-crew solver on the workstation cluster, a standard model-checking benchmark.
 
-Two clusters of N workstations, a switch each, a backbone; one crew inspects (0.1 h on average) all places where
-something is down at once and mends where it is done first. Premium: N workstations that reach each other.
-`exact`: N = 128 beside Storm's sound interval, [0.9979378910, 0.9979378912] in 1,144 s (its own record, another
-machine). `sampled`: how many of 100 seeds have the exact answer in their 95 % interval. `--small`: N = 2, 20 seeds.
+The model has two clusters of N workstations, each with a switch, joined by a backbone. One crew inspects all
+locations with a failure at once (mean 0.1 h) and repairs where it finishes first. Premium service needs N
+connected workstations.
 
-The model: Haverkort, Hermanns, Katoen, On the use of model checking techniques for dependability evaluation, SRDS
-2000; as in the Quantitative Verification Benchmark Set (ahartmanns/qcomp, benchmarks/ctmc/cluster, CC-BY-4.0).
+`crews-exact` compares N = 128 with Storm's sound interval [0.9979378910, 0.9979378912], whose published run
+took 1,144 s on another machine. `crews-sampled` counts how many of 100 seeds cover the exact value with their
+95 % interval. `--small` uses N = 2 and 20 seeds.
+
+Model: Haverkort, Hermanns, Katoen, On the use of model checking techniques for dependability evaluation, SRDS
+2000, as in the Quantitative Verification Benchmark Set (ahartmanns/qcomp, benchmarks/ctmc/cluster, CC-BY-4.0).
 """
 
 from __future__ import annotations
@@ -26,21 +29,23 @@ STORM_S = 1144.0
 SEEDS = 100
 SMALL_SEEDS = 20
 WANTED = 93
-HISTORIES, BEGIN, END = 512, 200.0, 1200.0  # hours; by then nothing is left of "all well"
+HISTORIES = 512
+BEGIN_HOURS = 200.0  # the initial state has no effect by then
+END_HOURS = 1200.0
 
 
 def cluster(n: int) -> tuple[Circuit, dict[str, Reliability], Crews]:
-    """Gives "premium is not there", how its parts fail (by the hour), and the crew."""
+    """Return the circuit for loss of premium service, the component rates (per hour) and the crew."""
     left, right = ([f"{side}-{i}" for i in range(n)] for side in ("left", "right"))
-    at_left = tuple(map(Works, left))
-    at_right = tuple(map(Works, right))
+    left_events = tuple(map(Works, left))
+    right_events = tuple(map(Works, right))
     switches = (Works("left-switch"), Works("right-switch"))
     backbone = Works("backbone")
     premium = any_of(
         [
-            all_of([at_least(n, at_left), switches[0]]),
-            all_of([at_least(n, at_right), switches[1]]),
-            all_of([at_least(n, at_left + at_right), *switches, backbone]),
+            all_of([at_least(n, left_events), switches[0]]),
+            all_of([at_least(n, right_events), switches[1]]),
+            all_of([at_least(n, left_events + right_events), *switches, backbone]),
         ]
     )
     parts = dict.fromkeys(left + right, Reliability(1 / 500, Distribution.exponential(0.5)))
@@ -53,22 +58,22 @@ def cluster(n: int) -> tuple[Circuit, dict[str, Reliability], Crews]:
 def exact_line(small: bool) -> Document:
     n = 2 if small else 128
     solved(*cluster(2))  # compiles the kernel
-    processor, wall, found = best(lambda: solved(*cluster(n)), 1)
-    low, high = (1 - end for end in (found.unavailability.high, found.unavailability.low))
+    cpu_s, wall, solution = best(lambda: solved(*cluster(n)), 1)
+    low, high = (1 - bound for bound in (solution.unavailability.high, solution.unavailability.low))
     return {
         "benchmark": "crews-exact",
         "workstations": n,
-        "states": found.states,
-        "down_at_once": found.depth,
-        "premium": 1 - found.unavailability.value,
+        "states": solution.states,
+        "down_at_once": solution.depth,
+        "premium": 1 - solution.unavailability.value,
         "interval": (low, high),
         "inside": None if small else STORM[0] <= low and high <= STORM[1],
-        "cpu_s": round(processor, 2),
+        "cpu_s": round(cpu_s, 2),
         "s": round(wall, 2),
         "rows": [
             Row(
                 f"repair crews, N = {n}",
-                processor,
+                cpu_s,
                 None if small else STORM_S,
                 "s",
                 note="budget 30 s; Storm 1.2.4, sound, as published with the model",
@@ -81,8 +86,8 @@ def sampled_line(small: bool) -> Document:
     n, seeds = (2, SMALL_SEEDS) if small else (128, SEEDS)
     circuit, parts, crews = cluster(n)
     exact = solved(circuit, parts, crews).unavailability.value
-    how = {"begin": BEGIN, "end": END, "crews": crews, "samples": HISTORIES}
-    intervals = [sample_mission(circuit, parts, seed=seed, **how).interval for seed in range(seeds)]
+    settings = {"begin": BEGIN_HOURS, "end": END_HOURS, "crews": crews, "samples": HISTORIES}
+    intervals = [sample_mission(circuit, parts, seed=seed, **settings).interval for seed in range(seeds)]
     covered = sum(low <= exact <= high for low, high in intervals)
     return {
         "benchmark": "crews-sampled",
@@ -110,5 +115,5 @@ def measure(small: bool) -> list[Document]:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("--exact", action="store_true", help="without the seeds, which take a minute")
-    asked = options(parser)
-    said([exact_line(asked.small)] if asked.exact else measure(asked.small), "numba", "numpy", "scipy")
+    args = options(parser)
+    said([exact_line(args.small)] if args.exact else measure(args.small), "numba", "numpy", "scipy")

@@ -1,9 +1,10 @@
-"""Event queues head to head: SimPy and the compiled agenda on the same timers and the same M/M/1 customers.
+"""Benchmark the compiled discrete-event queue against SimPy, on repeating timers and an M/M/1 queue.
 
-Both sides use the same numbers, drawn beforehand, so that neither pays for drawing; the timers' count and the
-customers' waits must come out equal. SimPy runs as its documentation writes such processes, bound methods
-taken out of the loops. Target: 20 times SimPy's events/s. CPU seconds, best of several; one JSON line.
-`--small`: ten timers, 500 customers.
+Both use the same pre-drawn random numbers, and must agree on the timer count and the customers' waiting times.
+The SimPy processes follow its documentation, with method lookups hoisted out of loops.
+
+Target: 20 times SimPy's events per second. Reports the best CPU time of several runs. `--small` uses ten timers
+and 500 customers.
 """
 
 from __future__ import annotations
@@ -29,50 +30,50 @@ Floats = NDArray[np.float64]
 
 
 def simpy_timers(gaps: Floats, until: float) -> tuple[float, int, float]:
-    """Seconds, timers ended, sum of their times."""
+    """Return the CPU seconds, the number of timers fired, and the sum of their firing times."""
     env = simpy.Environment()
-    found = [0, 0.0]
+    totals = [0, 0.0]
 
     def timer(waits: list[float]) -> Generator[simpy.Event, None, None]:
         timeout = env.timeout
         while True:
             for wait in waits:
                 yield timeout(wait)
-                found[0] += 1
-                found[1] += env.now
+                totals[0] += 1
+                totals[1] += env.now
 
     for row in gaps.tolist():
         env.process(timer(row))
     start = time.process_time()
     env.run(until=until)
-    return time.process_time() - start, int(found[0]), found[1]
+    return time.process_time() - start, int(totals[0]), totals[1]
 
 
 def our_timers(gaps: Floats, until: float) -> tuple[float, int, float]:
     queue = agenda(len(gaps) + 1)
-    turn = np.zeros(len(gaps), np.int64)
+    gap_indices = np.zeros(len(gaps), np.int64)
     start = time.process_time()
-    ended, total = timers(queue, gaps, turn, until)
-    return time.process_time() - start, ended, total
+    fired, total = timers(queue, gaps, gap_indices, until)
+    return time.process_time() - start, fired, total
 
 
 def simpy_server(between: Floats, service: Floats) -> tuple[float, Floats]:
-    """Seconds, and each customer's wait."""
+    """Return the CPU seconds and each customer's waiting time."""
     env = simpy.Environment()
     server = simpy.Resource(env)
     waits: list[float] = []
 
     def customer(takes: float) -> Generator[simpy.Event, None, None]:
-        came = env.now
-        with server.request() as turn:
-            yield turn
-            waits.append(env.now - came)
+        arrival = env.now
+        with server.request() as request:
+            yield request
+            waits.append(env.now - arrival)
             yield env.timeout(takes)
 
     def arrivals() -> Generator[simpy.Event, None, None]:
-        for gap, takes in zip(between.tolist(), service.tolist(), strict=True):
+        for gap, service_time in zip(between.tolist(), service.tolist(), strict=True):
             yield env.timeout(gap)
-            env.process(customer(takes))
+            env.process(customer(service_time))
 
     env.process(arrivals())
     start = time.process_time()
@@ -81,70 +82,70 @@ def simpy_server(between: Floats, service: Floats) -> tuple[float, Floats]:
 
 
 def our_server(between: Floats, service: Floats) -> tuple[float, Floats]:
-    came = np.empty(len(between))
+    arrival = np.empty(len(between))
     waits = np.empty(len(between))
     queue = agenda(4)
     start = time.process_time()
-    queue_of_one_server(queue, between, service, came, waits)
+    queue_of_one_server(queue, between, service, arrival, waits)
     return time.process_time() - start, waits
 
 
 def compare_timers(count: int, events: int) -> dict[str, float]:
     gaps = np.random.default_rng(1).exponential(1.0, (count, ROUNDS))
     until = events / count
-    theirs = [simpy_timers(gaps, until) for _ in range(3)]
-    same = our_timers(gaps, until)
-    if theirs[0][1] != same[1] or not np.isclose(theirs[0][2], same[2], rtol=1e-9):
-        raise SystemExit(f"{count} timers: the two sides do not agree: {theirs[0][1:]}, {same[1:]}")
-    ours = [our_timers(gaps, 10 * until) for _ in range(5)]
-    slow = min(t / n for t, n, _ in theirs)
-    fast = min(t / n for t, n, _ in ours)
+    simpy_runs = [simpy_timers(gaps, until) for _ in range(3)]
+    check_run = our_timers(gaps, until)
+    if simpy_runs[0][1] != check_run[1] or not np.isclose(simpy_runs[0][2], check_run[2], rtol=1e-9):
+        raise SystemExit(f"{count} timers: the two sides do not agree: {simpy_runs[0][1:]}, {check_run[1:]}")
+    meshlab_runs = [our_timers(gaps, 10 * until) for _ in range(5)]
+    simpy_s = min(t / n for t, n, _ in simpy_runs)
+    meshlab_s = min(t / n for t, n, _ in meshlab_runs)
     return {
-        "simpy_M_per_s": round(1e-6 / slow, 3),
-        "meshlab_M_per_s": round(1e-6 / fast, 2),
-        "ratio": round(slow / fast, 1),
+        "simpy_M_per_s": round(1e-6 / simpy_s, 3),
+        "meshlab_M_per_s": round(1e-6 / meshlab_s, 2),
+        "ratio": round(simpy_s / meshlab_s, 1),
     }
 
 
 def compare_servers(customers: int) -> dict[str, float]:
     rng = np.random.default_rng(2)
-    between = rng.exponential(1.0, customers)
+    interarrival = rng.exponential(1.0, customers)
     service = rng.exponential(0.7, customers)
-    theirs = [simpy_server(between, service) for _ in range(3)]
-    ours = [our_server(between, service) for _ in range(5)]
-    if not np.allclose(theirs[0][1], ours[0][1], rtol=0, atol=1e-6):
+    simpy_runs = [simpy_server(interarrival, service) for _ in range(3)]
+    meshlab_runs = [our_server(interarrival, service) for _ in range(5)]
+    if not np.allclose(simpy_runs[0][1], meshlab_runs[0][1], rtol=0, atol=1e-6):
         raise SystemExit("M/M/1: the two sides' waits differ")
-    slow, fast = (min(t for t, _ in side) / customers for side in (theirs, ours))
+    simpy_s, meshlab_s = (min(t for t, _ in runs) / customers for runs in (simpy_runs, meshlab_runs))
     return {
-        "simpy_M_per_s": round(1e-6 / slow, 3),
-        "meshlab_M_per_s": round(1e-6 / fast, 2),
-        "ratio": round(slow / fast, 1),
-        "mean_wait": round(float(ours[0][1].mean()), 3),
+        "simpy_M_per_s": round(1e-6 / simpy_s, 3),
+        "meshlab_M_per_s": round(1e-6 / meshlab_s, 2),
+        "ratio": round(simpy_s / meshlab_s, 1),
+        "mean_wait": round(float(meshlab_runs[0][1].mean()), 3),
         "mean_wait_theory": round(0.7 * 0.7 / 0.3, 3),
     }
 
 
 def row(name: str, found: dict[str, float]) -> Row:
-    ours = found["meshlab_M_per_s"]
-    theirs = found["simpy_M_per_s"]
-    return Row(name, ours, theirs, "million/s", note="SimPy; target 20 times")
+    meshlab_rate = found["meshlab_M_per_s"]
+    simpy_rate = found["simpy_M_per_s"]
+    return Row(name, meshlab_rate, simpy_rate, "million/s", note="SimPy; target 20 times")
 
 
 def measure(small: bool) -> list[Document]:
     our_timers(np.ones((2, 4)), 3.0)
     our_server(np.ones(3), np.ones(3))
     counts, events = (SMALL_COUNTS, SMALL_EVENTS) if small else (COUNTS, EVENTS)
-    timed = {str(count): compare_timers(count, events) for count in counts}
-    served = compare_servers(SMALL_CUSTOMERS if small else CUSTOMERS)
+    timer_results = {str(count): compare_timers(count, events) for count in counts}
+    server_result = compare_servers(SMALL_CUSTOMERS if small else CUSTOMERS)
     return [
         {
             "benchmark": "des",
             "clock": "CPU seconds, best of several, both sides in one run",
-            "timers": timed,
-            "mm1_customers": served,
+            "timers": timer_results,
+            "mm1_customers": server_result,
             "rows": [
-                *(row(f"events, {int(count):,} timers", found) for count, found in timed.items()),
-                row("customers of M/M/1", served),
+                *(row(f"events, {int(count):,} timers", result) for count, result in timer_results.items()),
+                row("customers of M/M/1", server_result),
             ],
         }
     ]

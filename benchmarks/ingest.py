@@ -1,12 +1,15 @@
-"""Reading evidence: `meshlab incident ingest`'s first half beside `json.loads` of as many lines. One JSON line.
+"""Benchmark the log-reading stage of `meshlab incident ingest` against `json.loads`.
 
-Four logs of a million lines each: etcd's (JSON; six lines in ten are slow requests), a kubelet's (klog;
-half of them failures of pods), Vault's (hclog), and one into which the three write in turns. Ours reads every line,
-learns who is who and what the clocks say, and keeps all in columns; the other side only parses etcd's lines, and keeps
-nothing. Where angle-grinder is on PATH, it counts etcd's lines by level. Target: 8 s of one core for a million lines,
-and 500 MiB. The memory is the process's most, of which Python and its libraries take a part. Best of two.
-Then all four at once by the clock on the wall, on all cores beside one; and so a sixteenth of
-their lines as a container runtime keeps them, where classified lines are parsed in full. `--small`: 6,000 lines.
+There are four logs of a million lines: etcd (JSON, 60 % slow requests), kubelet (klog, 50 % pod failures),
+Vault (hclog), and one that interleaves the three. meshlab parses every line, extracts identities and clock
+readings, and stores the result in columns. The baseline parses only the etcd log and stores nothing. If
+angle-grinder is on PATH, it counts the etcd lines by level.
+
+Target: 8 CPU seconds per million lines, best of two runs, and 500 MiB of peak memory including Python and its
+libraries.
+
+The last rows compare wall time on all cores and on one. They read all four logs, then a sixteenth of their
+lines in CRI format, where classified lines are parsed in full. `--small` uses 6,000 lines.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ MILLION = 1_000_000
 
 
 def clock(number: int) -> str:
-    """Gives the time of day of a line: a hundred come in a second."""
+    """Return the time of day for a line number, at 100 lines per second."""
     seconds, hundredth = divmod(number, 100)
     return f"{seconds // 3600 % 24:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{hundredth:02}{number % 7919:04}"
 
@@ -62,10 +65,12 @@ def kubelet(number: int) -> str:
 
 
 def vault(number: int) -> str:
-    stamp = f"2026-03-04T{clock(number)[:12]}Z"
+    timestamp = f"2026-03-04T{clock(number)[:12]}Z"
     if number % 10 < 7:
-        return f"{stamp} [INFO]  expiration: revoked lease: lease_id=auth/kubernetes/login/h{number * 7919:x}"
-    return f"{stamp} [DEBUG] storage.raft: accepted connection: remote-address=10.20.2.11:{number % 60_000}"
+        return f"{timestamp} [INFO]  expiration: revoked lease: lease_id=auth/kubernetes/login/h{number * 7919:x}"
+    return (
+        f"{timestamp} [DEBUG] storage.raft: accepted connection: remote-address=10.20.2.11:{number % 60_000}"
+    )
 
 
 LOGS: dict[str, Callable[[int], str]] = {
@@ -79,18 +84,19 @@ MIXED = "all-in-one.log"
 
 
 def written(folder: Path, each: int) -> dict[str, Path]:
-    """Writes the logs, and gives where they are."""
+    """Write the logs and return their paths by name."""
     logs = {name: folder / name for name in (*LOGS, MIXED)}
     makers = tuple(LOGS.values())
     for name, log in logs.items():
         with log.open("w", encoding="utf-8") as file:
             for number in range(each):
-                file.write(f"{LOGS.get(name, makers[number % len(makers)])(number)}\n")
+                make_line = LOGS.get(name, makers[number % len(makers)])
+                file.write(f"{make_line(number)}\n")
     return logs
 
 
 def angle_grinder(log: Path) -> float | None:
-    """Gives the CPU seconds in which angle-grinder counts a log's lines by level; None where it is not on PATH."""
+    """Return angle-grinder's CPU seconds to count lines by level, or None if it is not on PATH."""
     program = shutil.which("agrind")
     if program is None:
         return None
@@ -104,65 +110,69 @@ def angle_grinder(log: Path) -> float | None:
 
 
 def wrapped(logs: Iterable[Path], folder: Path, lines: int) -> list[Path]:
-    """Writes the first lines of each log as a container runtime keeps them."""
+    """Copy the first lines of each log in the container runtime (CRI) format."""
     folder.mkdir()
     for log in logs:
         with log.open(encoding="utf-8") as file:
-            each = (f"2026-03-04T{clock(n)}Z stderr F {line}" for n, line in enumerate(islice(file, lines)))
-            (folder / log.name).write_text("".join(each), encoding="utf-8")
+            records = (
+                f"2026-03-04T{clock(n)}Z stderr F {line}" for n, line in enumerate(islice(file, lines))
+            )
+            (folder / log.name).write_text("".join(records), encoding="utf-8")
     return sorted(folder.iterdir())
 
 
 def on_more_cores(what: str, read: Callable[[], object]) -> Row:
-    """Gives the seconds on the wall on all cores, beside those on one."""
+    """Compare the wall time on all cores with that on one."""
     if not hasattr(os, "sched_setaffinity"):
         return Row(what, None, None, "s", note="missing: a system that keeps a process to one core")
-    every = os.sched_getaffinity(0)
+    all_cpus = os.sched_getaffinity(0)
     times = []
-    for allowed in ({min(every)}, every):
+    for allowed in ({min(all_cpus)}, all_cpus):
         os.sched_setaffinity(0, allowed)
         times.append(min(timeit.repeat(read, "gc.enable()", number=1, repeat=RUNS)))
-    return Row(f"{what}, on {len(every)} cores", times[1], times[0], "s", note="the same on one core")
+    return Row(f"{what}, on {len(all_cpus)} cores", times[1], times[0], "s", note="the same on one core")
 
 
 def measure(small: bool) -> list[Document]:
-    each = (SMALL_LINES if small else LINES) // (len(LOGS) + 1)
+    lines_per_log = (SMALL_LINES if small else LINES) // (len(LOGS) + 1)
     rows = []
-    understood = 0
-    with tempfile.TemporaryDirectory() as place:
-        folder = Path(place)
-        logs = written(folder, each)
-        first = next(iter(logs.values()))
+    parsed_lines = 0
+    with tempfile.TemporaryDirectory() as directory:
+        folder = Path(directory)
+        logs = written(folder, lines_per_log)
+        etcd_log = next(iter(logs.values()))
 
         def parse() -> None:
-            with first.open(encoding="utf-8") as file:
+            with etcd_log.open(encoding="utf-8") as file:
                 for line in file:
                     json.loads(line)
 
         def read(*logs: Path) -> Ingested:
-            with tempfile.TemporaryDirectory(dir=folder) as into:
-                return ingest(logs, Path(into) / "incident")
+            with tempfile.TemporaryDirectory(dir=folder) as output:
+                return ingest(logs, Path(output) / "incident")
 
         for name, log in logs.items():
-            theirs = best(parse, RUNS)[0]
-            ours, _, found = best(partial(read, log), RUNS)
-            understood += sum(tally.rows for tally in found.tallies.values())
-            times = ours / each * MILLION, theirs / each * MILLION
+            json_s = best(parse, RUNS)[0]
+            ingest_s, _, result = best(partial(read, log), RUNS)
+            parsed_lines += sum(tally.rows for tally in result.tallies.values())
+            times = ingest_s / lines_per_log * MILLION, json_s / lines_per_log * MILLION
             rows.append(
                 Row(f"a million lines of {name}", *times, "s", note="json.loads alone, of etcd's lines")
             )
-        ground = angle_grinder(first)
-        note = "angle-grinder, count by level" if ground is not None else "missing: angle-grinder on PATH"
-        theirs_too = None if ground is None else ground / each * MILLION
-        rows.append(Row(f"a million lines of {first.name}", rows[0].ours, theirs_too, "s", note=note))
+        agrind_s = angle_grinder(etcd_log)
+        note = "angle-grinder, count by level" if agrind_s is not None else "missing: angle-grinder on PATH"
+        agrind_per_million_s = None if agrind_s is None else agrind_s / lines_per_log * MILLION
+        rows.append(
+            Row(f"a million lines of {etcd_log.name}", rows[0].ours, agrind_per_million_s, "s", note=note)
+        )
         rows.append(on_more_cores("all four logs", partial(read, *logs.values())))
-        in_pods = wrapped(logs.values(), folder / "pods", each // 16)
-        rows.append(on_more_cores("a sixteenth of them within a runtime's own", partial(read, *in_pods)))
+        cri_logs = wrapped(logs.values(), folder / "pods", lines_per_log // 16)
+        rows.append(on_more_cores("a sixteenth of them within a runtime's own", partial(read, *cri_logs)))
     return [
         {
             "benchmark": "ingest",
-            "lines": each * len(logs),
-            "understood": understood / (each * len(logs)),
+            "lines": lines_per_log * len(logs),
+            "understood": parsed_lines / (lines_per_log * len(logs)),
             "most_memory_mib": round(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024),
             "rows": rows,
         }

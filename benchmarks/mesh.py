@@ -1,8 +1,8 @@
-"""A mesh of 10,000 machines at 40 sites: build it and ask what-ifs, beside networkx on a mesh it can hold.
+"""Benchmark building and querying a mesh of 10,000 machines at 40 sites against networkx.
 
-Target: build and one what-if within 1 s and 1 GiB. networkx needs an edge for each access and link (the
-two-level graph, its best case, not the full mesh); it answers one machine's delays to all others. One JSON line.
-`--small`: 300 machines at 16 sites.
+Target: build and one what-if query within 1 s and 1 GiB. networkx gets its best case, a two-level graph with an
+edge per access link and backbone link instead of the full mesh. It computes the delays from one machine to all
+others. `--small` uses 300 machines at 16 sites.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ REPEATS = 5
 
 
 def drawn(machines: int, sites: int) -> tuple[np.ndarray, np.ndarray, np.ndarray, np.ndarray]:
-    """Backbone of a ring with chords, machines spread over the sites, a tenth of them behind NAT."""
+    """Return a ring backbone with chords, and each machine's site, access delay and NAT flag (10 % are set)."""
     rng = np.random.default_rng(3)
     direct = np.full((sites, sites), np.inf)
     for a in range(sites):
@@ -41,14 +41,14 @@ def drawn(machines: int, sites: int) -> tuple[np.ndarray, np.ndarray, np.ndarray
 
 
 def graph(direct: np.ndarray, site: np.ndarray, access: np.ndarray) -> nx.DiGraph:
-    found: nx.DiGraph = nx.DiGraph()
+    network: nx.DiGraph = nx.DiGraph()
     for a, b in zip(*np.nonzero(np.isfinite(direct)), strict=True):
         if a != b:
-            found.add_edge(("site", a), ("site", b), weight=direct[a, b])
-    for machine, (at, takes) in enumerate(zip(site, access, strict=True)):
-        found.add_edge(machine, ("site", at), weight=takes)
-        found.add_edge(("site", at), machine, weight=takes)
-    return found
+            network.add_edge(("site", a), ("site", b), weight=direct[a, b])
+    for machine, (machine_site, delay_s) in enumerate(zip(site, access, strict=True)):
+        network.add_edge(machine, ("site", machine_site), weight=delay_s)
+        network.add_edge(("site", machine_site), machine, weight=delay_s)
+    return network
 
 
 def timed(work: Callable[[], Any]) -> tuple[float, Any]:
@@ -59,39 +59,39 @@ def timed(work: Callable[[], Any]) -> tuple[float, Any]:
 
 def measure(small: bool) -> list[Document]:
     machines, sites = (SMALL_MACHINES, SMALL_SITES) if small else (MACHINES, SITES)
-    little = Mesh.of(*drawn(20, 4 * 4))
-    first, _ = timed(lambda: (little.tunnels(), little.histogram(0.001), little.delays_from(1)))
+    warmup = Mesh.of(*drawn(20, 4 * 4))
+    first_use_s, _ = timed(lambda: (warmup.tunnels(), warmup.histogram(0.001), warmup.delays_from(1)))
     direct, site, access, nat = drawn(machines, sites)
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    build, mesh = timed(lambda: Mesh.of(direct, site, access, nat))
-    whole, tunnels = timed(mesh.tunnels)
-    asked = {
+    build_s, mesh = timed(lambda: Mesh.of(direct, site, access, nat))
+    tunnels_s, tunnels = timed(mesh.tunnels)
+    queries = {
         "lose_a_site": lambda: mesh.without_site(5).tunnels(),
         "cut_one_direction": lambda: mesh.cut(0, 1).tunnels(),
         "behind_nat": lambda: mesh.behind_nat(17).tunnels(),
         "one_to_all": lambda: mesh.without_site(5).delays_from(17),
         "all_pairs_histogram": lambda: mesh.without_site(5).histogram(0.001),
     }
-    took = {name: round(timed(work)[0], 4) for name, work in asked.items()}
+    query_times = {name: round(timed(work)[0], 4) for name, work in queries.items()}
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    theirs_build, known = timed(lambda: graph(direct, site, access))
-    theirs, lengths = timed(lambda: nx.single_source_dijkstra_path_length(known, 17))
-    ours = mesh.delays_from(17)
-    far = [m for m in range(machines) if site[m] != site[17]]
-    worst = max(abs(ours[m] - lengths[m]) for m in far)
-    if worst > 1e-9:
-        raise SystemExit(f"networkx and the mesh differ by {worst} s")
-    one_to_all = best(lambda: nx.single_source_dijkstra_path_length(known, 17), REPEATS)[0]
+    networkx_build_s, network = timed(lambda: graph(direct, site, access))
+    networkx_query_s, lengths = timed(lambda: nx.single_source_dijkstra_path_length(network, 17))
+    delays = mesh.delays_from(17)
+    remote_machines = [m for m in range(machines) if site[m] != site[17]]
+    max_error = max(abs(delays[m] - lengths[m]) for m in remote_machines)
+    if max_error > 1e-9:
+        raise SystemExit(f"networkx and the mesh differ by {max_error} s")
+    one_to_all = best(lambda: nx.single_source_dijkstra_path_length(network, 17), REPEATS)[0]
     return [
         {
             "benchmark": "mesh",
             "machines": machines,
             "sites": sites,
             "pairs_with_a_tunnel": tunnels,
-            "s": {"build": round(build, 4), "all_tunnels": round(whole, 4), **took},
-            "first_use_s": round(first, 2),
+            "s": {"build": round(build_s, 4), "all_tunnels": round(tunnels_s, 4), **query_times},
+            "first_use_s": round(first_use_s, 2),
             "peak_mib": {"before": before // 1024, "after": peak // 1024},
-            "networkx_s": {"build": round(theirs_build, 4), "one_to_all": round(theirs, 4)},
+            "networkx_s": {"build": round(networkx_build_s, 4), "one_to_all": round(networkx_query_s, 4)},
             "rows": [
                 Row(
                     f"mesh of {machines:,}: build, one to all",

@@ -1,6 +1,6 @@
-"""How long a person waits for a plan before anybody is asked: the plan, what the guard says of each step, the picture.
+"""Benchmark offline planning, the safety guard, steady-state evaluation and the topology plot.
 
-One JSON line. Targets: 200 ms for the plan offline, 5 ms for how things stand after a fault, which the guard works out
+Targets: 200 ms for an offline plan, and 5 ms for the steady state after a fault, which the guard computes
 before each step.
 """
 
@@ -28,7 +28,7 @@ def measure(small: bool) -> list[Document]:
     with tempfile.TemporaryDirectory() as folder:
         target = Target("nowhere", Path(folder))
         plan = plan_bringup(cluster, target, looked=False)
-        works = {
+        cases = {
             ("a plan, offline", "budget 200 ms"): lambda: plan_bringup(cluster, target, looked=False),
             ("the guard on all its steps", "budget 1 s"): lambda: Guard(cluster).verdicts(plan),
             ("how a cluster stands without a zone", "budget 5 ms"): lambda: standing(cluster, {"us-east-1a"}),
@@ -37,7 +37,7 @@ def measure(small: bool) -> list[Document]:
             ).draw(),
         }
         rows = []
-        for (name, budget), work in works.items():
+        for (name, budget), work in cases.items():
             cpu, _, _ = best(work, 2 if small else RUNS)
             rows.append(Row(name, round(1000 * cpu, 2), None, "ms", note=f"CPU; {budget}"))
     return [{"benchmark": "plans", "unit": "ms", "rows": rows}]

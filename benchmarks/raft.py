@@ -1,9 +1,8 @@
-"""The raft kernel: messages a second, 10,000 failovers, a quiet year; one JSON line. Machine and versions beside.
+"""Benchmark the compiled Raft kernel against the plain Python implementation that `simulate` uses.
 
-Targets: 10 million messages/s on one core, 10,000 failovers of three voters in 2 s, a quiet year of the
-reference cluster through `simulate` in 50 ms. The other side is the same protocol in plain Python, as the
-layers of `simulate` run it. CPU seconds of this process (one thread), best of several.
-`--small`: 100 failovers, 5 by the layer.
+Targets: 10 million messages per second on one core, 10,000 three-voter failovers in 2 s, and a fault-free year
+of the reference cluster through `simulate` in 50 ms. Reports the best single-thread CPU time of several runs.
+`--small` runs 100 failovers in the kernel and 5 in Python.
 """
 
 from __future__ import annotations
@@ -32,25 +31,25 @@ def seconds(work: Callable[[], object], runs: int = RUNS) -> float:
 
 
 def heartbeats(members: int, horizon: float) -> tuple[float, int]:
-    """Seconds, and messages, of a group's heartbeats with nothing skipped; lognormal delays."""
+    """Return the CPU seconds and message count for simulating every heartbeat, with lognormal delays."""
     from meshlab.simulate.raft_groups import failovers as front
 
     group = GroupSettings(members, delay=Distribution.lognormal(0.0005, 0.4))
     bound, arrays = front._arrays(group)
-    plain = front._settings(group, bound, horizon=horizon, mark=1e18, early=False)._replace(skip=False)
+    settings = front._settings(group, bound, horizon=horizon, mark=1e18, early=False)._replace(skip=False)
     keys = front._keys(1, 0, 1)
     times = np.zeros((1, 2))
     counts = np.zeros((1, 8), np.int64)
     state = front._group(arrays, [], room=1)
-    took = seconds(lambda: raft.replicates(state, plain, keys, times, counts))
-    return took, int(counts[0, 4])
+    cpu_s = seconds(lambda: raft.replicates(state, settings, keys, times, counts))
+    return cpu_s, int(counts[0, 4])
 
 
 def layered(kills: int) -> None:
-    """Failovers of three voters by the layer that tells a group's history."""
+    """Simulate three-voter failovers with the Python implementation."""
     for seed in range(kills):
         names = ("m0", "m1", "m2")
-        world = World(
+        environment = World(
             members=names,
             running={m: Track(True) for m in names},
             frozen={m: Track(False) for m in names},
@@ -58,45 +57,49 @@ def layered(kills: int) -> None:
             delay=lambda a, b, time: 0.0003,
             fsync=lambda member: 0.0015,
         )
-        world.running["m0"].set(10.0, False, "killed")
-        EtcdGroup(world, heartbeat=0.1, election=1.0, rng=np.random.default_rng(seed), leader="m0").run(14.0)
+        environment.running["m0"].set(10.0, False, "killed")
+        EtcdGroup(environment, heartbeat=0.1, election=1.0, rng=np.random.default_rng(seed), leader="m0").run(
+            14.0
+        )
 
 
 def measure(small: bool) -> list[Document]:
-    ready = prepare()
+    first_use_s = prepare()
     rates = {}
     for members in (3, 5):
-        took, messages = heartbeats(members, 200.0 if small else 20_000.0)
-        rates[str(members)] = round(messages / took / 1e6, 2)
+        cpu_s, messages = heartbeats(members, 200.0 if small else 20_000.0)
+        rates[str(members)] = round(messages / cpu_s / 1e6, 2)
     group = GroupSettings()
     start = time.process_time()
     writes = len(commit_latencies(group, 64, seconds=1.0 if small else 30.0))
-    busy = time.process_time() - start
-    count, kills = (100, 5) if small else (10_000, 100)
-    failing = seconds(lambda: failovers(group, n=count))
-    by_layer = seconds(lambda: layered(kills), 2) / kills
+    writes_s = time.process_time() - start
+    count, python_failovers = (100, 5) if small else (10_000, 100)
+    failovers_s = seconds(lambda: failovers(group, n=count))
+    python_s = seconds(lambda: layered(python_failovers), 2) / python_failovers
     topology = reference()
     quiet = Scenario("a quiet year", YEAR, (), {})
     simulate(topology, quiet, replicates=1)
-    year = seconds(lambda: simulate(topology, quiet, replicates=1))
-    kernel = failing / count
+    year_s = seconds(lambda: simulate(topology, quiet, replicates=1))
+    kernel_s = failovers_s / count
     return [
         {
             "benchmark": "raft",
             "clock": "CPU seconds of one thread, best of several",
             "million_messages_per_s": rates,
-            "writes_per_s_64_clients": round(writes / busy),
-            f"failovers_{count}_s": round(failing, 3),
-            "failover_us": {"kernel": round(kernel * 1e6, 2), "layer": round(by_layer * 1e6, 1)},
-            "quiet_year_reference_ms": round(year * 1e3, 2),
-            "first_use_s": round(ready, 2),
+            "writes_per_s_64_clients": round(writes / writes_s),
+            f"failovers_{count}_s": round(failovers_s, 3),
+            "failover_us": {"kernel": round(kernel_s * 1e6, 2), "layer": round(python_s * 1e6, 1)},
+            "quiet_year_reference_ms": round(year_s * 1e3, 2),
+            "first_use_s": round(first_use_s, 2),
             "rows": [
-                Row("raft failover of three", kernel * 1e6, by_layer * 1e6, "us", note="the same in Python"),
+                Row(
+                    "raft failover of three", kernel_s * 1e6, python_s * 1e6, "us", note="the same in Python"
+                ),
                 *(
                     Row(f"raft messages, {n} members", rate, None, "million/s", note="target 10")
                     for n, rate in rates.items()
                 ),
-                Row("a quiet year of the reference", year * 1e3, None, "ms", note="budget 50"),
+                Row("a quiet year of the reference", year_s * 1e3, None, "ms", note="budget 50"),
             ],
         }
     ]

@@ -1,4 +1,4 @@
-"""The N+1 table at 60 and 600 workers with ten pods each, and pod placement beside kube-scheduler.
+"""Benchmark the N+1 table at 60 and 600 workers with ten pods each, and pod placement against kube-scheduler.
 
 kube-scheduler's rate is per CPU second of its own process, with client throttling lifted. It also watches and binds
 through the API server, which meshlab does not. `--agreement 200` instead compares decisions on that many seeded
@@ -88,13 +88,15 @@ def kube_scheduler_seconds(topology: Topology) -> float:
         for workload in topology.applications:
             requests = {"cpu": str(workload.cores), "memory": str(workload.memory)}
             spec: Object = {"containers": [{**container, "resources": {"requests": requests}}]}
-            own = {"labelSelector": {"matchLabels": {"app": workload.name}}}
+            selector = {"labelSelector": {"matchLabels": {"app": workload.name}}}
             if workload.anti_affinity:
-                terms = {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": HOSTNAME, **own}]}
+                terms = {
+                    "requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": HOSTNAME, **selector}]
+                }
                 spec["affinity"] = {"podAntiAffinity": terms}
             if workload.spread:
                 spec["topologySpreadConstraints"] = [
-                    {"topologyKey": ZONE, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", **own}
+                    {"topologyKey": ZONE, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", **selector}
                 ]
             for replica in range(workload.replicas):
                 create(f"{workload.name}-{replica}", workload.name, spec)
@@ -105,22 +107,22 @@ def measure(workers: int, peer: bool) -> Document:
     topology = cluster(workers)
     pods = 10 * workers
     # `replace` makes a new topology, so no run finds a cached placement.
-    table, _, losses = best(lambda: n_plus_one(replace(topology)), 3)
-    ours, _, placement = best(lambda: place(replace(topology)), 3)
+    table_s, _, losses = best(lambda: n_plus_one(replace(topology)), 3)
+    placement_s, _, placement = best(lambda: place(replace(topology)), 3)
     if placement.pending:
         raise SystemExit(f"pods were left Pending: {placement.pending[0]}")
-    theirs = pods / kube_scheduler_seconds(topology) if peer else None
+    baseline_rate = pods / kube_scheduler_seconds(topology) if peer else None
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / (2**20 if sys.platform == "darwin" else 2**10)
     return {
         "benchmark": f"scheduling-{workers}",
         "losses": len(losses),
         "peak_mib": round(peak),
         "rows": [
-            Row(f"N+1 table, {workers} workers", table, None, "s", note="budget 10 s, including placement"),
+            Row(f"N+1 table, {workers} workers", table_s, None, "s", note="budget 10 s, including placement"),
             Row(
                 f"placement, {workers} workers",
-                pods / ours,
-                theirs,
+                pods / placement_s,
+                baseline_rate,
                 "pods/s",
                 note="kube-scheduler" if peer else "missing: kube-scheduler",
             ),
@@ -134,18 +136,18 @@ def main() -> None:
         "--agreement", type=int, metavar="CLUSTERS", help="compare decisions instead of speed"
     )
     parser.add_argument("--seed", type=int, default=0, help="seed of the first cluster")
-    asked = options(parser)
+    args = options(parser)
     missing = [program for program in PROGRAMS if not find(program)]
-    if not asked.agreement:
+    if not args.agreement:
         said(
-            (measure(n, not missing and not asked.small) for n in ((6, 60) if asked.small else (60, 600))),
+            (measure(n, not missing and not args.small) for n in ((6, 60) if args.small else (60, 600))),
             "numpy",
         )
     elif missing:
         parser.error(f"not found: {', '.join(missing)}")
     else:
         version = subprocess.check_output([find("kube-scheduler"), "--version"], text=True).strip()
-        result = compare(tqdm(range(asked.seed, asked.seed + asked.agreement), unit="cluster"))
+        result = compare(tqdm(range(args.seed, args.seed + args.agreement), unit="cluster"))
         said([{"benchmark": "scheduling-agreement", "kube-scheduler": version, **vars(result)}])
 
 

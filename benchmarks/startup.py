@@ -1,6 +1,6 @@
-"""How long `import meshlab` takes, beside what a user would otherwise import; one JSON line. Target: 0.3 s.
+"""Benchmark the import time of meshlab and of comparable libraries.
 
-`--small`: two modules, twice.
+Target: 0.3 s. `--small` imports two modules twice.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ RUNS = 7
 
 def seconds(module: str) -> float:
     code = f"import time; t = time.perf_counter(); import {module}; print(time.perf_counter() - t)"
-    done = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)
-    return float(done.stdout)
+    process = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)
+    return float(process.stdout)
 
 
 def measure(small: bool) -> list[Document]:

@@ -1,9 +1,10 @@
-"""The whole `meshlab triage` command on generated support bundles, beside grep. Prints one JSON line.
+"""Benchmark the whole `meshlab triage` command against grep on generated support bundles.
 
 Budget: 10 CPU seconds and 500 MiB for 364,000 lines, and at most twelve times as long for ten times the lines.
 
 One node has the proportions of a real bundle of 364,000 lines: 34,000 log lines, 24,000 lines of status objects, and
-306,000 lines of manifests and file contents, which triage skips. Ten times the size is ten such nodes. The third case
+306,000 lines of manifests and file contents, which triage skips. Ten times the size is ten such nodes. The
+third case
 has 364,000 lines of logs alone. Each has one etcd disk stall, which triage must find. CPU time includes start-up and
 worker processes; memory is that of the largest process. `--small`: one case at a hundredth of the size.
 """
@@ -72,9 +73,9 @@ POD = """- metadata:
 def line(form: str, seconds: float, rng: random.Random) -> str:
     time = START + timedelta(seconds=seconds + rng.random() / 100)
     iso = f"{time:%Y-%m-%dT%H:%M:%S.%f}"
-    stamps = {"iso": f"{iso}Z", "ms": f"{iso[:-3]}Z", "go": iso.replace("-", "/").replace("T", " ")}
+    timestamps = {"iso": f"{iso}Z", "ms": f"{iso[:-3]}Z", "go": iso.replace("-", "/").replace("T", " ")}
     values = {"unix": time.timestamp(), "n": rng.randrange(1, 99_999), "id": rng.randbytes(32).hex()}
-    return form % {**stamps, **values, "klog": f"{time:%m%d} {iso[11:]}"} + "\n"
+    return form % {**timestamps, **values, "klog": f"{time:%m%d} {iso[11:]}"} + "\n"
 
 
 def write_bundle(folder: Path, nodes: int, logs: float, resources: float) -> int:
@@ -83,12 +84,14 @@ def write_bundle(folder: Path, nodes: int, logs: float, resources: float) -> int
     total = 0
     for node in range(1, nodes + 1):
         files = {}
-        for name, (count, *forms) in LOGS.items():
+        for name, (count, *templates) in LOGS.items():
             size = round(count * logs)
-            events = [(n * DURATION_S / size, forms[n % len(forms)]) for n in range(size)]
+            events = [(n * DURATION_S / size, templates[n % len(templates)]) for n in range(size)]
             if node == 1 and "etcd" in name:
                 events = sorted(events + [(DURATION_S / 2 + 5 * n, STALL) for n in range(60)])
-            files[f"10.0.0.{node}/{name}"] = "".join(line(form, seconds, rng) for seconds, form in events)
+            files[f"10.0.0.{node}/{name}"] = "".join(
+                line(template, seconds, rng) for seconds, template in events
+            )
         if resources:
             pods = (POD.format(node=node, number=n) for n in range(round(60 * resources)))
             files["kubernetesResources/systemPods.yaml"] = "items:\n" * (node == 1) + "".join(pods)
@@ -120,16 +123,18 @@ def measure(small: bool) -> list[Document]:
     rows = []
     memory = {}
     for name, size in ({"one node": (1, 0.01, 0.01)} if small else cases).items():
-        with tempfile.TemporaryDirectory() as place:
-            folder = Path(place)
+        with tempfile.TemporaryDirectory() as directory:
+            folder = Path(directory)
             lines = write_bundle(folder / "support", *size)
-            ours, peak, output = run([sys.executable, "-m", "meshlab", "triage", "support", "--json"], folder)
+            triage_s, peak, output = run(
+                [sys.executable, "-m", "meshlab", "triage", "support", "--json"], folder
+            )
             if b"slow-disk" not in json.dumps(json.loads(output)["causes"][:1]).encode():
                 raise SystemExit(f"{name}: triage did not rank the slow disk first")
-            grep, _, matches = run(["grep", "-riE", "error|fail|warn", "support"], folder)
+            grep_s, _, matches = run(["grep", "-riE", "error|fail|warn", "support"], folder)
         memory[name] = round(peak)
         note = f"grep -riE 'error|fail|warn', which prints {len(matches.splitlines()):,} lines"
-        rows.append(Row(f"triage of {lines:,} lines, {name}", ours, grep, "s", note=note))
+        rows.append(Row(f"triage of {lines:,} lines, {name}", triage_s, grep_s, "s", note=note))
     return [{"benchmark": "triage", "peak_memory_mib": memory, "rows": rows}]
 
 

@@ -1,9 +1,9 @@
-"""How long the notebook's panels take from a moved slider or a toggle to the answer; one JSON line. Target: 0.1 s.
+"""Benchmark the response time of the notebook panels to sliders and toggles. Target: 0.1 s.
 
-Wall time and processor time, in milliseconds: on a machine with other work to do, the second is what the code needs.
-Every place of every slider, alone and with the others turned, so that the worst step is among them; every toggle, down
-and up. `full_collections` counts Python's walks over its whole heap that fell into an answer (65 to 85 ms each).
-`--small`: one place of each slider, one toggle.
+Reports wall and CPU time in milliseconds; on a busy machine only CPU time is meaningful. To find the worst
+case, each slider visits every position under several settings of the others, and each toggle is switched both
+ways. `full_collections` counts full garbage collections during timed responses (65 to 85 ms each). `--small`
+uses one position per slider and one toggle.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from common import Document, Row, options, said
 
 TARGET_MS = 100.0
 HEAP = 50_000
-"""Objects in the oldest generation beyond which a collection of it walks more than the answer made itself."""
+"""With more objects than this in the oldest generation, a collection scans more than the response allocated."""
 
 
 class Collections:
-    """Counts full collections that begin while an answer is timed."""
+    """Counts the full garbage collections that start during a timed response."""
 
     def __init__(self) -> None:
         self.timed = False
@@ -48,42 +48,42 @@ def timed(into: list[tuple[float, float]]) -> Iterator[None]:
 
 
 def sliders(small: bool) -> dict[str, list[tuple[float, float]]]:
-    """The panel's own sliders are moved, as a browser moves them, each over all its places."""
+    """Move each slider widget through all its positions, as a browser would."""
     from meshlab import reference
     from meshlab.views.panels.whatif import WhatIfPanel
 
-    found: dict[str, list[tuple[float, float]]] = {}
-    turned = ({}, {"workers": 3}, {"load": 500.0}, {"load": 500.0, "distance": 12.5})
-    for others in turned[:1] if small else turned:
+    timings: dict[str, list[tuple[float, float]]] = {}
+    presets = ({}, {"workers": 3}, {"load": 500.0}, {"load": 500.0, "distance": 12.5})
+    for preset in presets[:1] if small else presets:
         panel = WhatIfPanel(reference())
         panel.widget()
         names = ("growth", "months", "load", "distance", "workers")
         for name, slider in zip(names, panel._sliders, strict=True):
             panel.reset()
-            panel.turn(**others)
-            places = round((slider.max - slider.min) / slider.step)
-            for k in [places] if small else range(places + 1):
-                with timed(found.setdefault(name, [])):
+            panel.turn(**preset)
+            step_count = round((slider.max - slider.min) / slider.step)
+            for k in [step_count] if small else range(step_count + 1):
+                with timed(timings.setdefault(name, [])):
                     slider.value = slider.min + k * slider.step
-    return found
+    return timings
 
 
 def toggles(small: bool) -> list[tuple[float, float]]:
-    """The verdicts alone: the picture follows from a thread of its own, which is waited for outside."""
+    """Time the status update only. The plot renders on a background thread, which is awaited outside the timing."""
     from meshlab import reference
     from meshlab.views.panels.failures import FailurePanel
 
     panel = FailurePanel(reference())
     panel.widget()
     panel.settle()
-    found: list[tuple[float, float]] = []
+    timings: list[tuple[float, float]] = []
     names = [name for names in panel.toggles().values() for name in names]
     for name in names[:1] if small else names:
         for failed in (True, False):
-            with timed(found):
+            with timed(timings):
                 panel.set(name, failed)
             panel.settle()
-    return found
+    return timings
 
 
 def spread(times: list[tuple[float, float]]) -> dict[str, float]:
@@ -99,21 +99,21 @@ def spread(times: list[tuple[float, float]]) -> dict[str, float]:
 
 
 def measure(small: bool) -> list[Document]:
-    moved = {name: spread(times) for name, times in sliders(small).items()}
-    toggled = spread(toggles(small))
-    worst = max(one["cpu_worst"] for one in moved.values())
+    slider_stats = {name: spread(times) for name, times in sliders(small).items()}
+    toggle_stats = spread(toggles(small))
+    worst = max(stats["cpu_worst"] for stats in slider_stats.values())
     budget = f"CPU; budget {TARGET_MS:g}"
     return [
         {
             "benchmark": "whatif",
             "unit": "ms",
             "target": TARGET_MS,
-            **moved,
-            "toggle": toggled,
+            **slider_stats,
+            "toggle": toggle_stats,
             "full_collections": COLLECTIONS.count,
             "rows": [
                 Row("what-if slider, the worst step", worst, None, "ms", note=budget),
-                Row("failure toggle, the worst", toggled["cpu_worst"], None, "ms", note=budget),
+                Row("failure toggle, the worst", toggle_stats["cpu_worst"], None, "ms", note=budget),
             ],
         }
     ]

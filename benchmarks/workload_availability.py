@@ -29,7 +29,7 @@ def rated(per_year: float, **fields: Any) -> Document:
 def spec(places: list[Document], voters: int, workers: int) -> Document:
     """Return a cluster whose machines are distributed over `places` in turn."""
     names = [f"cp-{i}" for i in range(voters)]
-    ends = [place.get("zone", place["site"]) for place in places]
+    endpoints = [place.get("zone", place["site"]) for place in places]
     return {
         "meshlab": "v1",
         "name": "benchmark",
@@ -40,7 +40,7 @@ def spec(places: list[Document], voters: int, workers: int) -> Document:
             for i in range(count)
         ],
         "links": [
-            rated(0.5, between=[a, b], latency="1ms") for a, b in combinations_with_replacement(ends, 2)
+            rated(0.5, between=[a, b], latency="1ms") for a, b in combinations_with_replacement(endpoints, 2)
         ],
         "overlay": {"name": "kubespan"},
         "raft-groups": [{"name": "etcd", "engine": "etcd", "voters": names}],
@@ -64,13 +64,13 @@ def with_workloads(workers: int) -> Document:
     while pods:
         i = len(workloads)
         replicas = min(pods, rng.randint(1, 5))
-        one = {"name": f"app-{i}", "replicas": replicas, "cores": rng.choice([0.25, 1, 2])}
-        one["memory"] = f"{rng.randint(1, 8)}GiB"
+        workload = {"name": f"app-{i}", "replicas": replicas, "cores": rng.choice([0.25, 1, 2])}
+        workload["memory"] = f"{rng.randint(1, 8)}GiB"
         if i % 10 == 0:
-            one |= {"controller": "statefulset", "storage": "10GiB", "volume": "zonal"}
+            workload |= {"controller": "statefulset", "storage": "10GiB", "volume": "zonal"}
         elif i % 10 <= 3:
-            one["needs"] = [f"app-{i - i % 10}"]
-        workloads.append(one)
+            workload["needs"] = [f"app-{i - i % 10}"]
+        workloads.append(workload)
         pods -= replicas
     return cluster | {
         "applications": [*workloads, {"name": "agent", "controller": "daemonset", "cores": 0.1}]

@@ -1,9 +1,8 @@
-"""A mesh of machines at sites, ten thousand and more, without an edge: site arrays and what each machine adds.
+"""A mesh of 10,000 or more machines, stored as per-site and per-machine arrays instead of edges.
 
-What machine a sends to machine b leaves over a's access, crosses the backbone between their sites (the
-quickest way, over other sites if need be) and enters over b's access. A tunnel (WireGuard) between them needs
-both directions, and cannot come about when both are behind NAT at different sites. So everything about
-n x n pairs follows from sites x sites arrays and n-vectors.
+A packet crosses the sender's access link, the shortest backbone path between the two sites, and the receiver's
+access link. A WireGuard tunnel needs both directions, and is impossible if both machines are behind NAT at
+different sites. All n x n pairs therefore follow from sites x sites matrices and vectors of length n.
 """
 
 from __future__ import annotations
@@ -24,16 +23,16 @@ if TYPE_CHECKING:
 
 @compiled
 def quickest(delay: NDArray[np.float64]) -> None:
-    """Turns direct delays between sites into those of the quickest ways, in place (Floyd and Warshall)."""
+    """Replace direct delays between sites with shortest-path delays, in place."""
     sites = delay.shape[0]
     for via in range(sites):
         for a in range(sites):
-            first = delay[a, via]
-            if first < np.inf:
+            first_leg = delay[a, via]
+            if first_leg < np.inf:
                 for b in range(sites):
-                    longer = first + delay[via, b]
-                    if longer < delay[a, b]:
-                        delay[a, b] = longer
+                    via_delay = first_leg + delay[via, b]
+                    if via_delay < delay[a, b]:
+                        delay[a, b] = via_delay
 
 
 @compiled
@@ -46,9 +45,9 @@ def histogram(
     width: float,
     counts: NDArray[np.int64],
 ) -> None:
-    """Counts the ordered pairs that have a tunnel by their delay, in steps of `width`; the last step is open.
+    """Count the ordered pairs that have a tunnel in delay bins of `width`. The last bin is unbounded.
 
-    `order` lists the machines that are up, site by site; those of site s stand from ``bounds[s]`` on.
+    `order` lists the running machines by site, and site s starts at ``bounds[s]``.
     """
     sites = delay.shape[0]
     last = counts.shape[0] - 1
@@ -57,23 +56,24 @@ def histogram(
             across = delay[x, y]
             if across == np.inf or delay[y, x] == np.inf:
                 continue
-            for at in range(bounds[x], bounds[x + 1]):
-                a = order[at]
+            for i in range(bounds[x], bounds[x + 1]):
+                a = order[i]
                 start = access[a] + across
-                for to in range(bounds[y], bounds[y + 1]):
-                    b = order[to]
+                for j in range(bounds[y], bounds[y + 1]):
+                    b = order[j]
                     if a == b or (x != y and nat[a] and nat[b]):
                         continue
-                    step = int((start + access[b]) / width)
-                    counts[min(step, last)] += 1
+                    bin_index = int((start + access[b]) / width)
+                    counts[min(bin_index, last)] += 1
 
 
 @dataclass(frozen=True)
 class Mesh:
-    """A two-level mesh; every change gives a new one that shares what did not change.
+    """An immutable two-level mesh. Modified copies share their unchanged arrays.
 
-    ``direct[s, t]``: seconds from site s to site t over their own link, infinite without one, and from a site
-    to itself what its switches take. ``site[m]``, ``access[m]`` (seconds), ``nat[m]``, ``up[m]`` of machine m.
+    ``direct[s, t]`` is the delay in seconds of the link from site s to site t, or infinity if there is none.
+    The diagonal holds each site's switching delay. `site`, `access` (seconds), `nat` and `up` are indexed by
+    machine, and `alive` by site.
     """
 
     direct: NDArray[np.float64]
@@ -91,24 +91,29 @@ class Mesh:
         access: Sequence[float] | NDArray[np.float64],
         nat: Sequence[bool] | NDArray[np.bool_] | None = None,
     ) -> Mesh:
-        """Gives a mesh in which everything is up."""
+        """Return a mesh in which everything is up."""
         sites = np.asarray(site, np.int64)
         machines = len(site)
-        there = np.ascontiguousarray(direct, float)
-        if there.ndim != 2 or there.shape[0] != there.shape[1] or np.isnan(there).any() or (there < 0).any():
-            raise ValueError(f"delays between sites are a square of non-negative seconds, not {there.shape}")
+        delays = np.ascontiguousarray(direct, float)
+        if (
+            delays.ndim != 2
+            or delays.shape[0] != delays.shape[1]
+            or np.isnan(delays).any()
+            or (delays < 0).any()
+        ):
+            raise ValueError(f"delays between sites are a square of non-negative seconds, not {delays.shape}")
         if len(access) != machines or (nat is not None and len(nat) != machines):
             raise ValueError(f"{machines} machines have a site; access and NAT must say as many")
-        if machines and not 0 <= sites.min() <= sites.max() < len(there):
-            raise ValueError(f"a machine's site is one of 0..{len(there) - 1}")
-        hidden = np.zeros(machines, bool) if nat is None else np.asarray(nat, bool)
-        whole = np.ones(machines, bool)
-        return cls(there, sites, np.asarray(access, float), hidden, whole, np.ones(len(there), bool))
+        if machines and not 0 <= sites.min() <= sites.max() < len(delays):
+            raise ValueError(f"a machine's site is one of 0..{len(delays) - 1}")
+        nat_flags = np.zeros(machines, bool) if nat is None else np.asarray(nat, bool)
+        all_up = np.ones(machines, bool)
+        return cls(delays, sites, np.asarray(access, float), nat_flags, all_up, np.ones(len(delays), bool))
 
     # --- what if
 
     def without_site(self, site: int) -> Mesh:
-        """Gives the mesh with a site lost, its machines and the ways through it."""
+        """Return a copy in which a site, its machines and the paths through it are down."""
         alive = self.alive.copy()
         alive[site] = False
         return replace(self, alive=alive)
@@ -119,7 +124,7 @@ class Mesh:
         return replace(self, up=up)
 
     def cut(self, a: int, b: int, *, both: bool = False) -> Mesh:
-        """Gives the mesh in which nothing gets from site a to site b over their own link."""
+        """Return a copy without the direct link from site a to site b."""
         direct = self.direct.copy()
         direct[a, b] = np.inf
         if both:
@@ -135,7 +140,7 @@ class Mesh:
 
     @cached_property
     def between(self) -> NDArray[np.float64]:
-        """Seconds from site to site the quickest way, infinite where there is none."""
+        """Shortest-path delays between sites in seconds, or infinity if there is no path."""
         delay = self.direct.copy()
         local = np.diag(delay).copy()
         np.fill_diagonal(delay, 0.0)
@@ -151,13 +156,13 @@ class Mesh:
 
     @cached_property
     def running(self) -> NDArray[np.bool_]:
-        """Which machines run: up, at a site that is not lost."""
+        """A mask of the machines that are up and whose site is up."""
         return self.up & self.alive[self.site]
 
     # --- between machines
 
     def delay(self, a: int, b: int) -> float:
-        """Seconds that a packet takes from machine a to machine b; infinite when it does not arrive."""
+        """Return the one-way delay in seconds from machine a to machine b, or infinity if b is unreachable."""
         if not (self.running[a] and self.running[b]):
             return float("inf")
         if a == b:
@@ -165,42 +170,44 @@ class Mesh:
         return float(self.access[a] + self.between[self.site[a], self.site[b]] + self.access[b])
 
     def tunnel(self, a: int, b: int) -> bool:
-        """Whether two machines can have a tunnel: both ways are there, and not both are behind NAT apart."""
+        """Return whether two machines are mutually reachable and not both behind NAT at different sites."""
         if not (self.running[a] and self.running[b]) or a == b:
             return False
-        apart = self.site[a] != self.site[b]
-        return bool(self._joined[self.site[a], self.site[b]] and not (apart and self.nat[a] and self.nat[b]))
+        cross_site = self.site[a] != self.site[b]
+        return bool(
+            self._joined[self.site[a], self.site[b]] and not (cross_site and self.nat[a] and self.nat[b])
+        )
 
     def delays_from(self, a: int) -> NDArray[np.float64]:
-        """Gives the seconds from machine a to every machine."""
-        found: NDArray[np.float64] = self.access[a] + self.between[self.site[a]][self.site] + self.access
-        found[~self.running] = np.inf
+        """Return the delay in seconds from machine a to every machine."""
+        delays: NDArray[np.float64] = self.access[a] + self.between[self.site[a]][self.site] + self.access
+        delays[~self.running] = np.inf
         if not self.running[a]:
-            found[:] = np.inf
+            delays[:] = np.inf
         else:
-            found[a] = 0.0
-        return found
+            delays[a] = 0.0
+        return delays
 
     def tunnels(self) -> int:
-        """Gives how many pairs of machines can have a tunnel (n (n-1) / 2 when all is well)."""
+        """Count the machine pairs that can form a tunnel, at most n (n-1) / 2."""
         sites = len(self.direct)
-        there = np.bincount(self.site[self.running], minlength=sites)
-        hidden = np.bincount(self.site[self.running & self.nat], minlength=sites)
-        pairs = np.outer(there, there) - np.outer(hidden, hidden)
-        np.fill_diagonal(pairs, there * (there - 1))
+        running_counts = np.bincount(self.site[self.running], minlength=sites)
+        nat_counts = np.bincount(self.site[self.running & self.nat], minlength=sites)
+        pairs = np.outer(running_counts, running_counts) - np.outer(nat_counts, nat_counts)
+        np.fill_diagonal(pairs, running_counts * (running_counts - 1))
         return int(pairs[self._joined].sum()) // 2
 
     def islands(self) -> NDArray[np.int64]:
-        """Gives each site's island: sites that hear each other, over others if need be; -1 for a lost one."""
-        joined = self._joined | np.eye(len(self.direct), dtype=bool)
-        found = np.where(self.alive, joined.argmax(axis=1), -1)
-        return found.astype(np.int64)
+        """Label each site with its partition of mutually reachable sites, or -1 if it is down."""
+        reachable = self._joined | np.eye(len(self.direct), dtype=bool)
+        labels = np.where(self.alive, reachable.argmax(axis=1), -1)
+        return labels.astype(np.int64)
 
     def histogram(self, width: float, steps: int = 1000) -> NDArray[np.int64]:
-        """Gives how many ordered pairs with a tunnel take how long, in steps of `width` seconds; exact."""
+        """Return an exact delay histogram of the ordered pairs that have a tunnel, in bins of `width` seconds."""
         counts = np.zeros(steps, np.int64)
-        who = np.flatnonzero(self.running)
-        order = who[np.argsort(self.site[who], kind="stable")]
+        machines = np.flatnonzero(self.running)
+        order = machines[np.argsort(self.site[machines], kind="stable")]
         bounds = np.searchsorted(self.site[order], np.arange(len(self.direct) + 1))
         histogram(order, bounds, self.access, self.nat, self.between, width, counts)
         return counts

@@ -23,7 +23,7 @@ _NUMBERS = count()
 
 @dataclass
 class Agreement:
-    """Comparisons and agreements by measure, what the clusters exercised, and each (measure, seed) that differed."""
+    """Comparison and agreement counts per measure, feature coverage, and the (measure, seed) of each difference."""
 
     compared: Counter[str] = field(default_factory=Counter)
     agreed: Counter[str] = field(default_factory=Counter)
@@ -63,11 +63,12 @@ class _Trial:
         pods = [state.add(w) for w, workload in enumerate(self.workloads) for _ in range(workload.replicas)]
         for pod in self.rng.sample(pods, len(pods)):
             self.submit(pod, "schedulable")
-        lost = self.rng.choice([n for n, here in enumerate(state.pods) if here] or [0])
+        lost = self.rng.choice([n for n, node_pods in enumerate(state.pods) if node_pods] or [0])
         predicted = self.predict(lost)
         waiting = list(state.pods[lost])
         taints = [
-            {"key": "node.kubernetes.io/unreachable", "effect": one} for one in ("NoSchedule", "NoExecute")
+            {"key": "node.kubernetes.io/unreachable", "effect": effect}
+            for effect in ("NoSchedule", "NoExecute")
         ]
         taints += node_object(self.machines[lost])["spec"]["taints"]
         self.call("PATCH", f"nodes/{self.machines[lost].name}", {"spec": {"taints": taints}})
@@ -80,18 +81,18 @@ class _Trial:
         queue: list[Pod] = []
         while set(queue) != set(waiting):
             queue = sorted(waiting, key=lambda pod: -self.workloads[pod[0]].priority)
-            waiting = [left for pod in queue for left in self.submit(pod, "schedulable-after-loss")]
-        ours = {
-            one.workload: sum(p.pods for p in predicted.pending if p.workload == one.workload)
-            for one in predicted.pending
+            waiting = [unplaced for pod in queue for unplaced in self.submit(pod, "schedulable-after-loss")]
+        expected = {
+            entry.workload: sum(p.pods for p in predicted.pending if p.workload == entry.workload)
+            for entry in predicted.pending
         }
-        theirs = dict(Counter(self.workloads[w].name for w, _ in (*waiting, *state.pods[lost])))
-        self.result.exercised["loss-with-pending"] += bool(theirs)
-        if predicted.may_rebind and not ours:
+        actual = dict(Counter(self.workloads[w].name for w, _ in (*waiting, *state.pods[lost])))
+        self.result.exercised["loss-with-pending"] += bool(actual)
+        if predicted.may_rebind and not expected:
             self.result.exercised["n+1-verdict-unknown"] += 1
             return
-        self.record("n+1-verdict", bool(ours) == bool(theirs), f"ours {ours}, theirs {theirs}")
-        self.record("n+1-pending-pods", ours == theirs, f"ours {ours}, theirs {theirs}")
+        self.record("n+1-verdict", bool(expected) == bool(actual), f"ours {expected}, theirs {actual}")
+        self.record("n+1-pending-pods", expected == actual, f"ours {expected}, theirs {actual}")
 
     def predict(self, lost: int) -> Placement:
         topology = self.topology
@@ -111,7 +112,7 @@ class _Trial:
         state = self.state
         workload = self.workloads[pod[0]]
         spec = self.specs[pod[0]]
-        ours = bool(state.bindable(pod).any() or state.copy().preempt(pod))
+        schedulable = bool(state.bindable(pod).any() or state.copy().preempt(pod))
         if workload.storage and state.homes[pod] != UNBOUND:
             labels = node_object(self.machines[state.homes[pod]])["metadata"]["labels"]
             key = {"local": HOSTNAME, "zonal": ZONE}.get(workload.volume)
@@ -126,7 +127,7 @@ class _Trial:
             self.call("DELETE", path)
             path = self.create(workload.namespace, dict(workload.labels), spec)
             node, message = wait_for(lambda: self.decision(path), f"a decision on {path}")
-        self.record(measure, ours == bool(node), f"{workload.name}: {node or message}")
+        self.record(measure, schedulable == bool(node), f"{workload.name}: {node or message}")
         if not node:
             self.result.exercised.update([f"not-{measure}", *state.causes(pod)])
             self.call("DELETE", path)
@@ -134,7 +135,9 @@ class _Trial:
         victims = []
         if workload.priority:
             alive = {item["metadata"]["name"] for item in self.call("GET", "pods")["items"]}
-            victims = [other for other, at in self.paths.items() if at.rpartition("/")[2] not in alive]
+            victims = [
+                other for other, pod_path in self.paths.items() if pod_path.rpartition("/")[2] not in alive
+            ]
         for victim in victims:
             del self.paths[victim]
             state.remove(victim)
@@ -163,7 +166,9 @@ class _Trial:
         if node := pod["spec"].get("nodeName"):
             return node, ""
         failures = [
-            one for one in pod["status"].get("conditions", ()) if one.get("reason") == "Unschedulable"
+            condition
+            for condition in pod["status"].get("conditions", ())
+            if condition.get("reason") == "Unschedulable"
         ]
         return (
             ("", failures[0]["message"]) if failures and not pod["status"].get("nominatedNodeName") else None

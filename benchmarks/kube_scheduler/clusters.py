@@ -137,8 +137,8 @@ def _node_rules(rng: Random, spec: Object) -> Object:
     if rng.random() < 0.2:
         chosen = [rng.sample(_EXPRESSIONS, rng.randint(1, 2)) for _ in range(rng.randint(1, 2))]
         terms = [
-            {"matchExpressions": [{"key": k, "operator": o, "values": v} for k, o, v in one]}
-            for one in chosen
+            {"matchExpressions": [{"key": k, "operator": o, "values": v} for k, o, v in expressions]}
+            for expressions in chosen
         ]
         spec["affinity"]["nodeAffinity"] = {_REQUIRED: {"nodeSelectorTerms": terms}}
         fields["node_affinity"] = tuple(map(selector_text, terms))
@@ -149,21 +149,21 @@ def _node_rules(rng: Random, spec: Object) -> Object:
 
 
 def _pod_rules(rng: Random, name: str, spec: Object) -> Object:
-    def terms(chance: float) -> list[tuple[str, Any]]:
+    def draw_terms(chance: float) -> list[tuple[str, Any]]:
         keys = rng.sample((HOSTNAME, ZONE, "rack"), rng.choice((1, 1, 2))) if rng.random() < chance else []
         labels = ({"app": name}, {"tier": rng.choice("xy")}, {"app": "app-0"}, {})
         return [(key, {"matchLabels": rng.choices(labels, (12, 5, 2, 1))[0]}) for key in keys]
 
     fields: Object = {"affinity": (), "anti_affinity": (), "spread": ()}
     for field, kind, chance in (("affinity", "podAffinity", 0.12), ("anti_affinity", "podAntiAffinity", 0.2)):
-        for key, selector in terms(chance):
+        for key, selector in draw_terms(chance):
             namespaces = rng.choice(((), (), ("default",), ("*",)))
             scope = {"namespaceSelector": {}} if "*" in namespaces else {"namespaces": namespaces}
             spec["affinity"].setdefault(kind, {_REQUIRED: []})[_REQUIRED].append(
                 {"topologyKey": key, "labelSelector": selector, **scope}
             )
             fields[field] += (PodAffinity(key, selector_text(selector), namespaces),)
-    for key, selector in terms(0.3):
+    for key, selector in draw_terms(0.3):
         term = TopologySpread(
             key,
             selector_text(selector),

@@ -8,7 +8,7 @@ from typing import Any
 
 Object = dict[str, Any]
 PASSWORD = "planted-password"
-"""Every container has it in its environment and its arguments."""
+"""A fake secret placed in every container's environment and arguments."""
 _TIME = "2026-01-05T10:00:00Z"
 _HASH = "7d9f8c6b5d"
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
@@ -50,7 +50,7 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
     }
     labels = {"app": name, "pod-template-hash": _HASH}
 
-    def item(kind: str, own_name: str, owner: Object | None, spec: Object, status: Object) -> Object:
+    def make_object(kind: str, own_name: str, owner: Object | None, spec: Object, status: Object) -> Object:
         metadata: Object = {"name": own_name, "namespace": namespace, "labels": labels}
         if owner:
             reference = {"apiVersion": "apps/v1", "kind": owner["kind"], "name": owner["metadata"]["name"]}
@@ -60,8 +60,8 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
     spec = {"replicas": len(hosts), "selector": {"matchLabels": {"app": name}}, "template": template}
     counts = {"replicas": len(hosts), "readyReplicas": len(hosts)}
-    parent = item("Deployment", name, None, spec, counts)
-    replica_set = item("ReplicaSet", f"{name}-{_HASH}", parent, spec, counts)
+    parent = make_object("Deployment", name, None, spec, counts)
+    replica_set = make_object("ReplicaSet", f"{name}-{_HASH}", parent, spec, counts)
     yield from (parent, replica_set)
     running = {"name": "main", "image": container["image"], "state": {"running": {"startedAt": _TIME}}}
     status = {
@@ -71,8 +71,10 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
     }
     for number, host in enumerate(hosts):
         pod_spec = {"nodeName": host, "containers": [container]}
-        yield item("Pod", f"{name}-{_HASH}-{number:05}", replica_set, pod_spec, status)
+        yield make_object("Pod", f"{name}-{_HASH}-{number:05}", replica_set, pod_spec, status)
 
 
 def _conditions(status: str, *types: str) -> list[Object]:
-    return [{"type": one, "status": status, "lastTransitionTime": _TIME} for one in types]
+    return [
+        {"type": condition_type, "status": status, "lastTransitionTime": _TIME} for condition_type in types
+    ]

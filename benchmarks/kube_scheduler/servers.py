@@ -111,7 +111,7 @@ class ControlPlane:
 
 @contextmanager
 def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> Iterator[ControlPlane]:
-    """Run the servers until the block ends. The requests of ``reader`` are written to `audit_log`."""
+    """Run the servers for the duration of the block. Requests by ``reader`` are written to `audit_log`."""
     with TemporaryDirectory() as folder, ExitStack() as stack:
 
         def write(name: str, text: str) -> str:
@@ -126,10 +126,10 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
             stack.callback(process.kill)
             return process.pid
 
-        authority = pki.new_authority("ecdsa", common_name="benchmark")
+        ca = pki.new_authority("ecdsa", common_name="benchmark")
         token = secrets.token_hex()
         port = free_port()
-        serving = pki.issue(authority, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"])
+        serving = pki.issue(ca, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"])
         key = write("serving.key", pki.standard_key_pem(serving.key).reveal())
         etcd, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
         start(
@@ -168,7 +168,7 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
             "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection,"
             "Priority,RuntimeClass",
         )
-        plane = ControlPlane(port, authority.certificate, token)
+        plane = ControlPlane(port, ca.certificate, token)
         stack.callback(plane.connection.close)
         try:
             wait_for(plane.ready, "kube-apiserver")
@@ -177,9 +177,11 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
             raise
         server = {
             "server": f"https://127.0.0.1:{port}",
-            "certificate-authority": write("ca.crt", authority.certificate),
+            "certificate-authority": write("ca.crt", ca.certificate),
         }
-        plane.kubeconfigs = {user: write(user, _kubeconfig(server, own)) for user, own in tokens.items()}
+        plane.kubeconfigs = {
+            user: write(user, _kubeconfig(server, user_token)) for user, user_token in tokens.items()
+        }
         if scheduler:
             pid = start(
                 "kube-scheduler",
