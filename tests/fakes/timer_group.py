@@ -1,20 +1,8 @@
-"""The clockwork of hashicorp/raft around the same members: timers in place of ticks, and a leader's lease.
+"""An independent model of hashicorp/raft, used to cross-check `HashicorpGroup`.
 
-The rules (hashicorp/raft 1.7 raft.go; parameters.md C). They are not etcd's, and they are slower than the time-outs
-suggest:
-
-- A follower's timer is a renewal process: it runs U(H, 2H), is *not* put back by a contact, and when it ends the
-  follower only looks whether the last contact is older than H. So a lost leader is noticed H plus the rest of a
-  running timer later, not U(H, 2H) later.
-- A voter that still believes in a leader refuses every vote and pre-vote. So of two survivors the first to notice
-  cannot win: it waits for its next round, or for the second to notice. The second usually wins.
-- A leader that has not heard a quorum for its lease (2.5 s) steps down.
-- A started member multiplies its time-outs by three until it follows or leads for the first time; the timer that
-  it set at its start (15-30 s) runs on. A leader lost soon after a restart is noticed that much later.
-- A leader writes its entries before it sends them.
-
-Seen so in the logs of three OpenBao 2.x processes whose active one was killed: the first to notice is refused ("we
-have a leader"), waits for its election time-out, and votes for the second as soon as that one notices.
+It drives the trace-tested `RaftMember` with timers and a leader lease instead of ticks, following raft.go in
+hashicorp/raft 1.7. `meshlab.simulate.raft_groups.hashicorp` documents the rules and the evidence for them. In
+addition, a leader here persists its entries before sending them.
 """
 
 from __future__ import annotations
@@ -41,18 +29,18 @@ _NO_TICK = 3600.0
 
 
 class TimerGroup(TimedGroup):
-    """One group of hashicorp/raft members in one replicate.
+    """One hashicorp/raft group in one replicate.
 
     Parameters
     ----------
     heartbeat, election, lease
-        The effective time-outs in seconds (base times performance multiplier).
+        The effective timeouts in seconds, after applying the performance multiplier.
     startup
-        Factor on the time-outs of a member that has just started.
+        The timeout multiplier for a member that has just started.
     reconnect
-        How long a leader waits before it tries a lost follower again, in seconds.
+        The leader's backoff in seconds before it retries a lost follower.
     commit_interval
-        How far a leader's messages to a follower lie apart, in seconds.
+        The seconds between a leader's messages to a follower.
     """
 
     writes_first = True
@@ -86,13 +74,13 @@ class TimerGroup(TimedGroup):
         )
         self.story.alone = "its lease ran out"
 
-    # --- in place of ticks
+    # --- timers
 
     def _draw(self) -> int:
         return _NEVER
 
     def count(self, host: Host, now: float) -> None:
-        """Nothing is counted."""
+        """Do nothing, because this model has no ticks."""
 
     def _scaled(self, host: Host, timeout: float) -> float:
         return timeout * (self.startup if host.fresh else 1.0)
@@ -106,7 +94,7 @@ class TimerGroup(TimedGroup):
         host.fresh = False
 
     def arm(self, host: Host, now: float) -> None:
-        """Starts the timer of a follower, or the one until a candidate's next round, unless it runs."""
+        """Start the follower or candidate timer, unless it is already running."""
         role = host.member.role
         if host.calm is not None or not host.acts or role is Role.LEADER:
             self.disarm(host)
@@ -126,16 +114,16 @@ class TimerGroup(TimedGroup):
         host.due = 0
         serial = host.alarm
 
-        def ring(now: float) -> None:
+        def fire(now: float) -> None:
             if host.alarm == serial:
                 host.due = -1
                 if host.acts:
                     action(host, now)
 
-        self.agenda.add(due, ring)
+        self.agenda.add(due, fire)
 
     def lost(self, host: Host, now: float) -> None:
-        """A follower's timer has long been running when it loses its leader: only the rest of it is left."""
+        """Draw the remainder of the timer that was already running when the leader was lost."""
         leader, host.calm = host.calm, None
         member = host.member
         if leader is None or not host.up or member.role is not Role.FOLLOWER or member.lead != leader.ident:
@@ -144,13 +132,13 @@ class TimerGroup(TimedGroup):
         gap = float(self.commit_interval.sample(self.rng)) if self.commit_interval else 0.0
         host.contact = now - float(self.rng.random()) * gap
         due = host.timer_end
-        if due <= now:  # stationary renewal process of U(T, 2T): a length-biased life, cut at a uniform place
-            life = self._scaled(host, self.heartbeat) * math.sqrt(1 + 3 * float(self.rng.random()))
-            due = now + life * float(self.rng.random())
+        if due <= now:  # residual life of a stationary U(T, 2T) renewal process
+            period = self._scaled(host, self.heartbeat) * math.sqrt(1 + 3 * float(self.rng.random()))
+            due = now + period * float(self.rng.random())
         self._follow_until(host, due)
 
     def _look(self, host: Host, now: float) -> None:
-        """When a follower's timer ends it looks whether its last contact is too long ago."""
+        """On timer expiry, campaign if the last leader contact is older than the heartbeat timeout."""
         if now - host.contact < self._scaled(host, self.heartbeat):
             self.arm(host, now)
             return
@@ -161,7 +149,7 @@ class TimerGroup(TimedGroup):
             self.step(host, Message(Kind.FORGET_LEADER, sender=host.ident), now)
 
     def _round(self, host: Host, now: float) -> None:
-        """Asks for votes, first whether it may; the next round comes an election time-out later."""
+        """Start a pre-vote or election. The next round follows after an election timeout."""
         member = host.member
         if not member.promotable:
             return
@@ -189,10 +177,10 @@ class TimerGroup(TimedGroup):
     # --- leading
 
     def watch(self, leader: Host, now: float) -> None:
-        """Lets a leader seek whom it can reach and who is behind; without a quorum its lease runs out."""
-        before = leader.missing
+        """Retry the reachable followers that are behind, and start the lease countdown if quorum is lost."""
+        lacked_quorum = leader.missing
         quiet.note_answers(self, leader, now)
-        if leader.missing and not before:
+        if leader.missing and not lacked_quorum:
             self._let_lease_run(leader, now)
         for host in self.hosts.values():
             if host is leader or host.ident in leader.seeking or quiet.settled(leader, host):
@@ -203,10 +191,10 @@ class TimerGroup(TimedGroup):
                 self.agenda.add(now + wait, self._attempt(leader, host))
 
     def _attempt(self, leader: Host, host: Host) -> Callable[[float], None]:
-        life = leader.life
+        incarnation = leader.life
 
         def attempt(now: float) -> None:
-            if leader.life != life:
+            if leader.life != incarnation:
                 return
             leader.seeking.discard(host.ident)
             if leader.leads and leader.acts and not quiet.settled(leader, host):
@@ -216,19 +204,19 @@ class TimerGroup(TimedGroup):
 
     def _let_lease_run(self, leader: Host, now: float) -> None:
         leader.lease += 1
-        number = leader.lease
-        life = leader.life
+        lease_id = leader.lease
+        incarnation = leader.life
         term = leader.term
 
-        def expired(time: float) -> None:
-            valid = leader.life == life and leader.lease == number and leader.missing
+        def on_expiry(time: float) -> None:
+            valid = leader.life == incarnation and leader.lease == lease_id and leader.missing
             if not valid or not leader.leads or leader.term != term:
                 return
             if leader.frozen:
-                leader.backlog.append(expired)
+                leader.backlog.append(on_expiry)
                 return
-            seen = self.story.seen(leader)
+            before = self.story.seen(leader)
             leader.member.become_follower(term, NOBODY)
-            self._after(leader, seen, time)
+            self._after(leader, before, time)
 
-        self.agenda.add(now + self.lease, expired)
+        self.agenda.add(now + self.lease, on_expiry)

@@ -1,4 +1,4 @@
-"""The layers one by one: faults, underlay, overlay, control plane, workloads, at the rules they follow."""
+"""Rules of the individual layers: faults, underlay, overlay, control plane and workloads."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ def reference() -> Topology:
 
 def mesh(*faults: Fault, horizon: float = 7200.0, seed: int = 1, topology: Topology | None = None) -> Mesh:
     cluster = topology or reference()
-    table = Parameters.for_topology(cluster)
+    parameters = Parameters.for_topology(cluster)
     scenario = Scenario("x", horizon, faults)
     streams = Streams(seed, 0)
-    found = apply_faults(cluster, scenario, table, streams)
-    return build_overlay(cluster, table, build_underlay(cluster, scenario), found, streams)
+    tracks = apply_faults(cluster, scenario, parameters, streams)
+    return build_overlay(cluster, parameters, build_underlay(cluster, scenario), tracks, streams)
 
 
 def closed(track: Track[bool], horizon: float = 7200.0) -> list[tuple[float, float]]:
@@ -46,18 +46,18 @@ def closed(track: Track[bool], horizon: float = 7200.0) -> list[tuple[float, flo
 
 
 def test_a_cut_that_heals_within_the_keys_life_costs_only_the_cut() -> None:
-    """E.wireguard reject_after_time 180 s, renewed every 120 s: keys live 60 s at least."""
+    """WireGuard keys expire after 180 s and are renewed every 120 s, so at least 60 s remain."""
     for seed in range(30):
-        found = mesh(Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=59), seed=seed)
-        assert closed(found.flow("master-1", "worker-1")) == [(300.0, 359.0)]
+        overlay = mesh(Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=59), seed=seed)
+        assert closed(overlay.flow("master-1", "worker-1")) == [(300.0, 359.0)]
 
 
 def test_a_cut_that_outlives_the_keys_costs_up_to_another_retry() -> None:
-    """rekey_timeout 5-5.334 s; not yet marked down (155 s at the earliest... 275 s after the handshake)."""
+    """Handshakes are retried every 5-5.334 s. Endpoint rotation, 275 s after the last one, adds up to 45 s."""
     extra = []
     for seed in range(60):
-        found = mesh(Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=185), seed=seed)
-        ((start, end),) = closed(found.flow("master-1", "worker-1"))
+        overlay = mesh(Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=185), seed=seed)
+        ((start, end),) = closed(overlay.flow("master-1", "worker-1"))
         extra.append(end - 485.0)
         assert start == 300.0
     assert min(extra) > 0 and max(extra) < 5.334 + 15 + 30
@@ -66,55 +66,55 @@ def test_a_cut_that_outlives_the_keys_costs_up_to_another_retry() -> None:
 def test_in_a_one_way_cut_the_open_way_works_until_the_keys_die() -> None:
     ends = []
     for seed in range(60):
-        found = mesh(
+        overlay = mesh(
             Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=600, direction="forward"), seed=seed
         )
-        assert closed(found.flow("master-1", "worker-1"))[0][0] == 300.0
-        ends.append(closed(found.flow("worker-1", "master-1"))[0][0] - 300.0)
+        assert closed(overlay.flow("master-1", "worker-1"))[0][0] == 300.0
+        ends.append(closed(overlay.flow("worker-1", "master-1"))[0][0] - 300.0)
     assert 60 <= min(ends) < 80 and 160 < max(ends) <= 180
 
 
 def test_a_peer_that_vanished_is_marked_down_after_155_to_305_seconds() -> None:
-    """3.4: 275 s after the last handshake, renewed about every 120 s, looked at every 30 s."""
+    """The limit is 275 s since the last handshake. Handshakes occur every 120 s and checks every 30 s."""
     times = []
     for seed in range(100):
-        found = mesh(Fault.fail("worker-1", at=300), seed=seed)
-        found.flow("worker-1", "master-1")
-        times += [e.time - 300 for e in found.events if e.kind == "peer-down"]
+        overlay = mesh(Fault.fail("worker-1", at=300), seed=seed)
+        overlay.flow("worker-1", "master-1")
+        times += [e.time - 300 for e in overlay.events if e.kind == "peer-down"]
     assert len(times) == 100
     assert min(times) >= 155 and max(times) <= 305 and 200 < np.mean(times) < 260
 
 
 def test_two_peers_behind_nat_at_different_sites_never_meet() -> None:
-    """3.7 and issues 12897, 9038: no hole punching."""
+    """KubeSpan has no hole punching (Talos issues 12897 and 9038)."""
     cluster = reference()
-    hidden = [replace(m, nat=True) if m.site == "us-east-1" else m for m in cluster.machines]
-    for machine in hidden:
+    behind_nat = [replace(m, nat=True) if m.site == "us-east-1" else m for m in cluster.machines]
+    for machine in behind_nat:
         cluster = cluster.with_component(machine)
-    found = mesh(topology=cluster)
-    assert closed(found.flow("master-1", "worker-1")) == [(0.0, 7200.0)]
-    assert closed(found.flow("worker-1", "worker-2")) == []
+    overlay = mesh(topology=cluster)
+    assert closed(overlay.flow("master-1", "worker-1")) == [(0.0, 7200.0)]
+    assert closed(overlay.flow("worker-1", "worker-2")) == []
 
 
 def test_a_rebooted_node_meets_its_peers_only_through_discovery() -> None:
-    found = mesh(Fault.fail("discovery", at=10, lasts=1700), Fault.restart("master-3", at=100))
-    ((start, end),) = closed(found.flow("master-3", "master-1"))
+    overlay = mesh(Fault.fail("discovery", at=10, lasts=1700), Fault.restart("master-3", at=100))
+    ((start, end),) = closed(overlay.flow("master-3", "master-1"))
     assert start == 100.0 and 1710.0 < end < 1725.0
 
 
 def test_a_rebooted_node_behind_nat_tries_a_private_address_in_vain_first() -> None:
-    """3.3-3.4: endpoints are sorted, 10.x comes before the public one; 15 s and a 30 s tick."""
+    """Endpoints are sorted, so 10.x comes first. Abandoning it takes 15 s plus up to one 30 s tick."""
     later = []
     for seed in range(60):
-        found = mesh(Fault.restart("worker-1", at=100), seed=seed)
-        ready = found.joined["worker-1"].next_at(101.0, True)
-        later.append(closed(found.flow("worker-1", "master-1"))[0][1] - ready)
-        assert closed(found.flow("worker-1", "worker-2"))[0][1] - ready <= 5.334
+        overlay = mesh(Fault.restart("worker-1", at=100), seed=seed)
+        ready = overlay.joined["worker-1"].next_at(101.0, True)
+        later.append(closed(overlay.flow("worker-1", "master-1"))[0][1] - ready)
+        assert closed(overlay.flow("worker-1", "worker-2"))[0][1] - ready <= 5.334
     assert min(later) >= 15 and max(later) <= 45
 
 
 def test_a_discovery_outage_longer_than_its_records_drops_the_mesh_for_a_moment() -> None:
-    """T.2: TTL 30 min; the service may come back empty."""
+    """Records expire after 30 min, so the service may return with none."""
     short = mesh(Fault.fail("discovery", at=10, lasts=1790))
     assert closed(short.flow("master-1", "worker-1")) == []
     long = mesh(Fault.fail("discovery", at=10, lasts=1810))
@@ -123,41 +123,41 @@ def test_a_discovery_outage_longer_than_its_records_drops_the_mesh_for_a_moment(
 
 
 def test_with_down_peer_bypass_the_plain_path_of_a_site_carries_on() -> None:
-    """3.4: down peers leave the routed set; traffic goes unencrypted where the address is reachable."""
+    """Down peers are no longer routed through the tunnel, so reachable addresses get unencrypted traffic."""
     cluster = reference()
     assert cluster.overlay
-    open_to = cluster.with_component(replace(cluster.overlay, allow_down_peer_bypass=True))
-    found = mesh(Fault.fail("kubespan", at=1000), topology=open_to)
-    ((start, end),) = closed(found.flow("master-1", "master-2"))
+    with_bypass = cluster.with_component(replace(cluster.overlay, allow_down_peer_bypass=True))
+    overlay = mesh(Fault.fail("kubespan", at=1000), topology=with_bypass)
+    ((start, end),) = closed(overlay.flow("master-1", "master-2"))
     assert start == 1000.0 and 155 <= end - start <= 305
-    assert closed(found.flow("master-1", "worker-1"))[-1][1] == 7200.0
+    assert closed(overlay.flow("master-1", "worker-1"))[-1][1] == 7200.0
     late = simulate(
-        open_to, Scenario("x", 2500.0, (Fault.fail("kubespan", at=10.0),)), replicates=1
+        with_bypass, Scenario("x", 2500.0, (Fault.fail("kubespan", at=10.0),)), replicates=1
     ).timelines[0]
-    stands = standing(open_to, {"kubespan"})
-    assert {name: late.state_at(name, 2499.0) for name in stands} == stands
-    assert stands["etcd"] is State.UP and standing(cluster, {"kubespan"})["etcd"] is State.NO_QUORUM
+    steady = standing(with_bypass, {"kubespan"})
+    assert {name: late.state_at(name, 2499.0) for name in steady} == steady
+    assert steady["etcd"] is State.UP and standing(cluster, {"kubespan"})["etcd"] is State.NO_QUORUM
 
 
 def test_without_an_overlay_the_path_alone_decides() -> None:
     parts = (replace(c, routed=True) if isinstance(c, Link) else c for c in reference())
     plain = Topology("plain", tuple(c for c in parts if not isinstance(c, Overlay)))
-    found = mesh(Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=600), topology=plain)
-    assert closed(found.flow("master-1", "worker-1")) == [(300.0, 900.0)]
+    overlay = mesh(Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=600), topology=plain)
+    assert closed(overlay.flow("master-1", "worker-1")) == [(300.0, 900.0)]
 
 
 def test_a_failed_link_cuts_what_crosses_it_and_no_more() -> None:
-    found = mesh(Fault.fail("us-east-1a--us-east-1b", at=300))
-    assert closed(found.flow("master-1", "master-2"))
-    assert closed(found.flow("master-1", "master-3")) == []
+    overlay = mesh(Fault.fail("us-east-1a--us-east-1b", at=300))
+    assert closed(overlay.flow("master-1", "master-2"))
+    assert closed(overlay.flow("master-1", "master-3")) == []
 
 
 def test_power_back_means_booting_first() -> None:
     cluster = reference()
-    table = Parameters.for_topology(cluster).with_value("machine.master-1.boot", 50.0, "[E] test")
+    parameters = Parameters.for_topology(cluster).with_value("machine.master-1.boot", 50.0, "[E] test")
     scenario = Scenario("x", 900.0, (Fault.fail("us-east-1a", 100.0, 200.0),))
-    found = apply_faults(cluster, scenario, table, Streams(0, 0))
-    track = found.power_of("master-1")
+    tracks = apply_faults(cluster, scenario, parameters, Streams(0, 0))
+    track = tracks.power_of("master-1")
     assert track.times == [0.0, 100.0, 300.0, 350.0]
     assert track.values == [State.UP, State.DOWN, State.BOOTING, State.UP]
 
@@ -165,84 +165,86 @@ def test_power_back_means_booting_first() -> None:
 def test_overlapping_failures_of_a_zone_and_its_machine_are_one_outage() -> None:
     cluster = reference()
     faults = (Fault.fail("us-east-1a", 100.0, 200.0), Fault.fail("master-1", 200.0, 300.0))
-    table = Parameters.for_topology(cluster).with_value("machine.master-1.boot", 50.0, "[E] test")
-    found = apply_faults(cluster, Scenario("x", 900.0, faults), table, Streams(0, 0))
-    assert found.power_of("master-1").times == [0.0, 100.0, 500.0, 550.0]
+    parameters = Parameters.for_topology(cluster).with_value("machine.master-1.boot", 50.0, "[E] test")
+    tracks = apply_faults(cluster, Scenario("x", 900.0, faults), parameters, Streams(0, 0))
+    assert tracks.power_of("master-1").times == [0.0, 100.0, 500.0, 550.0]
 
 
 def test_disks_that_omni_unlocks_wait_for_omni() -> None:
-    """6.1: with KMS disk encryption a reboot while Omni is unreachable cannot unlock."""
+    """With KMS disk encryption, a rebooted node cannot unlock its disks while Omni is unreachable."""
     cluster = reference()
     assert cluster.orchestrator
     cluster = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
     faults = (Fault.fail("omni", 10.0, 3000.0), Fault.restart("master-1", 100.0))
-    found = apply_faults(
+    tracks = apply_faults(
         cluster, Scenario("x", 4000.0, faults), Parameters.for_topology(cluster), Streams(0, 0)
     )
-    assert found.power_of("master-1").next_at(101.0, State.UP) == 3010.0
+    assert tracks.power_of("master-1").next_at(101.0, State.UP) == 3010.0
 
 
 def test_a_single_lost_worker_is_told_to_go_but_its_pod_waits_for_it() -> None:
-    """D statefulset_on_node_loss, local_pv_node_affinity: Terminating, and no second pod."""
-    found = simulate(
+    """A StatefulSet pod with a local volume stays Terminating and is not replaced."""
+    prediction = simulate(
         reference(), Scenario("x", 3600.0, (Fault.fail("worker-3", 100.0, 1200.0),)), replicates=5
     )
-    for timeline in found.timelines:
-        told = [e.time - 100 for e in timeline.events if "are evicted" in e.text]
-        assert len(told) == 1 and 340 <= told[0] <= 356
+    for timeline in prediction.timelines:
+        evictions = [e.time - 100 for e in timeline.events if "are evicted" in e.text]
+        assert len(evictions) == 1 and 340 <= evictions[0] <= 356
         assert timeline.state_at("tron", 1299.0) is State.DOWN
         assert timeline.of("tron")[2].state is State.SYNCING
 
 
 def given_up(lost: dict[str, tuple[float, float]], workers: int) -> tuple[list[float], list[str]]:
-    """When pods are told to go (seconds), and every event, in a site of so many workers beside the three masters."""
+    """Return the eviction times and event texts for a cluster with `workers` workers in one site."""
     cluster = Topology(
         "few", tuple(c for c in reference() if c.name not in ("worker-1", "worker-2", "worker-3"))
     )
     worker = reference().machine("worker-1")
     for number in range(workers):
         cluster = cluster.with_component(replace(worker, name=f"w{number}", address=f"10.40.1.{number}"))
-    table = Parameters.for_topology(cluster)
+    parameters = Parameters.for_topology(cluster)
     contact = {}
     for name, (start, end) in lost.items():
         contact[name] = Track(True)
         contact[name].set(start, False)
         contact[name].set(end, True)
     always = Track(True)
-    found = give_up_nodes(cluster, table, contact, always, always, Streams(1, 0), 3600.0)
-    return sorted(t for spans in found.evictions.values() for t, _ in spans), [e.text for e in found.events]
+    lifecycle = give_up_nodes(cluster, parameters, contact, always, always, Streams(1, 0), 3600.0)
+    return sorted(t for spans in lifecycle.evictions.values() for t, _ in spans), [
+        e.text for e in lifecycle.events
+    ]
 
 
 def test_a_zone_with_no_node_left_is_evicted_one_node_in_ten_seconds() -> None:
-    """Kubernetes, computeZoneState: full disruption of one zone keeps the normal rate, 0.1 nodes/s (D)."""
-    told, _ = given_up({f"w{n}": (100.0, 3000.0) for n in range(5)}, 5)
-    assert len(told) == 5 and 440.0 <= told[0] <= 456.0
-    assert all(later - before >= 10.0 - 1e-9 for before, later in itertools.pairwise(told))
+    """In computeZoneState, full disruption of one zone keeps the normal rate of 0.1 nodes/s."""
+    evictions, _ = given_up({f"w{n}": (100.0, 3000.0) for n in range(5)}, 5)
+    assert len(evictions) == 5 and 440.0 <= evictions[0] <= 456.0
+    assert all(later - before >= 10.0 - 1e-9 for before, later in itertools.pairwise(evictions))
 
 
 def test_a_zone_in_partial_disruption_is_not_evicted_from_the_third_lost_node_on() -> None:
-    """More than two nodes and at least 55 % but not all: 3 of 5. The first two were tainted before."""
-    told, texts = given_up({f"w{n}": (100.0 + 60.0 * n, 3000.0) for n in range(3)}, 5)
-    assert len(told) == 2
+    """Three of five nodes is more than two and at least 55 %. The first two are tainted before that."""
+    evictions, texts = given_up({f"w{n}": (100.0 + 60.0 * n, 3000.0) for n in range(3)}, 5)
+    assert len(evictions) == 2
     assert any("from w2 are suspended: 3 of 5 nodes" in text for text in texts)
-    told, _ = given_up({f"w{n}": (100.0 + 60.0 * n, 3000.0) for n in range(2)}, 3)
-    assert len(told) == 2  # two of three are 67 %, but no more than two
+    evictions, _ = given_up({f"w{n}": (100.0 + 60.0 * n, 3000.0) for n in range(2)}, 3)
+    assert len(evictions) == 2  # 67 %, but not more than two nodes
 
 
 def test_a_large_zone_in_partial_disruption_is_evicted_slowly() -> None:
-    """D secondary_node_eviction_rate 0.01/s above large_cluster_size_threshold 50; 31 of 52 from the start."""
-    told, _ = given_up({f"w{n}": (100.0, 3500.0) for n in range(31)}, 52)
-    slow = [b - a for a, b in itertools.pairwise(told) if b - a >= 99.0]
+    """Above 50 nodes the secondary eviction rate is 0.01 nodes/s. Here 31 of 52 fail together."""
+    evictions, _ = given_up({f"w{n}": (100.0, 3500.0) for n in range(31)}, 52)
+    slow = [b - a for a, b in itertools.pairwise(evictions) if b - a >= 99.0]
     assert len(slow) >= 20
 
 
 def test_when_no_zone_has_a_node_left_nobody_is_evicted() -> None:
-    """D all_zones_unhealthy; taints that were there are taken away again."""
-    everyone = {m.name: (200.0, 3000.0) for m in reference().control_plane}
-    told, _ = given_up(
-        {"w0": (100.0, 3000.0)} | {f"w{n}": (200.0, 3000.0) for n in range(1, 3)} | everyone, 3
+    """Existing taints are removed as well."""
+    control_plane = {m.name: (200.0, 3000.0) for m in reference().control_plane}
+    evictions, _ = given_up(
+        {"w0": (100.0, 3000.0)} | {f"w{n}": (200.0, 3000.0) for n in range(1, 3)} | control_plane, 3
     )
-    assert told == []
+    assert evictions == []
 
 
 def test_a_worker_cut_off_alone_long_enough_restarts_its_pod_when_it_hears_of_it() -> None:
@@ -253,17 +255,17 @@ def test_a_worker_cut_off_alone_long_enough_restarts_its_pod_when_it_hears_of_it
 
 
 def test_a_lost_controller_is_replaced_when_its_lease_is_over_and_a_short_election_disturbs_none() -> None:
-    """D controller_failover_after_crash 15-20 s; etcd_leader_gap_vs_lease: 1.3 s is far below 10 s."""
-    found = simulate(
+    """Failover after a crash takes 15-20 s. A 1.3 s etcd election is well within the 10 s renewal deadline."""
+    prediction = simulate(
         reference(), Scenario("x", 900.0, (Fault.fail("master-1", 100.0),), {"etcd": "master-1"})
     )
-    events = [e for t in found.timelines for e in t.events if e.kind == "controller"]
+    events = [e for t in prediction.timelines for e in t.events if e.kind == "controller"]
     assert all(15.0 <= e.time - 100.0 <= 22.5 for e in events)
-    assert 15 <= len(events) <= 55  # one of three led; 100 replicates, false alarm 1 in 10^4
+    assert 15 <= len(events) <= 55  # expected in a third of 100 replicates; false alarm 1 in 10^4
 
 
 def test_solana_catches_up_an_hour_in_about_an_hour_at_five_slots_a_second() -> None:
-    """H: lag 9000 slots, net 2.5 slots/s; less the 128 slots of the health limit."""
+    """An hour of Solana is 9000 slots, of which 128 are within the health limit. The chain adds 2.5 slots/s."""
     from meshlab.simulate.layers.workloads import _catch_up
 
     assert _catch_up("solana", 3600.0, Parameters.defaults(), 5.0) == pytest.approx((9000 - 128) / 2.5)
@@ -280,7 +282,7 @@ def test_a_paused_worker_is_unreachable_and_its_chain_resumes_without_a_restart(
 
 
 def test_a_silently_lost_link_between_masters_leaves_the_third_as_the_way_out() -> None:
-    """A cut between two of three voters: a leader that both reach serves all; else one voter is missing."""
+    """With two voters disconnected from each other, only the third can lead without losing a follower."""
     scenario = Scenario("x", 900.0, (Fault.fail("us-east-1a--us-east-1b", 100.0),), {"etcd": "master-3"})
     timeline = simulate(reference(), scenario, replicates=1).timelines[0]
     assert [str(i.state) for i in timeline.of("etcd")] == ["up"]
@@ -290,7 +292,7 @@ def test_a_silently_lost_link_between_masters_leaves_the_third_as_the_way_out() 
 
 
 def two_thousand() -> Topology:
-    """Twenty sites of a hundred machines, three of which are masters."""
+    """Return 20 sites of 100 machines, with three control-plane nodes in total."""
     parts: list[object] = [Overlay(name="kubespan"), Service(name="mesh", role="mesh", members=("kubespan",))]
     for s in range(20):
         parts.append(Site(name=f"s{s}", reliability=Reliability(1e-9, Distribution.constant(60.0))))
@@ -314,18 +316,20 @@ def test_two_thousand_machines_are_arrays_of_classes_not_pairs_of_machines() -> 
 
 
 def test_no_blocks_are_made_in_a_halt_and_a_node_catches_up_with_a_tip_that_waits() -> None:
-    """H: Solana 2.5 slots/s; halted from 1000 to 2000 s. 5 slots/s gain 2.5 while it runs and 5 while it stands."""
-    table = Parameters.defaults()
+    """Solana produces 2.5 slots/s. A node that replays 5 slots/s gains 2.5 normally and 5 during the halt."""
+    parameters = Parameters.defaults()
     halted = Track(False)
     halted.set(1000.0, True, "halt")
     halted.set(2000.0, False, "over")
-    assert made(0.0, 3000.0, "solana", table, halted) == pytest.approx(2000 * 2.5)
-    assert made(1200.0, 1300.0, "solana", table, halted) == 0.0
-    assert caught_up(128.0 + 500.0, 1000.0, "solana", table, 5.0, halted) == pytest.approx(100.0)
-    assert caught_up(128.0 + 500.0, 0.0, "solana", table, 5.0, halted) == pytest.approx(200.0)
-    assert caught_up(128.0 + 3000.0, 0.0, "solana", table, 5.0, halted) == pytest.approx(1000.0 + 500.0 / 5)
-    assert caught_up(128.0 + 100.0, 2500.0, "solana", table, 2.0, halted) == float("inf")
-    assert caught_up(100.0, 0.0, "tron", table, 4.0) == pytest.approx(80 / (4 - 1 / 3))
+    assert made(0.0, 3000.0, "solana", parameters, halted) == pytest.approx(2000 * 2.5)
+    assert made(1200.0, 1300.0, "solana", parameters, halted) == 0.0
+    assert caught_up(128.0 + 500.0, 1000.0, "solana", parameters, 5.0, halted) == pytest.approx(100.0)
+    assert caught_up(128.0 + 500.0, 0.0, "solana", parameters, 5.0, halted) == pytest.approx(200.0)
+    assert caught_up(128.0 + 3000.0, 0.0, "solana", parameters, 5.0, halted) == pytest.approx(
+        1000.0 + 500.0 / 5
+    )
+    assert caught_up(128.0 + 100.0, 2500.0, "solana", parameters, 2.0, halted) == float("inf")
+    assert caught_up(100.0, 0.0, "tron", parameters, 4.0) == pytest.approx(80 / (4 - 1 / 3))
     assert set(HEALTH) == {"solana", "ethereum", "tron"} and not any(h.restart_safe for h in HEALTH.values())
 
 
@@ -340,21 +344,21 @@ def test_only_the_network_of_a_chain_can_halt() -> None:
 
 
 def test_a_link_too_narrow_for_the_tunnel_lets_handshakes_through_and_nothing_else() -> None:
-    """E.wireguard overhead_ipv4 60 B: 1420 + 60 fits into 1480, not into the 1460 of some clouds (mtu_over_gcp)."""
+    """WireGuard adds 60 bytes over IPv4, so MTU 1420 fits a link MTU of 1480 but not GCP's 1460."""
     cluster = reference()
     link = next(x for x in cluster.links if x.name == "us-east-1--dc-1")
     narrow = cluster.with_component(replace(link, mtu=1460))
-    found = mesh(topology=narrow)
-    assert closed(found.flow("master-1", "worker-1")) == [(0.0, 7200.0)]
-    assert "set the mesh's mtu to 1400" in found.flow("worker-1", "master-1").cause_at(10.0)
-    assert closed(found.flow("master-1", "master-2")) == [] == closed(found.flow("worker-1", "worker-2"))
+    overlay = mesh(topology=narrow)
+    assert closed(overlay.flow("master-1", "worker-1")) == [(0.0, 7200.0)]
+    assert "set the mesh's mtu to 1400" in overlay.flow("worker-1", "master-1").cause_at(10.0)
+    assert closed(overlay.flow("master-1", "master-2")) == [] == closed(overlay.flow("worker-1", "worker-2"))
     assert (
         closed(mesh(topology=cluster.with_component(replace(link, mtu=1480))).flow("master-1", "worker-1"))
         == []
     )
     assert narrow.overlay
-    mended = narrow.with_component(replace(narrow.overlay, mtu=1400))
-    assert closed(mesh(topology=mended).flow("master-1", "worker-1")) == []
+    fixed = narrow.with_component(replace(narrow.overlay, mtu=1400))
+    assert closed(mesh(topology=fixed).flow("master-1", "worker-1")) == []
     timeline = simulate(narrow, Scenario("x", 900.0), replicates=1).timelines[0]
     assert [str(i.state) for i in timeline.of("worker-1")] == ["unreachable"]
     assert [str(i.state) for i in timeline.of("mesh")] == ["down"]
@@ -362,34 +366,38 @@ def test_a_link_too_narrow_for_the_tunnel_lets_handshakes_through_and_nothing_el
 
 
 def test_a_container_that_keeps_ending_waits_for_the_kubelets_next_attempt() -> None:
-    """D crashloop_backoff_initial: at once, then 10, 20, 40, 80, 160, 300, 300 s apart."""
-    table = Parameters.defaults()
-    attempts = [next_attempt(0.0, t, table) for t in (0.0, 5.0, 10.0, 11.0, 31.0, 100.0, 200.0, 311.0, 611.0)]
+    """The first restart is immediate; later ones are 10, 20, 40, 80, 160, 300 and 300 s apart."""
+    parameters = Parameters.defaults()
+    attempts = [
+        next_attempt(0.0, t, parameters) for t in (0.0, 5.0, 10.0, 11.0, 31.0, 100.0, 200.0, 311.0, 611.0)
+    ]
     assert attempts == [0.0, 10.0, 10.0, 30.0, 70.0, 150.0, 310.0, 610.0, 910.0]
-    assert next_attempt(0.0, float("inf"), table) == float("inf")
-    found = simulate(reference(), Scenario("x", 3600.0, (Fault.fail("tron", 100.0, 60.0),)), replicates=3)
-    for timeline in found.timelines:
+    assert next_attempt(0.0, float("inf"), parameters) == float("inf")
+    prediction = simulate(
+        reference(), Scenario("x", 3600.0, (Fault.fail("tron", 100.0, 60.0),)), replicates=3
+    )
+    for timeline in prediction.timelines:
         assert timeline.of("tron")[1].state is State.DOWN
         assert timeline.of("tron")[1].end == 170.0
 
 
 def test_talos_calls_a_peer_up_for_minutes_after_it_has_vanished() -> None:
-    """3.4: down 155-305 s after the loss, although its traffic is lost at once; up again with the handshake."""
+    """Traffic stops immediately, but the peer is reported down only 155-305 s later."""
     for seed in range(20):
-        found = mesh(Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=600), seed=seed)
-        track = peer_state(found, "worker-1", "master-1")
+        overlay = mesh(Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=600), seed=seed)
+        track = peer_state(overlay, "worker-1", "master-1")
         assert [str(v) for v in track.values] == ["up", "down", "up"]
         assert 155.0 <= track.times[1] - 300.0 <= 305.0 and 900.0 <= track.times[2] <= 946.0
-        assert peer_state(found, "master-1", "master-2").constant
+        assert peer_state(overlay, "master-1", "master-2").constant
 
 
 def test_a_peer_is_unknown_until_its_first_handshake_and_down_after_15_seconds_without_one() -> None:
-    """3.4 E and H, 3.2 EndpointConnectionTimeout 15 s."""
+    """EndpointConnectionTimeout in Talos is 15 s."""
     states = []
     for seed in range(30):
-        found = mesh(Fault.restart("worker-1", at=100), seed=seed)
-        ready = found.joined["worker-1"].next_at(101.0, True)
-        track = peer_state(found, "worker-1", "master-1")  # the private endpoint first: in vain
+        overlay = mesh(Fault.restart("worker-1", at=100), seed=seed)
+        ready = overlay.joined["worker-1"].next_at(101.0, True)
+        track = peer_state(overlay, "worker-1", "master-1")  # tries the private endpoint first
         assert track.at(ready + 1.0) == "unknown"
         assert track.at(ready + 15.1) in ("down", "up") and track.values[-1] == "up"
         states.append(track.at(ready + 15.1))
@@ -400,18 +408,18 @@ def test_a_peer_is_unknown_until_its_first_handshake_and_down_after_15_seconds_w
 
 
 def test_a_pair_may_stay_down_after_its_endpoint_was_changed_as_often_as_the_table_says() -> None:
-    """Talos issue 13160; nothing of the sort as it ships."""
+    """Talos issue 13160. The default probability is 0."""
     cluster = reference()
     faults = (Fault.partition(("us-east-1",), ("dc-1",), at=300, lasts=600),)
     assert Parameters.defaults().value("kubespan.stuck-pair") == 0.0
-    table = Parameters.for_topology(cluster).with_value("kubespan.stuck-pair", 0.5, "[E] test")
+    parameters = Parameters.for_topology(cluster).with_value("kubespan.stuck-pair", 0.5, "[E] test")
     stuck = 0
     for seed in range(10):
         streams = Streams(seed, 0)
         scenario = Scenario("x", 3600.0, faults)
-        done = apply_faults(cluster, scenario, table, streams)
-        found = build_overlay(cluster, table, build_underlay(cluster, scenario), done, streams)
+        tracks = apply_faults(cluster, scenario, parameters, streams)
+        overlay = build_overlay(cluster, parameters, build_underlay(cluster, scenario), tracks, streams)
         for a, b in ((f"master-{i}", f"worker-{j}") for i in (1, 2, 3) for j in (1, 2, 3)):
-            stuck += not found.flow(a, b).at(3599.0)
-        assert found.flow("master-1", "master-2").at(3599.0)
+            stuck += not overlay.flow(a, b).at(3599.0)
+        assert overlay.flow("master-1", "master-2").at(3599.0)
     assert 27 <= stuck <= 63  # half of 90; false alarm 2 in 10^4

@@ -1,4 +1,4 @@
-"""What happens to ordinary workloads and endpoints when nodes fail."""
+"""The effect of node failures on ordinary workloads and endpoints."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ def cause(topology: Topology, *down: str) -> str:
 @pytest.mark.parametrize("delay", [300, 20, 0])
 def test_a_pod_is_replaced_after_the_grace_period_and_its_eviction_delay(delay: float) -> None:
     topology = rack(app("web", "w0", eviction_delay=delay, startup=7, volume="network"), app("pair", "w0 w1"))
-    found = run(topology, LOST)
-    assert 47 + delay <= found["web"].mean <= 62 + delay
-    assert found["pair"].mean == 0 < found["pair"].degraded_p50
+    outlooks = run(topology, LOST)
+    assert 47 + delay <= outlooks["web"].mean <= 62 + delay
+    assert outlooks["pair"].mean == 0 < outlooks["pair"].degraded_p50
     assert availability(topology)["web"].downtime_minutes_per_year * 60 == pytest.approx(54.5 + delay, abs=1)
     frame = SteadyState(topology, ["w0"]).workloads()
     assert frame["interrupted"].to_dict() == {"web": True, "pair": False}
@@ -57,9 +57,9 @@ def test_a_pod_is_replaced_after_the_grace_period_and_its_eviction_delay(delay: 
 )
 def test_a_pod_that_cannot_move_waits_for_its_node(fields: dict, expected: str) -> None:
     topology = rack(app("db", "w0", **fields))
-    found = run(topology, LOST)["db"]
-    assert found.p05 > 2000 and found.truncated == (expected == "no-controller")
-    assert [(one.cause, one.unavailable) for one in advise_workloads(topology, ["w0"])] == [
+    outlook = run(topology, LOST)["db"]
+    assert outlook.p05 > 2000 and outlook.truncated == (expected == "no-controller")
+    assert [(advice.cause, advice.unavailable) for advice in advise_workloads(topology, ["w0"])] == [
         (expected, ("db",))
     ]
     assert "w0" in availability(topology)["db"].single_points_of_failure
@@ -68,14 +68,14 @@ def test_a_pod_that_cannot_move_waits_for_its_node(fields: dict, expected: str) 
 @pytest.mark.parametrize(("volume", "detach"), [("network", 0), ("zonal", 360)])
 def test_deleting_the_node_releases_a_statefulset(volume: str, detach: float) -> None:
     topology = rack(app("db", "w0", controller="statefulset", volume=volume, startup=10))
-    found = run(topology, LOST, Fault("delete-node", 700, ("w0",)))
-    assert 650 <= found["db"].mean - detach <= 690
+    outlooks = run(topology, LOST, Fault("delete-node", 700, ("w0",)))
+    assert 650 <= outlooks["db"].mean - detach <= 690
 
 
 def test_pods_do_not_move_until_the_control_plane_is_back() -> None:
     topology = rack(app("web", "w0"), app("other", "w1"))
-    found = run(topology, LOST, Fault.fail("etcd", 50, 1000))
-    assert 1250 < found["web"].mean < 1500 and found["other"].mean == 0
+    outlooks = run(topology, LOST, Fault.fail("etcd", 50, 1000))
+    assert 1250 < outlooks["web"].mean < 1500 and outlooks["other"].mean == 0
     assert cause(topology, "w0", "etcd") == "control-plane"
 
 
@@ -83,15 +83,15 @@ def test_evictions_stop_when_most_of_a_zone_is_down() -> None:
     topology = rack(*(app(f"web{i}", f"w{i}") for i in range(3)), hosts={"big": "cp0 w0 w1 w2"}, workers=4)
     assert cause(topology, "big") == "evictions-suspended"
     # A node whose lease expires early is tainted before the zone counts as disrupted.
-    found = run(topology, Fault.fail("big", 100))
-    assert sum(found[f"web{i}"].recovered for i in range(3)) <= 2
+    outlooks = run(topology, Fault.fail("big", 100))
+    assert sum(outlooks[f"web{i}"].recovered for i in range(3)) <= 2
     assert "big" in availability(topology)["web0"].single_points_of_failure
 
 
 def test_a_rescheduled_pod_preempts_one_of_lower_priority() -> None:
     topology = rack(app("batch", "w1", 10), app("web", "w0", 10, priority=10), workers=2)
-    found = run(topology, LOST)
-    assert found["web"].mean < 420 and 1600 < found["batch"].mean < 2000
+    outlooks = run(topology, LOST)
+    assert outlooks["web"].mean < 420 and 1600 < outlooks["batch"].mean < 2000
     assert cause(topology, "w0") == "pending"
     assert "w0" in availability(topology)["batch"].single_points_of_failure
 
@@ -105,8 +105,8 @@ def test_a_pod_stays_on_its_new_node_and_fails_with_it() -> None:
 
 def test_a_partitioned_pod_serves_until_its_kubelet_learns_of_the_eviction() -> None:
     topology = rack(app("web", "w0"), app("db", "w0", storage=1e9, startup=9), hosts={"h": "w0"}, workers=40)
-    found = run(topology, Fault("partition", 100, lasts=1000, groups=(("h",), VOTERS)))
-    assert (found["web"].mean, found["db"].mean) == (0, pytest.approx(9))
+    outlooks = run(topology, Fault("partition", 100, lasts=1000, groups=(("h",), VOTERS)))
+    assert (outlooks["web"].mean, outlooks["db"].mean) == (0, pytest.approx(9))
     assert select("$worker.host", topology) == ("h",)
 
 
@@ -123,8 +123,8 @@ def test_dependencies_are_transitive() -> None:
         app("migration", "w1", controller="job"),
         app("other", "w1 w1 w2"),
     )
-    found = run(topology, LOST)
-    assert found["front"].mean == found["db"].mean > 2000 and "migration" not in found
+    outlooks = run(topology, LOST)
+    assert outlooks["front"].mean == outlooks["db"].mean > 2000 and "migration" not in outlooks
     assert cause(topology, "w0") == "dependency"
     assert [tolerance(topology)[name] for name in ("front", "other")] == [0, 1]
 
@@ -189,5 +189,5 @@ def test_parameters_can_be_given_as_a_file(tmp_path) -> None:
     file.write_text(
         "name,value,unit,low,high,source,meaning\nnode.toleration,constant 10,s,10,10,[M] test,\n"
     )
-    found = Simulation(rack(app("web", "w0", startup=5)), SCENARIO, None, 1, 0, str(file), 1)
-    assert 55 <= found.prediction.services["web"].mean <= 70
+    simulation = Simulation(rack(app("web", "w0", startup=5)), SCENARIO, None, 1, 0, str(file), 1)
+    assert 55 <= simulation.prediction.services["web"].mean <= 70

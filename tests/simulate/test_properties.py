@@ -1,4 +1,4 @@
-"""What holds for any scenario and any topology: no gaps, no overlaps, causes, determinism, monotony in time."""
+"""Property tests: timelines are contiguous, have causes, and are deterministic and causal."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ PLACES = ("us-east-1", "dc-1", "us-east-1a", "us-east-1b", "master-1", "worker-1
 
 @cache
 def topologies() -> tuple[Topology, ...]:
-    whole = reference()
-    bare = Topology("bare", tuple(c for c in whole if not isinstance(c, (Overlay, Discovery, Orchestrator))))
-    return whole, whole.without("master-3"), whole.without("us-east-1a"), whole.without("dc-1"), bare
+    full = reference()
+    bare = Topology("bare", tuple(c for c in full if not isinstance(c, (Overlay, Discovery, Orchestrator))))
+    return full, full.without("master-3"), full.without("us-east-1a"), full.without("dc-1"), bare
 
 
 times = st.floats(0, HORIZON - 1).map(lambda t: round(t, 1))
@@ -43,15 +43,19 @@ OF_A_PROCESS = {"fail": PROCESSES, "pause": PROCESSES, "remove": PROCESSES[:6], 
 
 
 def any_of(table: dict[str, tuple[Any, ...]]) -> st.SearchStrategy[tuple[str, Any]]:
-    return st.sampled_from([(kind, one) for kind, able in table.items() for one in able])
+    return st.sampled_from([(kind, target) for kind, targets in table.items() for target in targets])
 
 
 faults = st.one_of(
-    st.builds(lambda of, at, lasts: Fault(of[0], at, (of[1],), lasts), any_of(OF_ONE), times, spans),
     st.builds(
-        lambda of, at, lasts: Fault(of[0], at, of[1][:1], lasts, machine=of[1][1]), any_of(OF_A_PROCESS), times, spans
+        lambda pair, at, lasts: Fault(pair[0], at, (pair[1],), lasts),
+        any_of(OF_ONE), times, spans,
     ),
-    st.builds(lambda of, at: Fault.restart(of[0], at, of[1]), st.sampled_from(PROCESSES), times),
+    st.builds(
+        lambda pair, at, lasts: Fault(pair[0], at, pair[1][:1], lasts, machine=pair[1][1]),
+        any_of(OF_A_PROCESS), times, spans,
+    ),
+    st.builds(lambda process, at: Fault.restart(process[0], at, process[1]), st.sampled_from(PROCESSES), times),
     st.builds(lambda at, back: Fault("rewind", at, ("ethereum",), 0.0, back=back), times, st.floats(0, 1e6)),
     st.builds(
         lambda end, at, lasts: Fault("narrow", at, (), lasts, (("us-east-1",), (end,))),
@@ -62,7 +66,7 @@ faults = st.one_of(
     st.builds(Fault.pause, st.sampled_from(MACHINES), times, spans),
     st.builds(Fault.lose_disk, st.sampled_from(MACHINES), times, spans),
     st.builds(
-        lambda a, b, at, lasts, way: Fault.partition((a,), (b,), at=at, lasts=lasts, direction=way),
+        lambda a, b, at, lasts, direction: Fault.partition((a,), (b,), at=at, lasts=lasts, direction=direction),
         st.sampled_from(PLACES), st.sampled_from(PLACES), times, spans, st.sampled_from(["both", "forward"]),
     ),
     st.builds(
@@ -94,27 +98,26 @@ def test_any_sound_scenario_gives_whole_timelines_and_the_same_ones_again(
     topology = topologies()[which]
     scenario = Scenario("any", HORIZON, tuple(chosen))
     try:
-        found = simulate(topology, scenario, replicates=2, seed=seed)
+        prediction = simulate(topology, scenario, replicates=2, seed=seed)
     except InputError:
-        return  # contradictory, or names what this topology does not have
-    for timeline in found.timelines:
+        return  # conflicting faults, or a target that this topology lacks
+    for timeline in prediction.timelines:
         whole(timeline)
-    assert simulate(topology, scenario, replicates=2, seed=seed).timelines == found.timelines
+    assert simulate(topology, scenario, replicates=2, seed=seed).timelines == prediction.timelines
 
 
 @settings(max_examples=80, deadline=None)
 @given(st.lists(faults, min_size=1, max_size=3), st.integers(0, 3))
 def test_what_has_not_happened_yet_changes_nothing(chosen: list[Fault], seed: int) -> None:
-    """Causality: the history before the last fault is the history without it."""
     topology = topologies()[0]
     last = max(chosen, key=lambda f: f.at)
     others = tuple(f for f in chosen if f is not last)
     try:
-        with_it = simulate(topology, Scenario("any", HORIZON, (*others, last)), replicates=1, seed=seed)
-        without = simulate(topology, Scenario("any", HORIZON, others), replicates=1, seed=seed)
+        with_last = simulate(topology, Scenario("any", HORIZON, (*others, last)), replicates=1, seed=seed)
+        without_last = simulate(topology, Scenario("any", HORIZON, others), replicates=1, seed=seed)
     except InputError:
         return
-    a = with_it.timelines[0]
-    b = without.timelines[0]
+    a = with_last.timelines[0]
+    b = without_last.timelines[0]
     for service in b.components:
         assert abs(a.downtime(service, 0.0, last.at) - b.downtime(service, 0.0, last.at)) < 1e-6, service

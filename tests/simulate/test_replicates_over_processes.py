@@ -1,4 +1,4 @@
-"""Replicates over processes from the command line: same answer, and Ctrl-C at any moment is clean."""
+"""Simulations on several processes give identical results and handle Ctrl-C cleanly."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ COMMAND = (
 
 
 def workers_of(process: subprocess.Popen[str]) -> list[psutil.Process]:
-    """The processes that a run has started, but for multiprocessing's own tracker."""
+    """Return the worker processes, excluding multiprocessing's resource tracker."""
     return offspring(process.pid, lambda child: "spawn_main" in " ".join(child.cmdline()))
 
 
@@ -39,11 +39,11 @@ def test_ctrl_c_ends_the_command_with_130_without_a_traceback_or_a_process_left(
     )
     started: list[psutil.Process] = []
 
-    def begun() -> bool:
+    def has_started() -> bool:
         started[:] = workers_of(process)
         return bool(started) or process.poll() is not None
 
-    until(begun, "a worker", pause_s=0.1)  # each look goes over every process of the machine
+    until(has_started, "a worker", pause_s=0.1)  # each poll scans all processes
     assert started, "no worker has started"
     if settled:
         until(lambda: started[0].cpu_times().user >= 1.0, "a worker at work")
@@ -57,18 +57,18 @@ def test_ctrl_c_ends_the_command_with_130_without_a_traceback_or_a_process_left(
 
 
 def test_an_interrupt_that_another_thread_takes_waits_until_a_worker_is_born() -> None:
-    over = threading.Event()
-    idle = threading.Thread(target=over.wait)
+    finished = threading.Event()
+    idle = threading.Thread(target=finished.wait)
     idle.start()
     steps = 0
     try:
         with pytest.raises(KeyboardInterrupt), interrupts_held():
-            os.kill(os.getpid(), signal.SIGINT)  # this thread has it blocked, so the idle one takes it
+            os.kill(os.getpid(), signal.SIGINT)  # blocked in this thread, so the idle one receives it
             for _ in range(1_000_000):
                 steps += 1
         assert steps == 1_000_000
     finally:
-        over.set()
+        finished.set()
         idle.join()
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
@@ -80,14 +80,14 @@ from meshlab.simulate import load_scenario, simulate
 if __name__ == "__main__":
     cluster = reference()
     night = load_scenario(data_file("scenarios/lose-master.yaml"), cluster)
-    found = []
+    documents = []
     for workers in (1, 2):
-        seen = []
-        note = lambda done, total: seen.append((done, total))
-        told = simulate(cluster, night, replicates=7, seed=9, workers=workers, progress=note)
-        assert seen == sorted(seen) and seen[-1] == (7, 7), seen
-        found.append(told.to_dict())
-    assert found[0] == found[1]
+        updates = []
+        record = lambda done, total: updates.append((done, total))
+        prediction = simulate(cluster, night, replicates=7, seed=9, workers=workers, progress=record)
+        assert updates == sorted(updates) and updates[-1] == (7, 7), updates
+        documents.append(prediction.to_dict())
+    assert documents[0] == documents[1]
 """
     script = tmp_path / "run.py"
     script.write_text(code, encoding="utf-8")

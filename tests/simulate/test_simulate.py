@@ -1,4 +1,4 @@
-"""simulate as a whole: same bits from any number of workers, its JSON, its speed, its manners."""
+"""End-to-end tests of `simulate`: reproducibility, JSON output, interrupts and steady states."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ def lose_master() -> Scenario:
 
 
 def test_one_worker_or_two_give_the_same_bits() -> None:
-    one = simulate(cluster(), lose_master(), replicates=9, seed=3)
-    two = simulate(cluster(), lose_master(), replicates=9, seed=3, workers=2)
-    assert one.timelines == two.timelines
-    assert one.to_dict() == two.to_dict()
+    serial = simulate(cluster(), lose_master(), replicates=9, seed=3)
+    parallel = simulate(cluster(), lose_master(), replicates=9, seed=3, workers=2)
+    assert serial.timelines == parallel.timelines
+    assert serial.to_dict() == parallel.to_dict()
 
 
 def test_a_replicate_does_not_depend_on_how_many_there_are() -> None:
@@ -52,16 +52,16 @@ def test_another_seed_gives_another_history() -> None:
 
 def test_a_stream_does_not_depend_on_the_others() -> None:
     alone = Streams(1, 2)
-    among = Streams(1, 2)
-    among.of("other").random(7)
-    assert alone.of("etcd").random(5).tolist() == among.of("etcd").random(5).tolist()
+    interleaved = Streams(1, 2)
+    interleaved.of("other").random(7)
+    assert alone.of("etcd").random(5).tolist() == interleaved.of("etcd").random(5).tolist()
     assert Streams(1, 3).of("etcd").random() != Streams(1, 2).of("etcd").random()
 
 
 def test_a_stream_is_philox_with_a_hash_of_its_name_as_the_key() -> None:
     key = blake2b(b"1/2/etcd", digest_size=16).digest()
-    theirs = Generator(Philox(key=int.from_bytes(key, "little")))
-    assert Streams(1, 2).of("etcd").random(5).tolist() == theirs.random(5).tolist()
+    expected = Generator(Philox(key=int.from_bytes(key, "little")))
+    assert Streams(1, 2).of("etcd").random(5).tolist() == expected.random(5).tolist()
 
 
 def test_the_document_has_the_fixed_form() -> None:
@@ -77,19 +77,21 @@ def test_the_document_has_the_fixed_form() -> None:
 
 
 def test_the_typical_replicate_is_near_the_medians() -> None:
-    found = simulate(cluster(), lose_master(), replicates=30, seed=5)
-    typical = found.typical()
-    etcd = found.services["etcd"]
-    vault = found.services["vault"]
-    assert typical in found.timelines
+    prediction = simulate(cluster(), lose_master(), replicates=30, seed=5)
+    typical = prediction.typical()
+    etcd = prediction.services["etcd"]
+    vault = prediction.services["vault"]
+    assert typical in prediction.timelines
     assert etcd.p05 <= typical.downtime("etcd") <= etcd.p95
     assert vault.p05 <= typical.downtime("vault") <= vault.p95
 
 
 def test_progress_counts_up_to_the_total() -> None:
-    seen: list[tuple[int, int]] = []
-    simulate(cluster(), lose_master(), replicates=4, progress=lambda done, total: seen.append((done, total)))
-    assert seen == [(1, 4), (2, 4), (3, 4), (4, 4)]
+    updates: list[tuple[int, int]] = []
+    simulate(
+        cluster(), lose_master(), replicates=4, progress=lambda done, total: updates.append((done, total))
+    )
+    assert updates == [(1, 4), (2, 4), (3, 4), (4, 4)]
 
 
 def test_counts_below_one_are_refused() -> None:
@@ -98,9 +100,9 @@ def test_counts_below_one_are_refused() -> None:
 
 
 def test_no_faults_mean_no_downtime() -> None:
-    found = simulate(cluster(), Scenario("quiet", 31_557_600.0), replicates=1)
-    assert all(found.timelines[0].downtime(service) == 0 for service in SERVICES)
-    assert all(len(found.timelines[0].of(name)) == 1 for name in found.timelines[0].components)
+    prediction = simulate(cluster(), Scenario("quiet", 31_557_600.0), replicates=1)
+    assert all(prediction.timelines[0].downtime(service) == 0 for service in SERVICES)
+    assert all(len(prediction.timelines[0].of(name)) == 1 for name in prediction.timelines[0].components)
 
 
 def test_importing_the_simulator_loads_no_heavy_package() -> None:
@@ -108,8 +110,8 @@ def test_importing_the_simulator_loads_no_heavy_package() -> None:
         "import sys, meshlab.simulate; "
         "print(sorted({'numpy', 'scipy', 'pandas', 'numba', 'networkx', 'pydantic'} & sys.modules.keys()))"
     )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.strip() == "[]"
+    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert result.stdout.strip() == "[]"
 
 
 @pytest.mark.long
@@ -137,7 +139,7 @@ if __name__ == "__main__":
         [sys.executable, str(script)], stdout=subprocess.PIPE, text=True, start_new_session=True
     )
     assert process.stdout
-    process.stdout.readline()  # the first results are there
+    process.stdout.readline()  # wait for the first results
     os.killpg(process.pid, signal.SIGINT)
     rest, _ = process.communicate(timeout=PATIENCE_S)
     assert rest.splitlines()[-1] == "interrupted"
@@ -168,24 +170,24 @@ def sets_of_failures() -> list[tuple[str, ...]]:
 
 @pytest.mark.parametrize("down", sets_of_failures(), ids="+".join)
 def test_the_standing_state_is_what_the_simulation_settles_in(down: tuple[str, ...]) -> None:
-    """Where chance decides who leads, standing tells the worst; so the worst of the three leaders is taken."""
-    stands = standing(cluster(), set(down))
+    """The steady state assumes the worst leader, so compare it with the worst of the three."""
+    steady = standing(cluster(), set(down))
     faults = tuple(Fault.fail(name, 10.0 + i) for i, name in enumerate(sorted(down)))
     settled: dict[str, State] = {}
     for leader in ("master-1", "master-2", "master-3"):
         scenario = Scenario("x", 2500.0, faults, {"etcd": leader, "vault": leader})
         timeline = simulate(cluster(), scenario, replicates=1, seed=5).timelines[0]
-        for name in stands:
+        for name in steady:
             state = timeline.state_at(name, 2499.0)
             assert state is not None
             settled[name] = max(settled.get(name, state), state, key=lambda s: s.severity)
-    assert settled == stands
+    assert settled == steady
 
 
 def test_a_cut_pair_of_places_stands_as_a_partition_settles() -> None:
-    stands = standing(cluster(), set(), [("us-east-1", "dc-1")])
+    steady = standing(cluster(), set(), [("us-east-1", "dc-1")])
     scenario = Scenario("x", 2500.0, (Fault.partition(("us-east-1",), ("dc-1",), at=10.0),))
     timeline = simulate(cluster(), scenario, replicates=1).timelines[0]
-    assert {name: timeline.state_at(name, 2499.0) for name in stands} == stands
+    assert {name: timeline.state_at(name, 2499.0) for name in steady} == steady
     link = next(c for c in cluster().of(Link) if c.name == "us-east-1--dc-1")
-    assert standing(cluster(), set(), [link.name]) == stands
+    assert standing(cluster(), set(), [link.name]) == steady

@@ -1,4 +1,4 @@
-"""A raft group's surroundings for tests: constant delays, changes written down by hand."""
+"""Build Raft environments with constant delays and scripted faults."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from meshlab.simulate.tracks import Track
 
 
 def calm(members: int = 3, delay: float = 1e-4, fsync: float = 1e-3) -> World:
-    """Gives members m0, m1, … to which nothing happens."""
+    """Return a fault-free environment with members m0, m1 and so on."""
     names = tuple(f"m{i}" for i in range(members))
     return World(
         members=names,

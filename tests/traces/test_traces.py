@@ -1,10 +1,14 @@
-"""Readable traces: a short story of what is done to a group or a cluster, dashes, and all that follows.
+"""Golden-file tests. Each trace has a short script, a ``----`` line and the expected simulation output.
 
-``REWRITE_TRACES=1 pytest tests/traces`` writes them anew; read the difference line by line before it is kept.
+``REWRITE_TRACES=1 pytest tests/traces`` regenerates them. Review the diff line by line before committing it.
 
-Directives of a raft story: ``members N``, ``engine etcd|hashicorp``, ``seed S``, ``until T``, ``prevote off``,
-``kill M at T [back T]``, ``stop M at T [back T]`` (in order), ``cut A B from T to T``, ``cut A>B from T to T``
-(one way), ``pause M from T to T``. Of a cluster story: ``scenario NAME``, ``seed S``, ``replicate R``.
+Raft scripts use these directives:
+
+- ``members N``, ``engine etcd|hashicorp``, ``seed S``, ``until T``, ``prevote off``
+- ``kill M at T [back T]``, ``stop M at T [back T]`` (graceful), ``pause M from T to T``
+- ``cut A B from T to T``, ``cut A>B from T to T`` (one-way)
+
+Cluster scripts use ``scenario NAME``, ``seed S`` and ``replicate R``.
 """
 
 from __future__ import annotations
@@ -30,7 +34,7 @@ FILES = sorted(HERE.rglob("*.txt"))
 
 @dataclass
 class Story:
-    """What the lines above the dashes say."""
+    """The parsed directives of a trace."""
 
     engine: str = "etcd"
     members: int = 3
@@ -43,31 +47,31 @@ class Story:
 
 
 def read(text: str) -> Story:
-    story = Story()
+    script = Story()
     for line in text.splitlines():
         words = line.split("#")[0].split()
         match words:
             case []:
                 pass
             case ["engine", name]:
-                story.engine = name
+                script.engine = name
             case ["members", number]:
-                story.members = int(number)
+                script.members = int(number)
             case ["seed", number]:
-                story.seed = int(number)
+                script.seed = int(number)
             case ["until", time]:
-                story.until = float(time)
+                script.until = float(time)
             case ["prevote", switch]:
-                story.prevote = switch == "on"
+                script.prevote = switch == "on"
             case ["scenario", name]:
-                story.scenario = name
+                script.scenario = name
             case ["replicate", number]:
-                story.replicate = int(number)
+                script.replicate = int(number)
             case ["kill" | "stop" | "cut" | "pause", *_]:
-                story.deeds.append(words)
+                script.deeds.append(words)
             case _:
                 raise ValueError(f"not a directive: {line}")
-    return story
+    return script
 
 
 def world_of(story: Story) -> World:
@@ -76,16 +80,16 @@ def world_of(story: Story) -> World:
     frozen = {m: Track(False) for m in names}
     flows = {(a, b): Track(True) for a in names for b in names if a != b}
     leaving: dict[str, set[float]] = {}
-    for deed in story.deeds:
-        match deed:
-            case ["kill" | "stop" as how, member, "at", at, *back]:
-                running[member].set(float(at), False, how)
-                if how == "stop":
+    for fault in story.deeds:
+        match fault:
+            case ["kill" | "stop" as action, member, "at", at, *back]:
+                running[member].set(float(at), False, action)
+                if action == "stop":
                     leaving.setdefault(member, set()).add(float(at))
                 if back:
                     running[member].set(float(back[1]), True, "back")
-            case ["cut", way, "from", start, "to", end]:
-                a, b = way.split(">")
+            case ["cut", direction, "from", start, "to", end]:
+                a, b = direction.split(">")
                 flows[a, b].set(float(start), False, "cut")
                 flows[a, b].set(float(end), True, "healed")
             case ["cut", a, b, "from", start, "to", end]:
@@ -96,7 +100,7 @@ def world_of(story: Story) -> World:
                 frozen[member].set(float(start), True, "paused")
                 frozen[member].set(float(end), False, "resumed")
             case _:
-                raise ValueError(f"not a deed: {' '.join(deed)}")
+                raise ValueError(f"invalid fault: {' '.join(fault)}")
     return World(names, running, frozen, flows, lambda a, b, t: 0.0005, lambda m: 0.001, leaving=leaving)
 
 
@@ -106,21 +110,23 @@ def tell(story: Story) -> str:
 
 def _tell_raft(story: Story) -> str:
     rng = np.random.default_rng(story.seed)
-    world = world_of(story)
+    environment = world_of(story)
     engine: EtcdGroup | HashicorpGroup
     if story.engine == "etcd":
-        engine = EtcdGroup(world, heartbeat=0.1, election=1.0, rng=rng, leader="m0", prevote=story.prevote)
+        engine = EtcdGroup(
+            environment, heartbeat=0.1, election=1.0, rng=rng, leader="m0", prevote=story.prevote
+        )
     else:
         engine = HashicorpGroup(
-            world, heartbeat=5.0, election=5.0, lease=2.5, rng=rng, leader="m0", prevote=story.prevote
+            environment, heartbeat=5.0, election=5.0, lease=2.5, rng=rng, leader="m0", prevote=story.prevote
         )
-    reigns, log = engine.run(story.until)
+    leaderships, log = engine.run(story.until)
     lines = [f"{e.time:9.4f}  {e.kind:18}{e.text}" for e in log]
     lines.append("reigns")
-    for reign in sorted(reigns, key=lambda r: r.elected):
-        end = "the end" if math.isinf(reign.end) else f"{reign.end:.4f}"
-        lines.append(f"  term {reign.term}: {reign.leader} elected {reign.elected:.4f}, serving "
-                     f"{reign.serving:.4f}, until {end}")  # fmt: skip
+    for leadership in sorted(leaderships, key=lambda r: r.elected):
+        end = "the end" if math.isinf(leadership.end) else f"{leadership.end:.4f}"
+        lines.append(f"  term {leadership.term}: {leadership.leader} elected {leadership.elected:.4f}, serving "
+                     f"{leadership.serving:.4f}, until {end}")  # fmt: skip
     return "\n".join(lines) + "\n"
 
 
@@ -137,20 +143,20 @@ def _tell_cluster(story: Story) -> str:
                 f"{component:16}{interval.state:12}{interval.start:10.2f}{interval.end:10.2f}"
                 f"  {interval.cause}".rstrip()
             )
-    quiet = [name for name in timeline.components if len(timeline.of(name)) == 1]
-    lines.append(f"up throughout: {', '.join(quiet)}")
+    unchanged = [name for name in timeline.components if len(timeline.of(name)) == 1]
+    lines.append(f"up throughout: {', '.join(unchanged)}")
     lines += [f"{e.time:10.2f}  {e.component:20}{e.kind:14}{e.text}" for e in timeline.events]
     return "\n".join(lines) + "\n"
 
 
 @pytest.mark.parametrize("file", FILES, ids=[file.relative_to(HERE).as_posix() for file in FILES])
 def test_a_story_goes_as_it_went(file: Path) -> None:
-    told, _, expected = file.read_text(encoding="utf-8").partition("----\n")
-    found = tell(read(told))
+    header, _, expected = file.read_text(encoding="utf-8").partition("----\n")
+    actual = tell(read(header))
     if os.environ.get("REWRITE_TRACES"):
-        file.write_text(f"{told}----\n{found}", encoding="utf-8")
+        file.write_text(f"{header}----\n{actual}", encoding="utf-8")
         return
-    assert found == expected, f"{file.relative_to(HERE)} goes differently; REWRITE_TRACES=1 writes it anew"
+    assert actual == expected, f"{file.relative_to(HERE)} differs; regenerate it with REWRITE_TRACES=1"
 
 
 def test_there_are_stories() -> None:

@@ -1,6 +1,8 @@
 """Simulate a `Scenario` on a cluster and predict its timelines. Each layer of the model feeds the next:
 
 faults → underlay → overlay → quorums → control plane → workloads → objectives
+
+Start with `run.run.simulate`, then `run.replicate`, which connects the layers.
 """
 
 from __future__ import annotations

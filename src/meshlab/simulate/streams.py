@@ -1,4 +1,4 @@
-"""Random streams keyed by seed, replicate and component: the same numbers whoever draws them, and where."""
+"""Reproducible random streams, keyed by seed, replicate and component."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ if TYPE_CHECKING:
 
 
 class Streams:
-    """The streams of one replicate. `of(name)` gives always the same generator, advanced by what was drawn.
+    """The random streams of one replicate.
 
-    Each is a Philox counter generator whose key is a hash of (seed, replicate, component), so no stream
-    depends on how many others there are, nor on which process draws from it.
+    Each is a Philox generator keyed by a hash of (seed, replicate, component). A stream is therefore
+    independent of the other streams and of the process that draws from it.
     """
 
     def __init__(self, seed: int, replicate: int) -> None:
@@ -23,31 +23,31 @@ class Streams:
         self._open: dict[str, np.random.Generator] = {}
 
     def of(self, component: str) -> np.random.Generator:
-        found = self._open.get(component)
-        if found is None:
+        """Return the component's generator, creating it on first use."""
+        generator = self._open.get(component)
+        if generator is None:
             from numpy.random import Generator, Philox
 
             key = blake2b(f"{self.seed}/{self.replicate}/{component}".encode(), digest_size=16).digest()
-            found = Generator(Philox(_first_state()(key)))
-            self._open[component] = found
-        return found
+            generator = Generator(Philox(_first_state()(key)))
+            self._open[component] = generator
+        return generator
 
 
 @cache
 def _first_state() -> Any:
-    """Gives the class of keys in the form in which numpy takes a first state from somebody else.
+    """Return a seed sequence class that passes a key to numpy unchanged.
 
-    As ``Philox(key=...)`` a key makes the same generator, but numpy then first gathers the system's entropy for a seed
-    that nobody uses: two thirds of the time.
+    ``Philox(key=...)`` builds the same generator, but spends two thirds of its time gathering unused system entropy.
     """
     import numpy as np
     from numpy.random.bit_generator import ISeedSequence
 
-    class Key(ISeedSequence):
+    class FixedSeed(ISeedSequence):
         def __init__(self, key: bytes) -> None:
             self.words = np.frombuffer(key, dtype="<u8").astype(np.uint64)
 
         def generate_state(self, n_words: int, dtype: Any = np.uint32) -> Any:
             return self.words
 
-    return Key
+    return FixedSeed

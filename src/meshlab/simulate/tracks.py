@@ -1,4 +1,4 @@
-"""A track: something that holds one value until the next, over time; what layers hand to each other."""
+"""Tracks: the piecewise-constant time series that the simulation layers exchange."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Track(Generic[V]):
         self.causes: list[str] = [cause]
 
     def set(self, time: float, value: V, cause: str = "") -> None:
-        """Says that `value` holds from `time` on; what was said from then on is forgotten."""
+        """Set the value from `time` onwards, discarding any later changes."""
         while len(self.times) > 1 and self.times[-1] >= time:
             self.times.pop()
             self.values.pop()
@@ -51,23 +51,23 @@ class Track(Generic[V]):
         return self.causes[bisect_right(self.times, time) - 1]
 
     def changes(self) -> Iterator[tuple[float, V, str]]:
-        """Gives the changes after time 0."""
+        """Return (time, value, cause) for each change after time 0."""
         return iter(list(zip(self.times, self.values, self.causes, strict=True))[1:])
 
     def spans(self, end: float) -> Iterator[tuple[float, float, V, str]]:
-        """Gives (start, end, value, cause) up to `end`."""
+        """Yield (start, end, value, cause) for each constant period before `end`."""
         stops = [*self.times[1:], end]
         for start, stop, value, cause in zip(self.times, stops, self.values, self.causes, strict=True):
             if start < end:
                 yield start, min(stop, end), value, cause
 
     def next_at(self, time: float, value: V) -> float:
-        """Gives the first instant from `time` on at which `value` holds; infinite if there is none."""
+        """Return the first time at or after `time` when the track equals `value`, or infinity."""
         index = bisect_right(self.times, time) - 1
         if self.values[index] == value:
             return time
-        for start, held in zip(self.times[index + 1 :], self.values[index + 1 :], strict=True):
-            if held == value:
+        for start, later_value in zip(self.times[index + 1 :], self.values[index + 1 :], strict=True):
+            if later_value == value:
                 return start
         return float("inf")
 
@@ -77,28 +77,28 @@ class Track(Generic[V]):
 
 
 def either(*tracks: Track[bool]) -> Track[bool]:
-    """Gives a track that holds while one of several does, with the cause of the first that does."""
+    """Return the logical OR of the tracks. The cause comes from the first track that is true."""
     changing = [track for track in tracks if not track.constant or track.values[0]]
     if len(changing) < 2:
         return changing[0] if changing else tracks[0]
-    found: Track[bool] = Track(False)
+    union: Track[bool] = Track(False)
     for time in moments(changing):
-        held = next((track for track in changing if track.at(time)), None)
-        found.set(time, held is not None, (held or changing[0]).cause_at(time))
-    return found
+        active = next((track for track in changing if track.at(time)), None)
+        union.set(time, active is not None, (active or changing[0]).cause_at(time))
+    return union
 
 
 def unless(track: Track[bool], other: Track[bool]) -> Track[bool]:
-    """Gives a track that holds while the first does and the other does not, with the cause of what ends it."""
+    """Return ``track and not other``. While the result is false, its cause comes from the track responsible."""
     if other.constant and not other.values[0]:
         return track
-    found: Track[bool] = Track(track.values[0] and not other.values[0])
+    difference: Track[bool] = Track(track.values[0] and not other.values[0])
     for time in moments((track, other)):
-        told = other if other.at(time) or track.at(time) else track
-        found.set(time, track.at(time) and not other.at(time), told.cause_at(time))
-    return found
+        cause_track = other if other.at(time) or track.at(time) else track
+        difference.set(time, track.at(time) and not other.at(time), cause_track.cause_at(time))
+    return difference
 
 
 def moments(*groups: Iterable[Track[V]]) -> list[float]:
-    """Gives every instant at which one of the tracks changes, in order, 0 included."""
+    """Return the sorted times at which any of the tracks changes, including 0."""
     return sorted({time for tracks in groups for track in tracks for time in track.times})

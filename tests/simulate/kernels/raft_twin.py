@@ -1,7 +1,7 @@
-"""The raft kernel's readable twin: the same rules from the same draws, in plain Python, nothing skipped.
+"""A plain Python reference for the Raft kernel that simulates every message.
 
-Written from etcd-io/raft's description of itself (raft.go 3.5) rather than from the kernel; what the two must
-share is the order of draws: one stream for each direction, member clock and time-out, disk, client.
+It is written from etcd-io/raft 3.5 (raft.go), independently of the kernel. The two share only the order of
+random draws, with one stream per link direction, member clock, disk and client.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def mixed(z: int) -> int:
 
 
 class Stream:
-    """A counted stream of numbers in [0, 1)."""
+    """A counter-based stream of random numbers in [0, 1)."""
 
     def __init__(self, key: int, number: int) -> None:
         self.state = mixed((key + (number + 1) * APART) & MASK)
@@ -35,16 +35,16 @@ class Stream:
 
 
 def quantile(table: np.ndarray, u: float) -> float:
-    """Linear between even steps; the last step is divided once more."""
+    """Interpolate a quantile table whose second row subdivides the last step."""
     cells = table.shape[1] - 1
     row = 0
-    place = u * cells
-    if int(place) == cells - 1:
+    position = u * cells
+    if int(position) == cells - 1:
         row = 1
-        place = (place - int(place)) * cells
-    low = float(table[row, int(place)])
-    high = float(table[row, int(place) + 1])
-    return low + (high - low) * (place - int(place))
+        position = (position - int(position)) * cells
+    low = float(table[row, int(position)])
+    high = float(table[row, int(position) + 1])
+    return low + (high - low) * (position - int(position))
 
 
 @dataclass
@@ -73,7 +73,7 @@ class Progress:
 
 @dataclass
 class Member:
-    """A member's state; `log` holds the term of every entry, the first has index 1."""
+    """A member's state. `log` holds the term of each entry, starting at index 1."""
 
     phase: float
     stream: Stream
@@ -112,7 +112,11 @@ class Member:
 
 
 class Twin:
-    """One replicate. `tell` is the log: (time, member, term, what)."""
+    """One replicate.
+
+    `told` is the history as (time, member, term, event kind), and `new` is the first new (leader, term).
+    `asked` holds each client's request time. Events in `agenda` are dispatched to the ``on_`` methods.
+    """
 
     def __init__(
         self, key: int, *, members: int, settings: object, tables: np.ndarray, delay_of: np.ndarray,
@@ -142,19 +146,19 @@ class Twin:
         self.elected = self.serving = math.inf
         self.now = 0.0
         first = s.first if s.first >= 0 else int(common() * n)
-        for number, (at, *what) in enumerate(faults):
-            self.add(at, number, "fault", *what)
+        for number, (at, *fault) in enumerate(faults):
+            self.add(at, number, "fault", *fault)
         self.members = [Member(clocks[i]() * s.tick, clocks[i], disks[i]) for i in range(n)]
-        for i, m in enumerate(self.members):
-            m.vote = m.lead = first
-            m.written = (1, first, ())
-            m.base = self.tick(m)
-            m.timeout = self.draw_timeout(m)
+        for i, member in enumerate(self.members):
+            member.vote = member.lead = first
+            member.written = (1, first, ())
+            member.base = self.tick(member)
+            member.timeout = self.draw_timeout(member)
             if i == first:
-                m.role = "leader"
-                m.since_check = int(common() * s.ticks)
-                m.progress = {j: Progress(0, 1, True, active=True) for j in range(n)}
-                self.next_beat(i, m.base + 1)
+                member.role = "leader"
+                member.since_check = int(common() * s.ticks)
+                member.progress = {j: Progress(0, 1, True, active=True) for j in range(n)}
+                self.next_beat(i, member.base + 1)
             else:
                 self.watch(i)
         for c, stream in enumerate(self.clients):
@@ -174,23 +178,23 @@ class Twin:
         return self.s.ticks + int(m.stream() * self.s.ticks)
 
     def watch(self, i: int) -> None:
-        m = self.members[i]
-        due = m.base + m.timeout
-        if m.timer is None or due < m.timer:
-            m.timer = due
-            self.add(m.phase + due * self.s.tick, 64 + i, "timer", i, due)
+        member = self.members[i]
+        due = member.base + member.timeout
+        if member.timer is None or due < member.timer:
+            member.timer = due
+            self.add(member.phase + due * self.s.tick, 64 + i, "timer", i, due)
 
     def next_beat(self, i: int, tick: int) -> None:
-        m = self.members[i]
-        m.next_beat = tick
-        self.add(m.phase + tick * self.s.tick, 128 + i, "beat", i, tick)
+        member = self.members[i]
+        member.next_beat = tick
+        self.add(member.phase + tick * self.s.tick, 128 + i, "beat", i, tick)
 
     def run(self) -> Twin:
         while self.agenda and self.agenda[0][0] < self.s.horizon:
-            self.now, _, _, (what, *rest) = heapq.heappop(self.agenda)
-            acted = getattr(self, f"on_{what}")(*rest)
-            if acted is not None:
-                self.ready(acted)
+            self.now, _, _, (kind, *rest) = heapq.heappop(self.agenda)
+            actor = getattr(self, f"on_{kind}")(*rest)
+            if actor is not None:
+                self.ready(actor)
                 if self.s.early and self.serving < math.inf:
                     break
         return self
@@ -198,24 +202,26 @@ class Twin:
     def tell(self, i: int, what: str) -> None:
         self.told.append((self.now, i, self.members[i].term, what))
 
-    # --- Ready: what is written before what is sent
+    # --- Ready: the order of writes and sends
 
     def ready(self, i: int) -> None:
-        m = self.members[i]
-        if m.writing is not None:
+        member = self.members[i]
+        if member.writing is not None:
             return
-        if m.role == "leader":
+        if member.role == "leader":
             self.apply(i)
-        leaving = len(m.outbox) if m.role == "leader" or not m.must_write else m.behind_write
-        m.outbox, sent = m.outbox[leaving:], m.outbox[:leaving]
+        leaving = (
+            len(member.outbox) if member.role == "leader" or not member.must_write else member.behind_write
+        )
+        member.outbox, sent = member.outbox[leaving:], member.outbox[:leaving]
         for message in sent:
             self.transmit(message)
-        m.behind_write = 0
-        if m.must_write:
-            m.must_write, m.behind_write = False, len(m.outbox)
-            m.writing = (m.term, m.vote, tuple(m.log))
-            took = quantile(self.tables[self.fsync_of[i]], m.disk())
-            self.add(self.now + took, 192 + i, "written", i, m.life)
+        member.behind_write = 0
+        if member.must_write:
+            member.must_write, member.behind_write = False, len(member.outbox)
+            member.writing = (member.term, member.vote, tuple(member.log))
+            fsync_s = quantile(self.tables[self.fsync_of[i]], member.disk())
+            self.add(self.now + fsync_s, 192 + i, "written", i, member.life)
 
     def transmit(self, message: Message) -> None:
         pair = (message.source, message.to)
@@ -227,30 +233,30 @@ class Twin:
         self.add(self.arrived[pair], (1 << 20) + self.messages, "message", message)
 
     def apply(self, i: int) -> None:
-        m = self.members[i]
-        upto = min(m.commit, len(m.written[2]))
-        for index in range(m.applied + 1, upto + 1):
-            if m.term_at(index) == m.term and m.term_at(index - 1) != m.term:
+        member = self.members[i]
+        upto = min(member.commit, len(member.written[2]))
+        for index in range(member.applied + 1, upto + 1):
+            if member.term_at(index) == member.term and member.term_at(index - 1) != member.term:
                 self.tell(i, "committed")
-                if self.new == (i, m.term):
+                if self.new == (i, member.term):
                     self.serving = self.now - self.s.mark
-        for index in range(m.applied + 1, upto + 1):
+        for index in range(member.applied + 1, upto + 1):
             c = self.owner.get(index)
             if c is not None and self.waiting[c] == index:
                 self.waiting[c] = None
-                back = quantile(self.tables[-1], self.clients[c]())
-                self.add(self.now + self.s.apply + back, 256 + c, "reply", c)
-        m.applied = max(m.applied, upto)
+                reply_delay = quantile(self.tables[-1], self.clients[c]())
+                self.add(self.now + self.s.apply + reply_delay, 256 + c, "reply", c)
+        member.applied = max(member.applied, upto)
 
     def on_written(self, i: int, life: int) -> int | None:
-        m = self.members[i]
-        if life != m.life:
+        member = self.members[i]
+        if life != member.life:
             return None
-        if m.paused is not None:
-            m.held = True
+        if member.paused is not None:
+            member.held = True
             return None
-        assert m.writing is not None
-        m.written, m.writing = m.writing, None
+        assert member.writing is not None
+        member.written, member.writing = member.writing, None
         return i
 
     # --- faults
@@ -259,56 +265,56 @@ class Twin:
         if self.pivot is None:
             self.pivot = max(self.leader(), 0)
         i, j = (t if t >= 0 else (self.pivot - 1 - t) % self.n for t in (a, b))
-        m = self.members[i]
+        member = self.members[i]
         if what in ("cut", "heal"):
             self.open[i, j] = what == "heal"
-        elif what == "kill" and m.alive:
-            if m.role == "leader":
+        elif what == "kill" and member.alive:
+            if member.role == "leader":
                 self.abandon()
-            m.alive = False
-            m.role = "follower"
-            m.lead = None
-            m.paused = None
-            m.held = False
-            m.life += 1
-            m.outbox = []
-            m.must_write = False
-            m.behind_write = 0
-            m.writing = None
-            m.term, m.vote, log = m.written
-            m.log = list(log)
-            m.commit = min(m.commit, len(log))
-        elif what == "restart" and not m.alive:
-            m.alive, m.base = True, self.tick(m)
+            member.alive = False
+            member.role = "follower"
+            member.lead = None
+            member.paused = None
+            member.held = False
+            member.life += 1
+            member.outbox = []
+            member.must_write = False
+            member.behind_write = 0
+            member.writing = None
+            member.term, member.vote, log = member.written
+            member.log = list(log)
+            member.commit = min(member.commit, len(log))
+        elif what == "restart" and not member.alive:
+            member.alive, member.base = True, self.tick(member)
             others = [k for k in range(self.n) if k != i and self.members[k].alive]
             if any(self.open[i, k] and self.open[k, i] for k in others):
-                m.base -= self.s.fast_forward
-            m.timeout = self.draw_timeout(m)
+                member.base -= self.s.fast_forward
+            member.timeout = self.draw_timeout(member)
             self.watch(i)
-        elif what == "pause" and m.acts:
-            if m.role == "leader":
+        elif what == "pause" and member.acts:
+            if member.role == "leader":
                 self.abandon()
-            m.paused = self.tick(m)
-        elif what == "resume" and m.paused is not None:
-            m.base += self.tick(m) - m.paused
-            m.paused = None
-            if m.held:
-                m.held = False
-                self.add(self.now, 192 + i, "written", i, m.life)
-            if m.role != "leader":
+            member.paused = self.tick(member)
+        elif what == "resume" and member.paused is not None:
+            member.base += self.tick(member) - member.paused
+            member.paused = None
+            if member.held:
+                member.held = False
+                self.add(self.now, 192 + i, "written", i, member.life)
+            if member.role != "leader":
                 self.watch(i)
-            elif m.next_beat is not None and m.next_beat <= self.tick(m):
-                self.next_beat(i, self.tick(m) + 1)
+            elif member.next_beat is not None and member.next_beat <= self.tick(member):
+                self.next_beat(i, self.tick(member) + 1)
 
     def leader(self) -> int:
-        leaders = [i for i, m in enumerate(self.members) if m.role == "leader" and m.acts]
+        leaders = [i for i, member in enumerate(self.members) if member.role == "leader" and member.acts]
         return max(leaders, key=lambda i: (self.members[i].term, -i), default=-1)
 
     # --- clients
 
     def abandon(self) -> None:
-        for c, waits in enumerate(self.waiting):
-            if waits is not None:
+        for c, pending_index in enumerate(self.waiting):
+            if pending_index is not None:
                 self.waiting[c] = None
                 self.add(max(self.now, self.asked[c] + self.s.patience), 256 + c, "request", c)
 
@@ -317,12 +323,12 @@ class Twin:
         if i < 0:
             self.add(self.now + self.s.backoff, 256 + c, "request", c)
             return None
-        m = self.members[i]
-        m.log.append(m.term)
-        m.must_write = True
-        m.progress[i].match = len(m.log)
-        self.owner[len(m.log)] = c
-        self.waiting[c] = len(m.log)
+        member = self.members[i]
+        member.log.append(member.term)
+        member.must_write = True
+        member.progress[i].match = len(member.log)
+        self.owner[len(member.log)] = c
+        self.waiting[c] = len(member.log)
         self.advance_commit(i)
         self.append_to_all(i)
         return i
@@ -336,100 +342,106 @@ class Twin:
     # --- roles
 
     def follow(self, i: int, term: int, lead: int | None) -> None:
-        m = self.members[i]
-        if m.role == "leader":
+        member = self.members[i]
+        if member.role == "leader":
             self.tell(i, "stepped down")
             self.abandon()
-        if term != m.term:
-            m.term = term
-            m.vote = None
-            m.must_write = True
-        m.role = "follower"
-        m.lead = lead
-        m.base, m.timeout = self.tick(m), self.draw_timeout(m)
+        if term != member.term:
+            member.term = term
+            member.vote = None
+            member.must_write = True
+        member.role = "follower"
+        member.lead = lead
+        member.base, member.timeout = self.tick(member), self.draw_timeout(member)
         self.watch(i)
 
     def on_timer(self, i: int, tick: int) -> int | None:
-        m = self.members[i]
-        if tick != m.timer:
+        member = self.members[i]
+        if tick != member.timer:
             return None
-        m.timer = None
-        if not m.acts or m.role == "leader":
+        member.timer = None
+        if not member.acts or member.role == "leader":
             return None
-        if tick < m.base + m.timeout:
+        if tick < member.base + member.timeout:
             self.watch(i)
             return None
-        if m.role == "candidate":
+        if member.role == "candidate":
             self.split(i)
-        m.base = tick
+        member.base = tick
         if not self.s.prevote or self.n == 1:
             self.stand(i)
             return i
-        m.role, m.lead, m.granted, m.refused = "precandidate", None, {i}, set()
+        member.role, member.lead, member.granted, member.refused = "precandidate", None, {i}, set()
         self.tell(i, "asked")
-        self.ask_all(i, "prevote", m.term + 1)
+        self.ask_all(i, "prevote", member.term + 1)
         self.watch(i)
         return i
 
     def stand(self, i: int) -> None:
-        m = self.members[i]
-        m.role, m.term, m.vote, m.lead, m.must_write = "candidate", m.term + 1, i, None, True
-        m.base, m.timeout = self.tick(m), self.draw_timeout(m)
-        m.granted, m.refused = {i}, set()
+        member = self.members[i]
+        member.role, member.term, member.vote, member.lead, member.must_write = (
+            "candidate",
+            member.term + 1,
+            i,
+            None,
+            True,
+        )
+        member.base, member.timeout = self.tick(member), self.draw_timeout(member)
+        member.granted, member.refused = {i}, set()
         self.tell(i, "stood")
         self.campaigns += self.now >= self.s.mark
         if self.n == 1:
             self.become_leader(i)
             return
-        self.ask_all(i, "vote", m.term)
+        self.ask_all(i, "vote", member.term)
         self.watch(i)
 
     def ask_all(self, i: int, kind: str, term: int) -> None:
-        m = self.members[i]
+        member = self.members[i]
         for j in range(self.n):
             if j != i:
-                last = m.term_at(len(m.log))
-                m.outbox.append(Message(kind, i, j, term, index=len(m.log), hint_term=last))
+                last = member.term_at(len(member.log))
+                member.outbox.append(Message(kind, i, j, term, index=len(member.log), hint_term=last))
 
     def split(self, i: int) -> None:
         self.tell(i, "split")
         self.splits += self.now >= self.s.mark
 
     def become_leader(self, i: int) -> None:
-        m = self.members[i]
-        m.progress = {j: Progress(0, len(m.log) + 1, False) for j in range(self.n)}
-        m.log.append(m.term)
-        m.role = "leader"
-        m.lead = i
-        m.since_check = 0
-        m.must_write = True
-        m.progress[i].match = len(m.log)
+        member = self.members[i]
+        member.progress = {j: Progress(0, len(member.log) + 1, False) for j in range(self.n)}
+        member.log.append(member.term)
+        member.role = "leader"
+        member.lead = i
+        member.since_check = 0
+        member.must_write = True
+        member.progress[i].match = len(member.log)
         self.tell(i, "leader")
         if self.now >= self.s.mark and self.new is None:
-            self.new, self.elected = (i, m.term), self.now - self.s.mark
+            self.new, self.elected = (i, member.term), self.now - self.s.mark
         self.advance_commit(i)
         self.append_to_all(i)
-        self.next_beat(i, self.tick(m) + 1)
+        self.next_beat(i, self.tick(member) + 1)
 
     def on_beat(self, i: int, tick: int) -> int | None:
-        m = self.members[i]
-        if not m.acts or m.role != "leader" or tick != m.next_beat:
+        member = self.members[i]
+        if not member.acts or member.role != "leader" or tick != member.next_beat:
             return None
-        m.since_check += 1
-        if m.since_check >= self.s.ticks:
-            m.since_check = 0
+        member.since_check += 1
+        if member.since_check >= self.s.ticks:
+            member.since_check = 0
             if self.s.check_quorum:
-                active = 1 + sum(m.progress[j].active for j in range(self.n) if j != i)
-                for progress in m.progress.values():
+                active = 1 + sum(member.progress[j].active for j in range(self.n) if j != i)
+                for progress in member.progress.values():
                     progress.active = False
                 if active <= self.n // 2:
-                    self.follow(i, m.term, None)
+                    self.follow(i, member.term, None)
                     return i
         self.next_beat(i, tick + 1)
         for j in range(self.n):
             if j != i:
-                commit = min(m.progress[j].match, m.commit)
-                m.outbox.append(Message("heartbeat", i, j, m.term, commit=commit))
+                commit = min(member.progress[j].match, member.commit)
+                member.outbox.append(Message("heartbeat", i, j, member.term, commit=commit))
         return i
 
     # --- messages
@@ -445,69 +457,75 @@ class Twin:
         self.members[to.to].outbox.append(Message(kind, to.to, to.source, term, **more))  # type: ignore[arg-type]
 
     def step(self, i: int, msg: Message) -> None:
-        m = self.members[i]
-        if msg.term > m.term:
-            in_lease = m.lead is not None and (m.role == "leader" or self.tick(m) - m.base < self.s.ticks)
+        member = self.members[i]
+        if msg.term > member.term:
+            in_lease = member.lead is not None and (
+                member.role == "leader" or self.tick(member) - member.base < self.s.ticks
+            )
             if msg.kind in ("prevote", "vote") and self.s.check_quorum and in_lease:
                 return
-            promise = msg.kind == "prevote" or (msg.kind == "prevote reply" and not msg.reject)
-            if not promise:
+            keeps_term = msg.kind == "prevote" or (msg.kind == "prevote reply" and not msg.reject)
+            if not keeps_term:
                 self.follow(i, msg.term, msg.source if msg.kind in ("append", "heartbeat") else None)
-        elif msg.term < m.term:
+        elif msg.term < member.term:
             if msg.kind in ("append", "heartbeat") and (self.s.check_quorum or self.s.prevote):
-                self.reply(msg, "append reply", m.term)
+                self.reply(msg, "append reply", member.term)
             elif msg.kind == "prevote":
-                self.reply(msg, "prevote reply", m.term, reject=True)
+                self.reply(msg, "prevote reply", member.term, reject=True)
             return
         if msg.kind in ("prevote", "vote"):
             self.answer(i, msg)
-        elif msg.kind in ("heartbeat", "append") and m.role != "leader":
-            if m.role != "follower":
+        elif msg.kind in ("heartbeat", "append") and member.role != "leader":
+            if member.role != "follower":
                 self.follow(i, msg.term, msg.source)
-            m.lead, m.base = msg.source, self.tick(m)
+            member.lead, member.base = msg.source, self.tick(member)
             if msg.kind == "heartbeat":
-                m.commit = max(m.commit, msg.commit)
-                self.reply(msg, "heartbeat reply", m.term)
+                member.commit = max(member.commit, msg.commit)
+                self.reply(msg, "heartbeat reply", member.term)
             else:
                 self.take(i, msg)
-        elif msg.kind == "heartbeat reply" and m.role == "leader":
-            progress = m.progress[msg.source]
+        elif msg.kind == "heartbeat reply" and member.role == "leader":
+            progress = member.progress[msg.source]
             progress.active = True
             progress.probed = False
-            if progress.match < len(m.log):
+            if progress.match < len(member.log):
                 self.append(i, msg.source, True)
-        elif msg.kind == "append reply" and m.role == "leader":
+        elif msg.kind == "append reply" and member.role == "leader":
             self.taken(i, msg)
-        elif (msg.kind, m.role) in (("prevote reply", "precandidate"), ("vote reply", "candidate")):
+        elif (msg.kind, member.role) in (("prevote reply", "precandidate"), ("vote reply", "candidate")):
             self.count(i, msg)
 
     def answer(self, i: int, msg: Message) -> None:
-        m = self.members[i]
+        member = self.members[i]
         pre = msg.kind == "prevote"
-        free = m.vote == msg.source or (m.vote is None and m.lead is None) or (pre and msg.term > m.term)
-        if free and (msg.hint_term, msg.index) >= (m.term_at(len(m.log)), len(m.log)):
+        can_vote = (
+            member.vote == msg.source
+            or (member.vote is None and member.lead is None)
+            or (pre and msg.term > member.term)
+        )
+        if can_vote and (msg.hint_term, msg.index) >= (member.term_at(len(member.log)), len(member.log)):
             if not pre:
-                m.base, m.vote, m.must_write = self.tick(m), msg.source, True
+                member.base, member.vote, member.must_write = self.tick(member), msg.source, True
                 self.watch(i)
             self.reply(msg, f"{msg.kind} reply", msg.term)
         else:
-            self.reply(msg, f"{msg.kind} reply", m.term, reject=True)
+            self.reply(msg, f"{msg.kind} reply", member.term, reject=True)
 
     def count(self, i: int, msg: Message) -> None:
-        m = self.members[i]
-        if msg.source in m.granted | m.refused:
+        member = self.members[i]
+        if msg.source in member.granted | member.refused:
             return
-        (m.refused if msg.reject else m.granted).add(msg.source)
+        (member.refused if msg.reject else member.granted).add(msg.source)
         majority = self.n // 2 + 1
-        if len(m.granted) >= majority:
-            if m.role == "precandidate":
+        if len(member.granted) >= majority:
+            if member.role == "precandidate":
                 self.stand(i)
             else:
                 self.become_leader(i)
-        elif len(m.refused) >= majority:
-            if m.role == "candidate":
+        elif len(member.refused) >= majority:
+            if member.role == "candidate":
                 self.split(i)
-            self.follow(i, m.term, None)
+            self.follow(i, member.term, None)
 
     def append_to_all(self, i: int) -> None:
         for j in range(self.n):
@@ -515,39 +533,56 @@ class Twin:
                 self.append(i, j, True)
 
     def append(self, i: int, j: int, even_if_empty: bool) -> None:
-        m = self.members[i]
-        p = m.progress[j]
-        before = p.next - 1
-        new = before < len(m.log)
-        if (not p.replicating and p.probed) or not (new or even_if_empty):
+        member = self.members[i]
+        progress = member.progress[j]
+        prev_index = progress.next - 1
+        new = prev_index < len(member.log)
+        if (not progress.replicating and progress.probed) or not (new or even_if_empty):
             return
-        m.outbox.append(
-            Message("append", i, j, m.term, before, tuple(m.log[:before]), tuple(m.log[before:]), m.commit)
+        member.outbox.append(
+            Message(
+                "append",
+                i,
+                j,
+                member.term,
+                prev_index,
+                tuple(member.log[:prev_index]),
+                tuple(member.log[prev_index:]),
+                member.commit,
+            )
         )
-        if new and p.replicating:
-            p.next = len(m.log) + 1
+        if new and progress.replicating:
+            progress.next = len(member.log) + 1
         elif new:
-            p.probed = True
+            progress.probed = True
 
     def take(self, i: int, msg: Message) -> None:
-        """Here a message carries the whole log before it; by log matching that is the same as its last entry."""
-        m = self.members[i]
-        before = msg.index
-        if before < m.commit:
-            self.reply(msg, "append reply", m.term, index=m.commit)
+        """Handle an append. It carries the whole preceding log, which log matching makes equivalent to its last
+        entry.
+        """
+        member = self.members[i]
+        prev_index = msg.index
+        if prev_index < member.commit:
+            self.reply(msg, "append reply", member.term, index=member.commit)
             return
-        at = 1 if before == 0 else msg.log[-1]
-        if before <= len(m.log) and m.term_at(before) == at:
-            last = before + len(msg.entries)
-            if m.log[before:last] != list(msg.entries):
-                m.log = list(msg.log + msg.entries)
-                m.must_write = True
-            m.commit = max(m.commit, min(msg.commit, last))
-            self.reply(msg, "append reply", m.term, index=last)
+        prev_term = 1 if prev_index == 0 else msg.log[-1]
+        if prev_index <= len(member.log) and member.term_at(prev_index) == prev_term:
+            last = prev_index + len(msg.entries)
+            if member.log[prev_index:last] != list(msg.entries):
+                member.log = list(msg.log + msg.entries)
+                member.must_write = True
+            member.commit = max(member.commit, min(msg.commit, last))
+            self.reply(msg, "append reply", member.term, index=last)
             return
-        hint = self.not_after(m, min(before, len(m.log)), at)
+        hint = self.not_after(member, min(prev_index, len(member.log)), prev_term)
         self.reply(
-            msg, "append reply", m.term, index=before, reject=True, hint=hint, hint_term=m.term_at(hint)
+            msg,
+            "append reply",
+            member.term,
+            index=prev_index,
+            reject=True,
+            hint=hint,
+            hint_term=member.term_at(hint),
         )
 
     def not_after(self, m: Member, index: int, term: int) -> int:
@@ -556,30 +591,30 @@ class Twin:
         return index
 
     def taken(self, i: int, msg: Message) -> None:
-        m = self.members[i]
+        member = self.members[i]
         j = msg.source
-        p = m.progress[j]
-        p.active = True
+        progress = member.progress[j]
+        progress.active = True
         if msg.reject:
-            best = self.not_after(m, min(msg.hint, len(m.log)), msg.hint_term)
-            if p.replicating and msg.index > p.match:
-                p.next = p.match + 1
-                p.replicating = False
-                p.probed = False
+            best = self.not_after(member, min(msg.hint, len(member.log)), msg.hint_term)
+            if progress.replicating and msg.index > progress.match:
+                progress.next = progress.match + 1
+                progress.replicating = False
+                progress.probed = False
                 self.append(i, j, True)
-            elif not p.replicating and p.next - 1 == msg.index:
-                p.next = max(min(msg.index, best + 1), 1)
-                p.probed = False
+            elif not progress.replicating and progress.next - 1 == msg.index:
+                progress.next = max(min(msg.index, best + 1), 1)
+                progress.probed = False
                 self.append(i, j, True)
             return
-        was_waiting = not p.replicating and p.probed
-        p.next = max(p.next, msg.index + 1)
-        if msg.index <= p.match:
+        was_waiting = not progress.replicating and progress.probed
+        progress.next = max(progress.next, msg.index + 1)
+        if msg.index <= progress.match:
             return
-        p.match = msg.index
-        p.probed = False
-        if not p.replicating:
-            p.replicating, p.next = True, msg.index + 1
+        progress.match = msg.index
+        progress.probed = False
+        if not progress.replicating:
+            progress.replicating, progress.next = True, msg.index + 1
         if self.advance_commit(i):
             self.append_to_all(i)
         elif was_waiting:
@@ -587,9 +622,9 @@ class Twin:
         self.append(i, j, False)
 
     def advance_commit(self, i: int) -> bool:
-        m = self.members[i]
-        agreed = sorted((m.progress[j].match for j in range(self.n)), reverse=True)[self.n // 2]
-        if agreed <= m.commit or m.term_at(agreed) != m.term:
+        member = self.members[i]
+        agreed = sorted((member.progress[j].match for j in range(self.n)), reverse=True)[self.n // 2]
+        if agreed <= member.commit or member.term_at(agreed) != member.term:
             return False
-        m.commit = agreed
+        member.commit = agreed
         return True

@@ -1,4 +1,4 @@
-"""The mesh without edges against networkx, which has them all."""
+"""Compare the benchmark mesh, which stores no machine-level edges, with an explicit networkx graph."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ with pytest.MonkeyPatch.context() as patch:
 
 
 def graph(mesh: Mesh) -> nx.DiGraph:
-    """The two-level graph with an edge for every access and every link."""
-    found: nx.DiGraph = nx.DiGraph()
+    """Return the graph of sites and machines, with an edge for each access link and site link."""
+    digraph: nx.DiGraph = nx.DiGraph()
     sites = [s for s in range(len(mesh.direct)) if mesh.alive[s]]
     for a in sites:
         for b in sites:
             if a != b and math.isfinite(mesh.direct[a, b]):
-                found.add_edge(("site", a), ("site", b), weight=mesh.direct[a, b])
+                digraph.add_edge(("site", a), ("site", b), weight=mesh.direct[a, b])
     for m, site in enumerate(mesh.site):
-        found.add_node(m)
+        digraph.add_node(m)
         if mesh.up[m] and mesh.alive[site]:
-            found.add_edge(m, ("site", int(site)), weight=mesh.access[m])
-            found.add_edge(("site", int(site)), m, weight=mesh.access[m])
-    return found
+            digraph.add_edge(m, ("site", int(site)), weight=mesh.access[m])
+            digraph.add_edge(("site", int(site)), m, weight=mesh.access[m])
+    return digraph
 
 
 @st.composite
@@ -61,26 +61,26 @@ def meshes(draw: st.DrawFn) -> Mesh:
 @settings(max_examples=60, deadline=None, derandomize=True)
 @given(meshes())
 def test_delays_and_tunnels_are_those_of_the_graph_with_all_its_edges(mesh: Mesh) -> None:
-    known = graph(mesh)
+    digraph = graph(mesh)
     machines = len(mesh.site)
     tunnels = 0
-    lengths = dict(nx.all_pairs_dijkstra_path_length(known))
+    lengths = dict(nx.all_pairs_dijkstra_path_length(digraph))
     for a in range(machines):
         row = mesh.delays_from(a)
         for b in range(machines):
             running = mesh.running[a] and mesh.running[b]
-            there = lengths[a].get(b, math.inf)
-            back = lengths[b].get(a, math.inf)
-            same = mesh.site[a] == mesh.site[b]
-            local = mesh.direct[mesh.site[a], mesh.site[a]] if same and a != b else 0.0
-            expected = there + local if running else math.inf
+            forward = lengths[a].get(b, math.inf)
+            backward = lengths[b].get(a, math.inf)
+            same_site = mesh.site[a] == mesh.site[b]
+            local = mesh.direct[mesh.site[a], mesh.site[a]] if same_site and a != b else 0.0
+            expected = forward + local if running else math.inf
             assert mesh.delay(a, b) == pytest.approx(expected, abs=1e-12)
             assert row[b] == mesh.delay(a, b)
-            hidden = mesh.nat[a] and mesh.nat[b] and not same
-            both = math.isfinite(there + local) and math.isfinite(back + local)
-            meets = bool(running and a != b and both and not hidden)
-            assert mesh.tunnel(a, b) == meets
-            tunnels += meets and a < b
+            both_behind_nat = mesh.nat[a] and mesh.nat[b] and not same_site
+            both = math.isfinite(forward + local) and math.isfinite(backward + local)
+            connected = bool(running and a != b and both and not both_behind_nat)
+            assert mesh.tunnel(a, b) == connected
+            tunnels += connected and a < b
     assert mesh.tunnels() == tunnels
     assert mesh.histogram(0.01, 50).sum() == 2 * tunnels
 
@@ -88,11 +88,11 @@ def test_delays_and_tunnels_are_those_of_the_graph_with_all_its_edges(mesh: Mesh
 @settings(max_examples=40, deadline=None, derandomize=True)
 @given(meshes())
 def test_islands_are_the_strongly_connected_sites(mesh: Mesh) -> None:
-    known = nx.DiGraph()
-    known.add_nodes_from(s for s in range(len(mesh.direct)) if mesh.alive[s])
-    known.add_edges_from((a, b) for a in known for b in known if math.isfinite(mesh.direct[a, b]))
+    digraph = nx.DiGraph()
+    digraph.add_nodes_from(s for s in range(len(mesh.direct)) if mesh.alive[s])
+    digraph.add_edges_from((a, b) for a in digraph for b in digraph if math.isfinite(mesh.direct[a, b]))
     islands = mesh.islands()
-    for component in nx.strongly_connected_components(known):
+    for component in nx.strongly_connected_components(digraph):
         assert {int(islands[s]) for s in component} == {min(component)}
     assert all(islands[s] == -1 for s in range(len(mesh.direct)) if not mesh.alive[s])
 
@@ -108,25 +108,25 @@ def test_a_change_leaves_the_mesh_it_came_from_as_it_was() -> None:
 
 def test_a_mesh_that_makes_no_sense_is_refused() -> None:
     square = np.zeros((2, 2))
-    wrong = (
+    invalid = (
         (np.zeros((2, 3)), [0], [0.0]),
         (square, [2], [0.0]),
         (square, [0], [0.0, 0.0]),
         (-square - 1, [0], [0.0]),
     )
-    for direct, site, access in wrong:
+    for direct, site, access in invalid:
         with pytest.raises(ValueError):
             Mesh.of(direct, site, access)
 
 
 def test_ten_thousand_machines_are_asked_what_if_within_their_memory() -> None:
-    """1 GiB; benchmarks/mesh.py measures the time."""
+    """The limit is 1 GiB. benchmarks/mesh.py measures the time."""
     rng = np.random.default_rng(1)
     direct = rng.uniform(0.005, 0.1, (40, 40))
     Mesh.of(direct[:2, :2], [0, 1], [0.0, 0.0]).tunnels()
     before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     mesh = Mesh.of(direct, rng.integers(0, 40, 10_000), rng.random(10_000) / 1000, rng.random(10_000) < 0.1)
-    whole = mesh.tunnels()
-    lost = mesh.without_site(3).tunnels()
-    assert 0 < lost < whole < 10_000 * 9_999 // 2
+    total = mesh.tunnels()
+    remaining = mesh.without_site(3).tunnels()
+    assert 0 < remaining < total < 10_000 * 9_999 // 2
     assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 1 << 20

@@ -1,4 +1,4 @@
-"""The compiled raft kernel against its readable twin: the same draws, the same bits."""
+"""The compiled Raft kernel must match its Python reference bit for bit."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Fault = tuple[float, str, int, int]
 
 
 def table(low: float, middle: float, high: float) -> np.ndarray:
-    """Quantiles of a spread with a tail: from low over the middle to high."""
+    """Return the quantile table of a distribution between `low` and `middle`, with a tail up to `high`."""
     u = np.arange(x.CELLS + 1) / x.CELLS
     body = low + (middle - low) * u + (high - middle) * u**9
     tail = np.linspace(body[-2], high, x.CELLS + 1)
@@ -28,7 +28,7 @@ def table(low: float, middle: float, high: float) -> np.ndarray:
 
 
 def tables(spread: float) -> np.ndarray:
-    """Delays of the links, delays of slow links, disks, clients. No spread: everything takes constant time."""
+    """Return tables for links, slow links, disks and clients. A `spread` of 0 makes all delays constant."""
     return np.array(
         [
             table(0.001, 0.001 + 0.004 * spread, 0.001 + 0.03 * spread),
@@ -40,11 +40,11 @@ def tables(spread: float) -> np.ndarray:
 
 
 def settings_of(**changed: object) -> x.Settings:
-    plain = x.Settings(
+    defaults = x.Settings(
         tick=TICK, ticks=TICKS, prevote=True, check_quorum=True, fast_forward=3, horizon=40.0, mark=2.0, early=False,
         skip=False, bound=0.12, first=-1, patience=3.0, backoff=0.05, warm=0.0, apply=0.0001,
     )  # fmt: skip
-    return plain._replace(**changed)  # type: ignore[arg-type]
+    return defaults._replace(**changed)  # type: ignore[arg-type]
 
 
 def kernel(
@@ -59,7 +59,7 @@ def kernel(
     delay_of = np.zeros((members, members), np.int64)
     for i, j in slow:
         delay_of[i % members, j % members] = 1
-    g = x.group(
+    arrays = x.group(
         delay_of,
         np.full(members, 2),
         tables(spread),
@@ -72,8 +72,8 @@ def kernel(
     )
     times = np.zeros((1, 2))
     counts = np.zeros((1, 8), np.int64)
-    assert raft.replicates(g, s, np.array([key], np.uint64), times, counts) == 0
-    return g, times[0], counts[0]
+    assert raft.replicates(arrays, s, np.array([key], np.uint64), times, counts) == 0
+    return arrays, times[0], counts[0]
 
 
 targets = st.integers(-4, 4)
@@ -103,37 +103,41 @@ def test_the_kernel_and_its_twin_tell_the_same_history_to_the_bit(
     prevote: bool, check_quorum: bool, skip: bool, early: bool, clients: int,
 ) -> None:  # fmt: skip
     faults = [
-        (at, what, a % members if a >= 0 else a, b % members if b >= 0 else b) for at, what, a, b in faults
+        (at, kind, a % members if a >= 0 else a, b % members if b >= 0 else b) for at, kind, a, b in faults
     ]
-    s = settings_of(
+    config = settings_of(
         prevote=prevote, check_quorum=check_quorum, skip=skip and not clients, early=early,
         horizon=6.0 if clients else 40.0,
     )  # fmt: skip
-    g, times, counts = kernel(key, members, s, faults, slow, spread, clients)
-    twin = Twin(
-        key, members=members, settings=s, tables=g.tables, delay_of=g.delay_of, fsync_of=g.fsync_of,
+    arrays, times, counts = kernel(key, members, config, faults, slow, spread, clients)
+    reference = Twin(
+        key, members=members, settings=config, tables=arrays.tables, delay_of=arrays.delay_of, fsync_of=arrays.fsync_of,
         faults=faults, clients=clients,
     ).run()  # fmt: skip
-    told = [(t, int(i), int(term), TOLD[int(what)]) for t, i, term, what in g.told[: g.tally[x.TOLD]]]
-    assert told == twin.told
-    assert tuple(times) == (twin.elected, twin.serving)
-    assert (counts[2], counts[3]) == (twin.splits, twin.campaigns)
-    assert tuple(counts[:2]) == (twin.new or (-1, 0))
-    assert counts[4] == twin.messages
-    assert list(g.samples[: counts[7]]) == twin.samples
+    history = [
+        (t, int(i), int(term), TOLD[int(kind)]) for t, i, term, kind in arrays.told[: arrays.tally[x.TOLD]]
+    ]
+    assert history == reference.told
+    assert tuple(times) == (reference.elected, reference.serving)
+    assert (counts[2], counts[3]) == (reference.splits, reference.campaigns)
+    assert tuple(counts[:2]) == (reference.new or (-1, 0))
+    assert counts[4] == reference.messages
+    assert list(arrays.samples[: counts[7]]) == reference.samples
 
 
 @pytest.mark.parametrize("members", [3, 5])
 def test_a_leap_over_a_quiet_stretch_changes_no_bit_and_no_count(members: int) -> None:
     faults: list[Fault] = [(900.0, "kill", -1, 0), (1400.0, "restart", -1, 0), (2000.0, "pause", -2, 0)]
     for key in range(20):
-        found = []
+        results = []
         for skip in (False, True):
-            s = settings_of(horizon=2500.0, mark=900.0, skip=skip, bound=0.06)
-            g, times, counts = kernel(key, members, s, faults, [], 1.0, 0)
-            found.append((g.told[: g.tally[x.TOLD]].tolist(), times.tolist(), counts[:5].tolist()))
+            config = settings_of(horizon=2500.0, mark=900.0, skip=skip, bound=0.06)
+            arrays, times, counts = kernel(key, members, config, faults, [], 1.0, 0)
+            results.append(
+                (arrays.told[: arrays.tally[x.TOLD]].tolist(), times.tolist(), counts[:5].tolist())
+            )
         assert counts[6] > 15_000
-        assert found[0] == found[1]
+        assert results[0] == results[1]
 
 
 def test_a_quiet_year_counts_its_messages_without_sending_them() -> None:
@@ -143,14 +147,14 @@ def test_a_quiet_year_counts_its_messages_without_sending_them() -> None:
 
 
 def test_an_array_too_small_is_said_and_not_written_past() -> None:
-    g = x.group(
+    arrays = x.group(
         np.zeros((3, 3), np.int64), np.full(3, 2), tables(1.0), np.zeros(0), np.zeros((0, 3), np.int64)
     )
-    small = g._replace(out=np.zeros((3, 2, x.SLOT_COLUMNS), np.int64))
+    small = arrays._replace(out=np.zeros((3, 2, x.SLOT_COLUMNS), np.int64))
     times = np.zeros((2, 2))
     counts = np.zeros((2, 8), np.int64)
     keys = np.arange(2, dtype=np.uint64)
     kill = small._replace(fault_at=np.array([1.0]), fault=np.array([[x.KILL, -1, 0]]))
     assert raft.replicates(kill, settings_of(), keys, times, counts) in (0, 1, 2)
-    tiny = g._replace(free=g.free[:4], slots=g.slots[:4])
+    tiny = arrays._replace(free=arrays.free[:4], slots=arrays.slots[:4])
     assert raft.replicates(tiny, settings_of(), keys, times, counts) == 1

@@ -1,6 +1,6 @@
-"""The pure member against the published traces of etcd-io/raft: every directive, text for text.
+"""Replay etcd-io/raft's published traces and compare the output of every directive.
 
-``REWRITE_CONFORMANCE=1 pytest tests/simulate/raft/test_conformance.py`` writes docs/conformance.md anew.
+``REWRITE_CONFORMANCE=1 pytest tests/simulate/raft/test_conformance.py`` regenerates docs/conformance.md.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def runner_of(file: Path) -> Runner:
 
 
 def played(file: Path) -> Iterator[tuple[Directive, str]]:
-    """Gives the directives of a file in order, each with our text for it."""
+    """Yield each directive of a file with the output that it produces."""
     runner = runner_of(file)
     for directive in directives(file):
         yield directive, runner.run(directive)
@@ -59,7 +59,7 @@ def played(file: Path) -> Iterator[tuple[Directive, str]]:
 
 @dataclass(frozen=True)
 class Row:
-    """What is said of one file in the table."""
+    """One trace file's row in the conformance table."""
 
     name: str
     directives: int
@@ -96,18 +96,18 @@ def test_a_published_trace_is_reproduced_word_for_word(file: Path) -> None:
 def test_the_page_on_conformance_is_true() -> None:
     if os.environ.get("REWRITE_CONFORMANCE"):
         PAGE.write_text(page(), encoding="utf-8")
-    assert PAGE.read_text(encoding="utf-8") == page(), "REWRITE_CONFORMANCE=1 writes it anew"
+    assert PAGE.read_text(encoding="utf-8") == page(), "regenerate it with REWRITE_CONFORMANCE=1"
 
 
 def mismatches() -> dict[str, int]:
-    """Gives how many directives of each file go differently; a file that breaks down counts as one more."""
-    found: Counter[str] = Counter()
+    """Count the mismatching directives of each file. A file that raises counts as one mismatch."""
+    counts: Counter[str] = Counter()
     for file in FILES:
         try:
-            found[file.stem] += sum(text != directive.expected for directive, text in played(file))
+            counts[file.stem] += sum(text != directive.expected for directive, text in played(file))
         except Exception:
-            found[file.stem] += 1
-    return +found
+            counts[file.stem] += 1
+    return +counts
 
 
 @THERE
@@ -124,10 +124,10 @@ def test_a_voter_that_knows_no_lease_is_noticed(monkeypatch: pytest.MonkeyPatch)
 
 @THERE
 def test_a_message_sent_before_its_promise_is_on_disk_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    def hasty(self: Member, message: Message) -> None:
+    def send_without_waiting(self: Member, message: Message) -> None:
         message.sender = message.sender or self.id
         message.term = message.term or self.term
         (self.outbox_after_write if message.to == self.id else self.outbox).append(message)
 
-    monkeypatch.setattr(Member, "send", hasty)
+    monkeypatch.setattr(Member, "send", send_without_waiting)
     assert {"async_storage_writes", "async_storage_writes_append_aba_race"} <= mismatches().keys()

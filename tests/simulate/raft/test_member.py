@@ -1,4 +1,4 @@
-"""What the published traces do not ask of a member: reads, time-outs by ticks, proposals, settings."""
+"""Member behaviour that the published traces do not cover: reads, timeouts, proposals and settings."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from meshlab.simulate.raft.storage import Storage
 
 
 def group(members: int = 3, **settings: object) -> WildNetwork:
-    """Gives a group led by member 1, everything delivered."""
+    """Return a group led by member 1, with no messages in flight."""
     network = WildNetwork(members, Settings(election=5, **settings), 1)  # type: ignore[arg-type]
     network.settle(1)
     return network
@@ -34,7 +34,7 @@ def read(asker: Member, request: bytes = b"r") -> None:
 
 
 def test_a_read_at_the_leader_waits_for_a_round_of_heartbeats() -> None:
-    """ReadIndex (raft thesis 6.4): the commit index at the time it was asked, after a quorum has answered."""
+    """ReadIndex returns the commit index at the time of the request, once a quorum responds (Raft thesis 6.4)."""
     network = group()
     leader = member_of(network, 1)
     read(leader)
@@ -137,33 +137,33 @@ def test_settings_that_make_no_sense_are_refused(settings: dict[str, object]) ->
 
 
 def test_a_log_in_two_parts_reads_like_one_list() -> None:
-    """Stable and unstable part together, whatever was written, replaced and compacted; against a plain list."""
+    """Apply random appends, writes, commits and compactions across the stable and unstable parts."""
     rng = random.Random(5)
     for _ in range(200):
         storage = Storage()
         log = Log(storage)
-        plain = [Entry(0, 0)]
+        expected = [Entry(0, 0)]
         for _ in range(20):
-            deed = rng.random()
-            if deed < 0.5:
-                start = rng.randint(max(log.committed, len(plain) - 3), len(plain) - 1) + 1
-                term = plain[start - 1].term + rng.randrange(2)
-                new = tuple(Entry(term, start + place) for place in range(rng.randint(1, 3)))
+            roll = rng.random()
+            if roll < 0.5:
+                start = rng.randint(max(log.committed, len(expected) - 3), len(expected) - 1) + 1
+                term = expected[start - 1].term + rng.randrange(2)
+                new = tuple(Entry(term, start + offset) for offset in range(rng.randint(1, 3)))
                 log.append(new)
-                plain[start:] = new
-            elif deed < 0.7:
+                expected[start:] = new
+            elif roll < 0.7:
                 entries = log.unstable.next_entries()
                 log.unstable.accept()
                 storage.append(entries)
                 log.unstable.stable_to(*log.last())
-            elif deed < 0.8:
+            elif roll < 0.8:
                 log.commit_to(rng.randint(log.committed, log.last_index))
             elif storage.first_index < min(log.committed, storage.last_index):
                 storage.compact(rng.randint(storage.first_index, min(log.committed, storage.last_index)))
-            assert log.last_index == len(plain) - 1
-            low = rng.randint(log.first_index, len(plain))
-            high = rng.randint(low, len(plain))
-            assert list(log.slice(low, high)) == plain[low:high]
-            assert [log.term(i) for i in range(log.first_index, len(plain))] == [
-                entry.term for entry in plain[log.first_index :]
+            assert log.last_index == len(expected) - 1
+            low = rng.randint(log.first_index, len(expected))
+            high = rng.randint(low, len(expected))
+            assert list(log.slice(low, high)) == expected[low:high]
+            assert [log.term(i) for i in range(log.first_index, len(expected))] == [
+                entry.term for entry in expected[log.first_index :]
             ]

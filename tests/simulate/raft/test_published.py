@@ -1,4 +1,4 @@
-"""Numbers that others published of raft: split votes, elections far apart, partial partitions."""
+"""Reproduce published Raft results on split votes, wide-area elections and partial partitions."""
 
 from __future__ import annotations
 
@@ -15,19 +15,21 @@ from meshlab.validation.statistics import share
 
 @pytest.mark.parametrize(("latency", "published"), [(0.001, 0.0006), (0.01, 0.0523), (0.02, 0.1808)])
 def test_votes_split_as_often_as_the_thesis_reckons(latency: float, published: float) -> None:
-    """Ongaro's thesis, 9.3: the first three of four time-outs lie within a message's way.
+    """Ongaro's thesis, 9.3: the first three of four timeouts fall within one message delay.
 
-    The seed is fixed; of other seeds one in twenty would be outside of the interval.
+    The seed is fixed, because one seed in twenty falls outside the confidence interval.
     """
-    found = elections(Study((0.1, 0.2), (latency, latency)), 400)
-    assert share(sum(one.terms > 1 for one in found), 400).holds(published)
+    results = elections(Study((0.1, 0.2), (latency, latency)), 400)
+    assert share(sum(election.terms > 1 for election in results), 400).holds(published)
 
 
 def test_a_leader_across_a_continent_takes_half_a_second() -> None:
-    """Ongaro's thesis, 9.5: with one of five failed about 475 ms on average, with two 650 ms."""
+    """Ongaro's thesis, 9.5: the mean is about 475 ms with one of five servers down, and 650 ms with two."""
     for failed, published in ((0, 0.475), (1, 0.650)):
-        took = [one.after for one in elections(Study((0.3, 0.6), (0.03, 0.04), failed=failed), 400)]
-        assert sum(took) / len(took) == pytest.approx(published, rel=0.1)
+        durations = [
+            election.after for election in elections(Study((0.3, 0.6), (0.03, 0.04), failed=failed), 400)
+        ]
+        assert sum(durations) / len(durations) == pytest.approx(published, rel=0.1)
 
 
 @pytest.mark.parametrize(
@@ -41,5 +43,5 @@ def test_a_leader_across_a_continent_takes_half_a_second() -> None:
     ],
 )
 def test_partial_partitions_end_as_published(partition: str, outcomes: list[str]) -> None:
-    """Howard and Abraham 2020, Harrison and Ng 2023: PreVote alone can lock a group, CheckQuorum frees it."""
+    """PreVote alone can leave a group stuck; CheckQuorum fixes it (Howard and Abraham 2020, Harrison and Ng 2023)."""
     assert [outcome(PARTITIONS[partition], rules) for rules in RULES.values()] == outcomes

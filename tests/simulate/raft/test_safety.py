@@ -1,4 +1,4 @@
-"""What raft promises whatever the network and the processes do (raft paper, figure 3), drawn by hypothesis."""
+"""Property tests of Raft's safety guarantees (Raft paper, figure 3) under network and process faults."""
 
 from __future__ import annotations
 
@@ -24,41 +24,41 @@ RULES = st.builds(
     step_down_on_removal=st.booleans(),
 )
 PATIENCE_TICKS = 1_000
-"""An election is luck: without PreVote, 15 of 1,500 stormed pairs had committed nothing new after 40 ticks."""
+"""Elections are random: without PreVote, 15 of 1,500 two-member groups had no new commit after 40 ticks."""
 CASES = settings(max_examples=20, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 
 def storm(network: WildNetwork, seed: int, deeds: int, *, changing: bool) -> None:
-    """Does `deeds` things at random: mostly ticks and deliveries, at times a crash, a cut or a change."""
+    """Run mostly ticks and deliveries, with occasional crashes, partitions and membership changes."""
     rng = random.Random(seed)
     network.settle(1)
-    idents = list(network.hosts)
+    member_ids = list(network.hosts)
     for _ in range(deeds):
-        who = rng.choice(idents)
-        deed = rng.random()
-        if deed < 0.55:
+        target = rng.choice(member_ids)
+        roll = rng.random()
+        if roll < 0.55:
             network.deliver(rng.randrange(10**6), keep=rng.random() < 0.1)
-        elif deed < 0.85:
-            network.tick(who)
-        elif deed < 0.89:
-            network.propose(who)
-        elif deed < 0.90:
-            network.transfer(who, rng.choice(idents))
-        elif deed < 0.91:
-            network.compact(who)
-        elif deed < 0.93:
-            network.crash(who)
-        elif deed < 0.96:
-            network.start(who)
-        elif deed < 0.97 and network.flying:
+        elif roll < 0.85:
+            network.tick(target)
+        elif roll < 0.89:
+            network.propose(target)
+        elif roll < 0.90:
+            network.transfer(target, rng.choice(member_ids))
+        elif roll < 0.91:
+            network.compact(target)
+        elif roll < 0.93:
+            network.crash(target)
+        elif roll < 0.96:
+            network.start(target)
+        elif roll < 0.97 and network.flying:
             del network.flying[rng.randrange(len(network.flying))]
-        elif deed < 0.98:
-            network.cut.add((who, rng.choice(idents)))
-        elif deed < 0.985:
+        elif roll < 0.98:
+            network.cut.add((target, rng.choice(member_ids)))
+        elif roll < 0.985:
             network.cut.clear()
         elif changing:
-            how = rng.choice([ChangeKind.ADD, ChangeKind.ADD, ChangeKind.LEARNER, ChangeKind.REMOVE])
-            network.change(who, rng.choice(idents), how, rng.random() < 0.3)
+            change_kind = rng.choice([ChangeKind.ADD, ChangeKind.ADD, ChangeKind.LEARNER, ChangeKind.REMOVE])
+            network.change(target, rng.choice(member_ids), change_kind, rng.random() < 0.3)
     network.check()
 
 
@@ -84,20 +84,20 @@ def test_after_any_storm_a_group_in_touch_elects_a_leader_and_commits(
     network = WildNetwork(members, rules, seed)
     storm(network, seed, 500, changing=False)
     network.cut.clear()
-    for ident in network.hosts:
-        network.start(ident)
+    for member_id in network.hosts:
+        network.start(member_id)
     before = max(network.committed, default=2)
     for tick in range(PATIENCE_TICKS):
         if tick >= 40 and max(network.committed, default=2) > before:
             break
-        for ident in network.hosts:
-            network.tick(ident)
+        for member_id in network.hosts:
+            network.tick(member_id)
         while network.flying:
             network.deliver(0)
-        for ident, host in network.hosts.items():
+        for member_id, host in network.hosts.items():
             if host.node is not None and host.node.member.role is Role.LEADER:
-                network.propose(ident)
+                network.propose(member_id)
     network.check()
     assert max(network.committed) > before
-    ends = {host.applied for ident, host in network.hosts.items() if ident <= members}
-    assert max(ends) - min(ends) <= 2
+    applied = {host.applied for member_id, host in network.hosts.items() if member_id <= members}
+    assert max(applied) - min(applied) <= 2

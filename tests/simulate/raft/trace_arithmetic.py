@@ -1,4 +1,4 @@
-"""The directives of the quorum and membership traces: arithmetic without members."""
+"""Runners for etcd-io/raft's quorum and confchange traces, which need no Raft members."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from meshlab.simulate.raft.quorum import INFINITE, Joint
 
 
 class Arithmetic:
-    """Runs a file of ``quorum/``: ``committed`` and ``vote`` for given voters."""
+    """Runs the ``committed`` and ``vote`` directives of a ``quorum/`` trace."""
 
     def run(self, given: Directive) -> str:
         incoming = given.numbers("cfg")
@@ -20,8 +20,8 @@ class Arithmetic:
         order = list(dict.fromkeys(incoming + outgoing))
         values = given.keys.get("idx" if given.command == "committed" else "votes", [])
         if len(values) != len(order):
-            shown = f"map[{' '.join(f'{voter}:{{}}' for voter in sorted(order))}]"
-            return f"error: mismatched input (explicit or _) for voters {shown}: [{' '.join(map(_plain, values))}]"
+            formatted = f"map[{' '.join(f'{voter}:{{}}' for voter in sorted(order))}]"
+            return f"error: mismatched input (explicit or _) for voters {formatted}: [{' '.join(map(_plain, values))}]"
         known = {voter: value for voter, value in zip(order, values, strict=True) if value != "_"}
         if given.command == "vote":
             votes = {voter: value == "y" for voter, value in known.items()}
@@ -38,7 +38,7 @@ def _plain(value: str) -> str:
 
 
 def _drawn(voters: list[int], acknowledged: dict[int, int]) -> str:
-    """Gives the picture of the acknowledged indexes: one more x for each voter that is behind."""
+    """Draw a bar for each voter, with one x for every voter that is behind it."""
     if not voters:
         return "<empty majority quorum>"
     width = len(voters)
@@ -53,22 +53,22 @@ def _drawn(voters: list[int], acknowledged: dict[int, int]) -> str:
 
 
 class Memberships:
-    """Runs a file of ``confchange/``: changes of one configuration, in order."""
+    """Applies the changes of a ``confchange/`` trace to one configuration."""
 
     def __init__(self) -> None:
         self.changer = Changer(Configuration(), {}, 0, 10)
 
     def run(self, given: Directive) -> str:
         before = self.changer
-        asked = changes(given.given)
+        requested = changes(given.given)
         try:
             match given.command:
                 case "simple":
-                    made = before.simple(*asked)
+                    result = before.simple(*requested)
                 case "enter-joint":
-                    made = before.enter_joint(given.flag("autoleave"), *asked)
-                case "leave-joint" if not asked:
-                    made = before.leave_joint()
+                    result = before.enter_joint(given.flag("autoleave"), *requested)
+                case "leave-joint" if not requested:
+                    result = before.leave_joint()
                 case "leave-joint":
                     raise MembershipError("this command takes no input")
                 case _:
@@ -76,6 +76,6 @@ class Memberships:
         except MembershipError as error:
             self.changer = Changer(before.configuration, before.followers, before.last_index + 1, 10)
             return str(error)
-        self.changer = Changer(*made, before.last_index + 1, 10)
-        lines = [f"{member}: {progress}" for member, progress in sorted(made[1].items())]
-        return "\n".join([str(made[0]), *lines])
+        self.changer = Changer(*result, before.last_index + 1, 10)
+        lines = [f"{member}: {progress}" for member, progress in sorted(result[1].items())]
+        return "\n".join([str(result[0]), *lines])

@@ -1,4 +1,4 @@
-"""The form of the trace files: comments, a directive with its input, ``----``, what it must give, a blank line."""
+"""Parse trace files. Each case has a directive, its input, ``----``, the expected output and a blank line."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _ARGUMENT = re.compile(r"([^\s=]+)(?:=(\([^)]*\)|\S*))?")
 
 @dataclass
 class Directive:
-    """One directive: ``command plain key=value key=(a, b)``, its input lines, the text expected of it."""
+    """A line such as ``command arg key=value key=(a, b)``, with its input and expected output."""
 
     line: int
     command: str
@@ -33,35 +33,34 @@ class Directive:
 
 def parse(line: str, at: int) -> Directive:
     command, *rest = line.split(maxsplit=1)
-    found = Directive(at, command, [])
+    directive = Directive(at, command, [])
     for key, value in _ARGUMENT.findall(rest[0]) if rest else ():
         if value.startswith("("):
-            found.keys[key] = [part.strip() for part in value[1:-1].split(",") if part.strip()]
+            directive.keys[key] = [part.strip() for part in value[1:-1].split(",") if part.strip()]
         elif value:
-            found.keys[key] = [value]
+            directive.keys[key] = [value]
         else:
-            found.plain.append(key)
-    return found
+            directive.plain.append(key)
+    return directive
 
 
 def directives(file: Path) -> Iterator[Directive]:
-    """Gives the directives of a trace file in order."""
     lines = file.read_text(encoding="utf-8").splitlines()
-    at = 0
-    while at < len(lines):
-        line = lines[at].strip()
+    line_index = 0
+    while line_index < len(lines):
+        line = lines[line_index].strip()
         if not line or line.startswith("#"):
-            at += 1
+            line_index += 1
             continue
-        found = parse(line, at + 1)
-        at += 1
-        start = at
-        while lines[at] != "----":
-            at += 1
-        found.given = "\n".join(lines[start:at])
-        at += 1
-        start = at
-        while at < len(lines) and lines[at]:
-            at += 1
-        found.expected = "\n".join(lines[start:at])
-        yield found
+        directive = parse(line, line_index + 1)
+        line_index += 1
+        start = line_index
+        while lines[line_index] != "----":
+            line_index += 1
+        directive.given = "\n".join(lines[start:line_index])
+        line_index += 1
+        start = line_index
+        while line_index < len(lines) and lines[line_index]:
+            line_index += 1
+        directive.expected = "\n".join(lines[start:line_index])
+        yield directive

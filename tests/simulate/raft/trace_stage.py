@@ -1,10 +1,11 @@
-"""A stage on which the members of etcd-io/raft's interaction traces play: each directive gives its text."""
+"""A runner for etcd-io/raft's interaction traces, which drive several members."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from trace_file import Directive
 from trace_text import entries_text, message_text, ready_text
@@ -37,7 +38,7 @@ KINDS = {text: kind for kind, text in TEXT.items()}
 
 
 class HistoryStorage(Storage):
-    """Storage whose snapshot is always of what is applied by now."""
+    """Storage whose snapshot always reflects the last applied entry."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -49,7 +50,7 @@ class HistoryStorage(Storage):
 
 @dataclass
 class Player:
-    """One member on the stage, with the work that its two threads have waiting."""
+    """A member with its storage and the queues of its append and apply threads."""
 
     node: Node
     storage: HistoryStorage
@@ -62,7 +63,7 @@ class Player:
 
 
 class Stage:
-    """Runs one trace; members never time out by themselves unless a directive lets them."""
+    """Runs one trace, dispatching each directive to a ``do_`` method. Members time out only when directed to."""
 
     def __init__(self) -> None:
         self.players: list[Player] = []
@@ -71,7 +72,7 @@ class Stage:
         self._level = 0
 
     def run(self, directive: Directive) -> str:
-        """Gives the text that a directive leads to."""
+        """Execute a directive and return its output."""
         self._lines = []
         handler = getattr(self, "do_" + directive.command.replace("-", "_"), None)
         if handler is None:
@@ -84,7 +85,7 @@ class Stage:
             self._write(str(error))
         return "".join(self._lines).rstrip("\n") or "ok"
 
-    # --- text
+    # --- output
 
     def _write(self, text: str) -> None:
         if self._level < LEVELS.index("NONE"):
@@ -142,7 +143,7 @@ class Stage:
     def do_set_randomized_election_timeout(self, given: Directive) -> None:
         self._player(given).member.timeout = given.numbers("timeout")[0]
 
-    # --- what is asked of a member
+    # --- member inputs
 
     def do_campaign(self, given: Directive) -> None:
         self._player(given).member.step(Message(Kind.HUP))
@@ -164,8 +165,8 @@ class Stage:
 
     def do_propose_conf_change(self, given: Directive) -> None:
         simple = given.flag("v1")
-        how = given.keys.get("transition", ["auto"])[0]
-        change = ConfChange(changes(given.given), Transition[how.upper()], simple)
+        transition = given.keys.get("transition", ["auto"])[0]
+        change = ConfChange(changes(given.given), Transition[transition.upper()], simple)
         self._player(given).member.step(Message(Kind.PROP, entries=(Entry(0, 0, change=change),)))
 
     def do_transfer_leadership(self, given: Directive) -> None:
@@ -179,13 +180,13 @@ class Stage:
         self._player(given).member.step(Message(Kind.UNREACHABLE, sender=given.number(1)))
 
     def do_send_snapshot(self, given: Directive) -> None:
-        player = self._player(given)
+        peer = self._player(given)
         message = Message(
             Kind.SNAP,
             to=given.number(1),
-            sender=player.member.id,
-            term=player.member.term,
-            snapshot=player.storage.snapshot(),
+            sender=peer.member.id,
+            term=peer.member.term,
+            snapshot=peer.storage.snapshot(),
         )
         self.messages.append(message)
         self._write(message_text(message))
@@ -194,7 +195,7 @@ class Stage:
         self._player(given).storage.compact(given.number(1))
         self.do_raft_log(given)
 
-    # --- looking
+    # --- inspection
 
     def do_raft_log(self, given: Directive) -> None:
         storage = self._player(given).storage
@@ -206,25 +207,25 @@ class Stage:
             self._write(entries_text(storage.entries(first, last + 1, INFINITE_BYTES)))
 
     def do_raft_state(self, _: Directive) -> None:
-        for member in (player.member for player in self.players):
-            votes = member.id in member.configuration.voters.everyone
+        for member in (peer.member for peer in self.players):
+            is_voter = member.id in member.configuration.voters.everyone
             self._line(
-                f"{member.id}: {member.role.value} {'(Voter)' if votes else '(Non-Voter)'} "
+                f"{member.id}: {member.role.value} {'(Voter)' if is_voter else '(Non-Voter)'} "
                 f"Term:{member.term} Lead:{member.lead}"
             )
 
     def do_status(self, given: Directive) -> None:
         member = self._player(given).member
         if member.role.value == "StateLeader":
-            for ident, progress in sorted(member.followers.items()):
-                self._line(f"{ident}: {progress}")
+            for member_id, progress in sorted(member.followers.items()):
+                self._line(f"{member_id}: {progress}")
 
     # --- messages and work
 
     def do_deliver_msgs(self, given: Directive) -> None:
         kind = KINDS[given.keys["type"][0]] if "type" in given.keys else None
-        delivered = sum(self._deliver(int(ident), kind, drop=False) for ident in given.plain)
-        delivered += sum(self._deliver(ident, kind, drop=True) for ident in given.numbers("drop"))
+        delivered = sum(self._deliver(int(member_id), kind, drop=False) for member_id in given.plain)
+        delivered += sum(self._deliver(member_id, kind, drop=True) for member_id in given.numbers("drop"))
         if not delivered:
             self._line("no messages")
 
@@ -244,14 +245,14 @@ class Stage:
         return len(chosen)
 
     def _each(self, given: Directive, what: str, work: Callable[[Player], None]) -> None:
-        for ident in (int(text) for text in given.plain):
-            player = self.players[ident - 1]
+        for member_id in (int(text) for text in given.plain):
+            peer = self.players[member_id - 1]
             if len(given.plain) == 1:
-                work(player)
+                work(peer)
                 continue
-            self._line(f"> {ident} {what}")
+            self._line(f"> {member_id} {what}")
             with self._indented():
-                work(player)
+                work(peer)
 
     def do_process_ready(self, given: Directive) -> None:
         self._each(given, "handling Ready", self._handle_ready)
@@ -320,7 +321,7 @@ class Stage:
             members = last.members if entry.change is None else player.member.apply_change(entry.change)
             player.storage.history.append(Snapshot(entry.index, entry.term, members, last.data + entry.data))
 
-    # --- until nothing is left to do
+    # --- stabilisation
 
     def do_stabilize(self, given: Directive) -> None:
         level = self._level
@@ -333,19 +334,19 @@ class Stage:
 
     def _settle(self, players: list[Player]) -> bool:
         busy = False
-        for player in players:
-            if player.node.has_ready:
-                busy = self._scene(player, "handling Ready", lambda: self._handle_ready(player))  # noqa: B023
-        for player in players:
-            ident = player.member.id
-            if any(message.to == ident for message in self.messages):
-                busy = self._scene(player, "receiving messages", lambda: self._deliver(ident))  # noqa: B023
-        for player in players:
-            if player.to_append:
-                busy = self._scene(player, "processing append thread", lambda: self._drain_append(player))  # noqa: B023
-        for player in players:
-            if player.to_apply:
-                busy = self._scene(player, "processing apply thread", lambda: self._drain_apply(player))  # noqa: B023
+        for peer in players:
+            if peer.node.has_ready:
+                busy = self._scene(peer, "handling Ready", partial(self._handle_ready, peer))
+        for peer in players:
+            member_id = peer.member.id
+            if any(message.to == member_id for message in self.messages):
+                busy = self._scene(peer, "receiving messages", partial(self._deliver, member_id))
+        for peer in players:
+            if peer.to_append:
+                busy = self._scene(peer, "processing append thread", partial(self._drain_append, peer))
+        for peer in players:
+            if peer.to_apply:
+                busy = self._scene(peer, "processing apply thread", partial(self._drain_apply, peer))
         return busy
 
     def _scene(self, player: Player, what: str, work: Callable[[], object]) -> bool:
@@ -364,5 +365,5 @@ class Stage:
 
 
 def changes(text: str) -> tuple[Change, ...]:
-    """Gives the changes that tokens like ``v2 l3 r1 u4`` stand for."""
+    """Parse tokens such as ``v2 l3 r1 u4``."""
     return tuple(Change(ChangeKind(token[0]), int(token[1:])) for token in text.split())

@@ -1,4 +1,4 @@
-"""The words in which etcd-io/raft's traces show messages, entries, snapshots and batches of effects."""
+"""Format messages, entries, snapshots and Ready batches as in etcd-io/raft's traces."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from meshlab.simulate.raft.messages import (
 from meshlab.simulate.raft.ready import Ready
 
 _NAMES = {NOBODY: "None", APPEND_THREAD: "AppendThread", APPLY_THREAD: "ApplyThread"}
-assert APPEND_THREAD == INFINITE_BYTES  # both the greatest number of 64 bits
+assert APPEND_THREAD == INFINITE_BYTES  # both are the maximum uint64
 
 
 def entry_text(entry: Entry) -> str:

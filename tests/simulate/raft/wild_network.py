@@ -1,4 +1,4 @@
-"""A group on a network that drops, doubles, delays and reorders, with crashes: for tests of safety."""
+"""A Raft test harness with crashes and a network that drops, duplicates, delays and reorders messages."""
 
 from __future__ import annotations
 
@@ -39,21 +39,21 @@ class Host:
 
 
 class WildNetwork:
-    """Members 1..n vote, the next two are empty and may be added. Every step checks what raft promises."""
+    """A group of n voters and two spare members that can be added. Each step checks Raft's invariants."""
 
     def __init__(self, members: int, settings: Settings, seed: int) -> None:
         self.settings = settings
         self.random = random.Random(seed)
         voters = Membership(tuple(range(1, members + 1)))
         self.hosts: dict[int, Host] = {}
-        for ident in range(1, members + 3):
+        for member_id in range(1, members + 3):
             storage = HistoryStorage()
-            first = Snapshot(2, 1, voters) if ident <= members else Snapshot()
-            storage.history.append(first)
-            if first.index:
-                storage.apply_snapshot(first)
-            self.hosts[ident] = Host(storage, None, first.index)
-            self.start(ident)
+            snapshot = Snapshot(2, 1, voters) if member_id <= members else Snapshot()
+            storage.history.append(snapshot)
+            if snapshot.index:
+                storage.apply_snapshot(snapshot)
+            self.hosts[member_id] = Host(storage, None, snapshot.index)
+            self.start(member_id)
         self.flying: list[Message] = []
         self.cut: set[tuple[int, int]] = set()
         self.leaders: dict[int, int] = {}
@@ -62,7 +62,7 @@ class WildNetwork:
         self.reads: dict[int, list[ReadState]] = {}
 
     def settle(self, leader: int) -> None:
-        """Lets a member be elected and all messages arrive, before the storm begins."""
+        """Elect a member and deliver all resulting messages."""
         node = self.hosts[leader].node
         assert node is not None
         node.member.step(Message(Kind.HUP))
@@ -70,7 +70,7 @@ class WildNetwork:
         while self.flying:
             self.deliver(0)
 
-    # --- what may happen
+    # --- actions
 
     def start(self, ident: int) -> None:
         host = self.hosts[ident]
@@ -80,7 +80,7 @@ class WildNetwork:
             host.node = Node(Member(ident, self.settings, host.storage, draw, applied=host.applied))
 
     def crash(self, ident: int) -> None:
-        """Stops a process; what it had not written is lost."""
+        """Stop a process, losing its unpersisted state."""
         self.hosts[ident].node = None
 
     def tick(self, ident: int) -> None:
@@ -94,7 +94,7 @@ class WildNetwork:
         self._propose(ident, Entry(0, 0, f"p{self.proposals}".encode()))
 
     def change(self, ident: int, who: int, how: ChangeKind, joint: bool) -> None:
-        """Asks a leader for a change of membership, unless it could not be made (as etcd's server checks)."""
+        """Propose a membership change at a leader. Like etcd's server, skip invalid changes."""
         change = ConfChange((Change(how, who),), Transition.IMPLICIT if joint else Transition.AUTO)
         node = self.hosts[ident].node
         if node is None or node.member.role is not Role.LEADER:
@@ -126,7 +126,7 @@ class WildNetwork:
             host.storage.compact(host.applied)
 
     def deliver(self, at: int, *, keep: bool = False) -> None:
-        """Delivers one of the messages under way, in any order; `keep` doubles it."""
+        """Deliver any one message in flight. With `duplicate`, a copy stays in flight."""
         if not self.flying:
             return
         at %= len(self.flying)
@@ -140,7 +140,7 @@ class WildNetwork:
             return
         self.work(message.to)
 
-    # --- carrying out what members want
+    # --- Ready processing
 
     def work(self, ident: int) -> None:
         host = self.hosts[ident]
@@ -168,8 +168,8 @@ class WildNetwork:
             host.storage.append(entries)
 
     def _apply(self, host: Host, member: Member, entry: Entry) -> None:
-        known = self.committed.setdefault(entry.index, entry)
-        assert known == entry, f"{member.id} applies {entry}, but {known} was committed"
+        committed = self.committed.setdefault(entry.index, entry)
+        assert committed == entry, f"{member.id} applies {entry}, but {committed} was committed"
         assert entry.index == host.applied + 1, "applied in order, none left out"
         host.applied = entry.index
         members = host.storage.history[-1].members
@@ -177,7 +177,7 @@ class WildNetwork:
             members = member.apply_change(entry.change)
         host.storage.history.append(Snapshot(entry.index, entry.term, members))
 
-    # --- what raft promises (raft paper, figure 3)
+    # --- invariants (Raft paper, figure 3)
 
     def _check_leader(self, member: Member) -> None:
         if member.role is Role.LEADER:
@@ -185,17 +185,17 @@ class WildNetwork:
             assert leader == member.id, f"{leader} and {member.id} both lead in term {member.term}"
 
     def check(self) -> None:
-        """Log matching among all disks; a leader of the greatest term has everything that was committed."""
+        """Assert log matching across all disks, and leader completeness for the latest term."""
         logs = [host.storage for host in self.hosts.values()]
         for a in logs:
             for b in logs:
                 low = max(a.first_index, b.first_index)
                 high = min(a.last_index, b.last_index)
-                same = False
+                matched = False
                 for index in range(high, low - 1, -1):
-                    if same:
+                    if matched:
                         assert _at(a, index) == _at(b, index), f"logs differ below a common entry, at {index}"
-                    same = same or a.term(index) == b.term(index)
+                    matched = matched or a.term(index) == b.term(index)
         newest = max(self.leaders, default=0)
         for host in self.hosts.values():
             member = host.node.member if host.node else None

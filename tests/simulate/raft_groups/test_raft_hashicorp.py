@@ -1,4 +1,4 @@
-"""Elections of hashicorp/raft (Vault, OpenBao) against closed forms and its rules (parameters.md C)."""
+"""Compare hashicorp/raft elections with closed-form results. Each test runs on both implementations."""
 
 from __future__ import annotations
 
@@ -26,39 +26,39 @@ def run(
         world, heartbeat=5.0, election=5.0, lease=2.5, rng=np.random.default_rng(seed), leader="m0",
         reconnect=Distribution.uniform(0.0, 2.5), **settings,  # type: ignore[arg-type]
     )  # fmt: skip
-    reigns, log = group.run(horizon)
-    return reigns, log, group
+    leaderships, log = group.run(horizon)
+    return leaderships, log, group
 
 
 def failovers(engine: Engine, kills: int) -> tuple[np.ndarray, np.ndarray]:
-    noticed = []
+    detected = []
     elected = []
     for seed in range(kills):
-        world = calm()
-        kill(world, "m0", 100.0)
-        reigns, log, _ = run(engine, world, seed, 200.0)
-        noticed.append(next(e.time for e in log if e.kind == "heartbeat-timeout") - 100.0)
-        elected.append(reigns[1].elected - 100.0)
-    return np.array(noticed), np.array(elected)
+        env = calm()
+        kill(env, "m0", 100.0)
+        leaderships, log, _ = run(engine, env, seed, 200.0)
+        detected.append(next(e.time for e in log if e.kind == "heartbeat-timeout") - 100.0)
+        elected.append(leaderships[1].elected - 100.0)
+    return np.array(detected), np.array(elected)
 
 
 def rest(p: np.ndarray) -> np.ndarray:
-    """Survival of what is left of a running timer U(5, 10): 1 - p/7.5 up to 5, then quadratic to 0 at 10."""
+    """Return P(remaining time > p) for a running U(5, 10) timer: linear up to 5, then quadratic."""
     late = (10 - p) ** 2 / 75
     return np.where(p < 5, 1 - p / 7.5, late)
 
 
 def test_a_lost_leader_is_noticed_after_the_time_out_and_the_rest_of_a_running_timer(engine: Engine) -> None:
-    """The timer is not put back by contacts: first of two survivors at 5 s + least of two rests."""
-    noticed, _ = failovers(engine, 800)
+    """Contact does not reset the timer, so detection takes 5 s plus the shorter of two residual times."""
+    detected, _ = failovers(engine, 800)
     grid = np.linspace(0, 10, 20001)
     expected = 5 + float(np.trapezoid(rest(grid) ** 2, grid))
-    assert abs(noticed.mean() - expected) < 4.4 * noticed.std() / math.sqrt(800)
-    assert noticed.min() >= 5.0
+    assert abs(detected.mean() - expected) < 4.4 * detected.std() / math.sqrt(800)
+    assert detected.min() >= 5.0
 
 
 def test_both_survivors_have_to_notice_before_one_can_win(engine: Engine) -> None:
-    """A voter that believes in a leader refuses: elected at 5 s + greatest of two rests, about 10.3 s."""
+    """A voter that knows a leader rejects, so the election takes 5 s plus the longer residual, about 10.3 s."""
     _, elected = failovers(engine, 800)
     grid = np.linspace(0, 10, 20001)
     expected = 5 + float(np.trapezoid(1 - (1 - rest(grid)) ** 2, grid))
@@ -67,77 +67,75 @@ def test_both_survivors_have_to_notice_before_one_can_win(engine: Engine) -> Non
 
 
 def test_a_leader_without_its_quorum_steps_down_when_its_lease_ends(engine: Engine) -> None:
-    world = calm()
+    env = calm()
     for other in ("m1", "m2"):
-        cut(world, "m0", other, at=50.0)
-    reigns, _, _ = run(engine, world)
-    assert abs(reigns[0].end - 52.5) < 0.1
-    assert reigns[1].elected > 55.0
+        cut(env, "m0", other, at=50.0)
+    leaderships, _, _ = run(engine, env)
+    assert abs(leaderships[0].end - 52.5) < 0.1
+    assert leaderships[1].elected > 55.0
 
 
 def test_after_a_full_restart_the_first_election_takes_the_tripled_time_outs(engine: Engine) -> None:
-    """C startup_timeout_multiplier: three started members, the first of three U(15, 30)."""
+    """After a full restart, the election starts at the earliest of three U(15, 30) timers."""
     for seed in range(30):
-        world = calm()
-        for member in world.members:
-            kill(world, member, 50.0, back=60.0)
-        reigns, _, _ = run(engine, world, seed)
-        assert 15.0 < reigns[1].elected - 60.0 < 30.2
+        env = calm()
+        for member in env.members:
+            kill(env, member, 50.0, back=60.0)
+        leaderships, _, _ = run(engine, env, seed)
+        assert 15.0 < leaderships[1].elected - 60.0 < 30.2
 
 
 def test_killing_the_leader_while_the_others_do_not_vote_yet_loses_the_quorum_for_good(
     engine: Engine,
 ) -> None:
-    """Autopilot: members are non-voters for their first 10 s; then the only voter is the one that is lost."""
-    world = calm()
+    """Autopilot keeps new members as non-voters for their first 10 s."""
+    env = calm()
     for member in ("m1", "m2"):
-        world.voting[member] = Track(False, "just joined")
-    world = World(
-        world.members, world.running, world.frozen, world.flows, world.delay, world.fsync, world.voting
-    )
-    kill(world, "m0", 5.0)
-    reigns, _, _ = run(engine, world)
-    assert len(reigns) == 1
+        env.voting[member] = Track(False, "just joined")
+    env = World(env.members, env.running, env.frozen, env.flows, env.delay, env.fsync, env.voting)
+    kill(env, "m0", 5.0)
+    leaderships, _, _ = run(engine, env)
+    assert len(leaderships) == 1
 
 
 def test_a_clean_stop_transfers_the_leadership_at_once(engine: Engine) -> None:
-    world = calm()
-    world.leaving = {"m0": {50.0}}
-    kill(world, "m0", 50.0, back=80.0)
-    reigns, _, _ = run(engine, world)
-    assert reigns[1].elected - 50.0 < 0.1
+    env = calm()
+    env.leaving = {"m0": {50.0}}
+    kill(env, "m0", 50.0, back=80.0)
+    leaderships, _, _ = run(engine, env)
+    assert leaderships[1].elected - 50.0 < 0.1
 
 
 def test_a_follower_that_was_cut_off_does_not_depose_the_leader(engine: Engine) -> None:
-    world = calm()
+    env = calm()
     for other in ("m0", "m1"):
-        cut(world, "m2", other, at=50.0, heal=100.0)
-    reigns, _, group = run(engine, world)
-    assert len(reigns) == 1
+        cut(env, "m2", other, at=50.0, heal=100.0)
+    leaderships, _, group = run(engine, env)
+    assert len(leaderships) == 1
     assert group.members["m2"].lead == "m0"
 
 
 def test_a_leader_lost_soon_after_a_restart_is_noticed_later(engine: Engine) -> None:
-    """The timer of a member's start, U(15, 30), is not stopped when it finds a leader."""
+    """The U(15, 30) startup timer keeps running after the member finds a leader."""
     settled = []
     fresh = []
     for seed in range(60):
-        for gap, found in ((90.0, settled), (8.0, fresh)):
-            world = calm()
-            kill(world, "m1", 50.0, back=60.0)
-            kill(world, "m0", 60.0 + gap)
-            reigns, _, _ = run(engine, world, seed)
-            found.append(reigns[1].elected - 60.0 - gap)
+        for gap, delays in ((90.0, settled), (8.0, fresh)):
+            env = calm()
+            kill(env, "m1", 50.0, back=60.0)
+            kill(env, "m0", 60.0 + gap)
+            leaderships, _, _ = run(engine, env, seed)
+            delays.append(leaderships[1].elected - 60.0 - gap)
     assert np.mean(settled) < 11.5
     assert np.mean(fresh) > 13.0 and max(fresh) > 20.0
 
 
 def test_years_of_a_cut_or_a_pause_are_skipped(engine: Engine) -> None:
-    world = calm()
-    world.frozen["m0"].set(50.0, True, "paused")
-    _, _, group = run(engine, world, horizon=31_557_600.0)
+    env = calm()
+    env.frozen["m0"].set(50.0, True, "paused")
+    _, _, group = run(engine, env, horizon=31_557_600.0)
     assert group.agenda._count < 100
-    world = calm()
-    cut(world, "m0", "m2", at=50.0)
-    _, _, group = run(engine, world, horizon=31_557_600.0)
+    env = calm()
+    cut(env, "m0", "m2", at=50.0)
+    _, _, group = run(engine, env, horizon=31_557_600.0)
     assert group.agenda._count < 100

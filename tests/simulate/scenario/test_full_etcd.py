@@ -1,4 +1,4 @@
-"""A database of etcd at its quota: who reads is served, and nothing is written until people have mended it."""
+"""An etcd over its quota serves reads and rejects writes until it is repaired."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ def histories(*more: Fault):
 
 
 def test_writes_are_refused_from_the_alarm_to_its_end_and_reads_are_answered() -> None:
-    """etcd 3.6: the capped applier refuses what puts; held against a real etcd in tests/emulate/test_etcd.py."""
+    """The capped applier of etcd 3.6 rejects puts. The emulator's etcd tests confirm this on a real etcd."""
     for timeline in histories():
         for service in ("etcd", "kubernetes-api"):
-            up, full, mended = timeline.of(service)
-            assert (up.state, full.state, mended.state) == (State.UP, State.DOWN, State.UP)
+            up, full, recovered = timeline.of(service)
+            assert (up.state, full.state, recovered.state) == (State.UP, State.DOWN, State.UP)
             assert (full.start, full.end) == (60.0, 660.0)
             (write,) = client_intervals(timeline, service, "write")
             assert write.length == pytest.approx(600.0)
@@ -33,7 +33,7 @@ def test_writes_are_refused_from_the_alarm_to_its_end_and_reads_are_answered() -
 
 
 def test_elections_go_on_and_no_node_is_given_up_meanwhile() -> None:
-    """Nobody can take a controller's lease, so nobody is there to taint a node that is lost."""
+    """No controller-manager can acquire its lease, so lost nodes are not tainted."""
     for timeline in histories(Fault.fail("master-1", 100.0), Fault.fail("worker-1", 100.0)):
         assert [i.state for i in timeline.of("etcd")] == [
             State.UP,

@@ -1,4 +1,4 @@
-"""A way that loses large packets: tunnels stay up, and kubelets fall silent one by one."""
+"""In an MTU black hole, tunnels stay up while kubelets lose contact one by one."""
 
 from __future__ import annotations
 
@@ -18,8 +18,10 @@ def histories(fault: str) -> tuple[Timeline, ...]:
 
 def test_the_mesh_looks_well_and_pods_are_told_to_go_which_they_hear_when_it_is_mended() -> None:
     for timeline in histories("narrow: [dc-1, us-east-1], for: 30m"):
-        assert [one.state for one in timeline.of("mesh")] == [State.UP]
-        (stuck,) = (one for one in timeline.of("kubelet on worker-2") if one.state is not State.UP)
+        assert [interval.state for interval in timeline.of("mesh")] == [State.UP]
+        (stuck,) = (
+            interval for interval in timeline.of("kubelet on worker-2") if interval.state is not State.UP
+        )
         assert 60.0 < stuck.start < 360.0 and stuck.end == 1860.0
         assert "large packets" in stuck.cause
         assert timeline.downtime("ethereum", end=1860.0) == 0.0 < timeline.downtime("ethereum")

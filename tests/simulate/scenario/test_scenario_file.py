@@ -1,4 +1,4 @@
-"""Scenario files: what a sound one gives, and what each unsound one is told."""
+"""Parsing of valid scenario files, and error messages for invalid ones."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ faults:
   - {at: 91m, fill: etcd, for: 10m}
   - {at: 92m, pause: kubelet, machine: worker-1}
 """
-    found = parse_scenario(text, cluster)
-    assert found == Scenario(
+    scenario = parse_scenario(text, cluster)
+    assert scenario == Scenario(
         "all",
         7200.0,
         (

@@ -1,4 +1,4 @@
-"""What each shipped scenario must show on the reference cluster, with the rule it follows from."""
+"""Expected results of each bundled scenario on the reference cluster."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def states(timeline: Timeline, component: str) -> list[str]:
 
 
 def first(timeline: Timeline, component: str, state: State) -> float:
-    """Seconds that the first stretch of a state lasts; 0 where there is none."""
+    """Return the length in seconds of the first interval in `state`, or 0."""
     return next((i.length for i in timeline.of(component) if i.state is state), 0.0)
 
 
@@ -43,8 +43,8 @@ ALL = sorted(path.stem for path in data_file("scenarios").glob("*.yaml"))
 def test_every_timeline_tells_of_every_part_without_a_gap_and_with_causes(name: str) -> None:
     prediction = predicted(name)
     for timeline in prediction.timelines[:10]:
-        wanted = {*SERVICES, "discovery", "omni", *(m.name for m in cluster().machines)}
-        assert wanted <= set(timeline.components)
+        expected = {*SERVICES, "discovery", "omni", *(m.name for m in cluster().machines)}
+        assert expected <= set(timeline.components)
         for component in timeline.components:
             intervals = timeline.of(component)
             assert intervals[0].start == 0.0 and intervals[-1].end == prediction.horizon
@@ -56,7 +56,7 @@ def test_every_timeline_tells_of_every_part_without_a_gap_and_with_causes(name: 
 
 
 def test_losing_the_leaders_machine_leaves_etcd_without_a_leader_for_about_a_second() -> None:
-    """A: R-1 to R ticks of 100 ms after the last heartbeat, R least of two in 10..19, then votes and a commit."""
+    """The earlier of two timeouts of 10..19 ticks of 100 ms expires, followed by a vote and a commit."""
     outages = [first(t, "etcd", State.NO_LEADER) for t in predicted("lose-master").timelines]
     assert min(outages) > 0.8 and max(outages) < 2.1
     assert 1.05 < np.mean(outages) < 1.35
@@ -64,7 +64,7 @@ def test_losing_the_leaders_machine_leaves_etcd_without_a_leader_for_about_a_sec
 
 
 def test_losing_a_master_that_leads_nothing_stops_nothing() -> None:
-    """lose-zone: 2 of 3 voters are a quorum; the API is degraded for KubePrism's 15-35 s (T.5 [D])."""
+    """Two of three voters keep quorum. The API is degraded for the 15-35 s that KubePrism needs."""
     for timeline in predicted("lose-zone").timelines:
         assert all(timeline.downtime(service) == 0 for service in SERVICES)
         assert states(timeline, "etcd") == ["up", "degraded", "up"]
@@ -74,14 +74,14 @@ def test_losing_a_master_that_leads_nothing_stops_nothing() -> None:
 
 
 def test_vault_is_slower_to_fail_over_than_its_time_outs_say() -> None:
-    """C: 5 s plus the rest of running timers of both survivors, then mount and standby refresh."""
+    """It takes 5 s, the rest of both survivors' timers, the mount and the standby refresh."""
     outages = [first(t, "vault", State.NO_LEADER) for t in predicted("lose-master").timelines]
     assert min(outages) > 5.0 and max(outages) < 30.0
     assert 10.0 < np.mean(outages) < 14.0
 
 
 def test_a_rebooted_vault_pod_stays_sealed_until_people_come() -> None:
-    """C seal_behaviour_shamir: a sealed pod does not vote; the group serves on, degraded."""
+    """With a Shamir seal the pod cannot vote until operators unseal it, so Vault is degraded."""
     for timeline in predicted("lose-master").timelines:
         booted = next(i.start for i in timeline.of("master-1") if i.state is State.UP and i.start > 0)
         assert timeline.state_at("vault", booted + 60) is State.DEGRADED
@@ -100,10 +100,10 @@ def test_two_masters_lost_of_three_stop_etcd_vault_and_the_api_but_no_chain() ->
 
 
 def test_a_cut_off_data_centre_keeps_its_chains_while_it_is_cut_off_and_loses_its_mesh() -> None:
-    """D control_plane_down_effect: pods of a node that is cut off run on; T.3: back within 5.3 s or a rotation.
+    """Pods keep running on partitioned nodes. Tunnels recover within 5.3 s or one endpoint rotation.
 
-    Kubernetes' node life-cycle controller: a zone with no node left is no partial disruption, it is evicted at
-    the normal rate of one node in 10 s. The nodes hear of it when the cut is over, and start their pods anew.
+    A zone with no healthy node is evicted at the normal rate of one node every 10 s. The kubelets learn of this
+    when the partition heals, and then restart their pods.
     """
     for timeline in predicted("cut-datacentre").timelines:
         for service in ("etcd", "vault", "kubernetes-api"):
@@ -116,9 +116,9 @@ def test_a_cut_off_data_centre_keeps_its_chains_while_it_is_cut_off_and_loses_it
         assert 600.0 <= timeline.downtime("mesh") < 646.0
         assert states(timeline, "worker-1") == ["up", "unreachable", "up"]
         assert states(timeline, "us-east-1--dc-1") == ["up", "down", "up"]
-        told = sorted(e.time - 300.0 for e in timeline.events if "are evicted" in e.text)
-        assert len(told) == 3 and 340.0 <= told[0] <= 355.0 and told[1] >= told[0] + 10.0
-        assert told[2] >= told[1] + 10.0 and told[2] <= 376.0
+        evictions = sorted(e.time - 300.0 for e in timeline.events if "are evicted" in e.text)
+        assert len(evictions) == 3 and 340.0 <= evictions[0] <= 355.0 and evictions[1] >= evictions[0] + 10.0
+        assert evictions[2] >= evictions[1] + 10.0 and evictions[2] <= 376.0
         unknown = [e.time - 300.0 for e in timeline.events if "is Unknown" in e.text]
         assert len(unknown) == 3 and all(40.0 <= t <= 55.0 for t in unknown)
         down = [e.time - 300.0 for e in timeline.events if e.kind == "peer-down"]
@@ -133,27 +133,26 @@ def test_a_one_way_cut_looks_like_a_cut_but_the_link_is_only_degraded() -> None:
 
 
 def test_omni_down_takes_the_management_and_nothing_else() -> None:
-    """6.2: running clusters keep running."""
     for timeline in predicted("omni-down").timelines:
         assert timeline.downtime("management") == 7200.0
         assert all(timeline.downtime(s) == 0 for s in SERVICES if s != "management")
 
 
 def test_a_node_rebooted_while_discovery_is_down_stays_out_of_the_mesh_until_it_is_back() -> None:
-    """3.5 / T.1: peers' keys are learnt anew after a boot. Its chain waits too: a kubelet needs the API."""
+    """A node must fetch its peers' keys after a boot. Its chain also waits, because the kubelet needs the API."""
     for timeline in predicted("discovery-down-reboot").timelines:
         booted = next(i.end for i in timeline.of("worker-2") if i.state is State.BOOTING)
         if booted < 1400.0:
             assert timeline.state_at("mesh", 1450.0) is State.DEGRADED
             assert timeline.state_at("worker-2", 1450.0) is State.UNREACHABLE
             assert timeline.state_at("ethereum", 1450.0) is State.DOWN
-        back = timeline.of("mesh")[-1]
-        assert back.state is State.UP and 1500.0 < back.start < 1700.0
+        recovery = timeline.of("mesh")[-1]
+        assert recovery.state is State.UP and 1500.0 < recovery.start < 1700.0
         assert all(timeline.downtime(s) == 0 for s in ("etcd", "vault", "solana", "tron", "mesh"))
 
 
 def test_a_lost_disk_costs_its_replacement_and_a_whole_sync() -> None:
-    """H.ethereum sync_time_geth 4-8 h after G.mttr nvme_swap (median 4 h); the pod does not move."""
+    """The pod cannot move. An NVMe swap takes a median of 4 h, and a geth sync takes 4-8 h."""
     outlook = predicted("lose-worker-disk").services["ethereum"]
     assert 6 * 3600 < outlook.p50 < 14 * 3600
     for timeline in predicted("lose-worker-disk").timelines:
@@ -162,7 +161,7 @@ def test_a_lost_disk_costs_its_replacement_and_a_whole_sync() -> None:
 
 
 def test_a_rolling_reboot_seals_vault_until_people_come_but_hardly_touches_etcd() -> None:
-    """A graceful_stop_transfers_leadership: planned restarts cost tens of ms."""
+    """etcd transfers leadership on a graceful stop, which takes tens of milliseconds."""
     for timeline in predicted("rolling-reboot-masters").timelines:
         assert timeline.downtime("etcd") < 5.0
         assert {"sealed", "no-quorum"} & set(states(timeline, "vault"))
@@ -178,8 +177,8 @@ def test_with_a_kms_the_same_reboots_cost_vault_only_seconds() -> None:
     topology = cluster()
     sealed = replace(topology.workload("vault-server"), seal="awskms")
     scenario = load_scenario(data_file("scenarios/rolling-reboot-masters.yaml"), topology)
-    found = simulate(topology.with_component(sealed), scenario, replicates=20, seed=7)
-    assert found.services["vault"].p95 < 60
+    prediction = simulate(topology.with_component(sealed), scenario, replicates=20, seed=7)
+    assert prediction.services["vault"].p95 < 60
 
 
 def test_a_slow_link_degrades_itself_only() -> None:
@@ -195,13 +194,13 @@ def test_a_leader_named_in_the_scenario_is_the_one_that_is_lost() -> None:
 
 def test_the_embedded_cluster_is_faster_in_everything_but_elections() -> None:
     scenario = load_scenario(data_file("scenarios/lose-master.yaml"), cluster())
-    found = simulate(cluster(), scenario, replicates=20, seed=7, parameters=Parameters.embedded())
-    booting = first(found.timelines[0], "master-1", State.BOOTING)
-    assert booting < 5 and 0.8 < found.services["etcd"].p50 < 2.1
+    prediction = simulate(cluster(), scenario, replicates=20, seed=7, parameters=Parameters.embedded())
+    booting = first(prediction.timelines[0], "master-1", State.BOOTING)
+    assert booting < 5 and 0.8 < prediction.services["etcd"].p50 < 2.1
 
 
 def test_a_halt_of_solanas_network_is_no_downtime_of_ours_and_restarts_nothing() -> None:
-    """B: 4-19 h, the pod is healthy; nothing may restart it. A reboot meanwhile leaves nothing to catch up with."""
+    """Real halts have lasted 4-19 h. The pod stays healthy, and a reboot during one leaves no lag."""
     for timeline in predicted("solana-halt").timelines:
         assert timeline.state_at("solana", 3700.0) is State.DEGRADED
         assert "the pod is healthy" in next(i for i in timeline.of("solana") if i.start == 3600.0).cause
@@ -211,6 +210,6 @@ def test_a_halt_of_solanas_network_is_no_downtime_of_ours_and_restarts_nothing()
         assert down[0].start == 7200.0 and "worker-1 was restarted" in down[0].cause
         assert all(i.cause == down[0].cause or "restarts" in i.cause for i in down)
         syncing = next(i for i in down if i.state is State.SYNCING)
-        assert "snapshot" not in syncing.cause and syncing.length < 6000.0  # the warm start alone
+        assert "snapshot" not in syncing.cause and syncing.length < 6000.0  # only the warm-up
         for service in ("etcd", "vault", "kubernetes-api", "ethereum", "tron"):
             assert timeline.downtime(service) == 0

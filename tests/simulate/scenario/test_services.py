@@ -1,4 +1,4 @@
-"""Faults of services on machines that are well: members that are none, seals, audit logs, Node objects, old state."""
+"""Service faults on healthy machines: membership, seals, audit logs, Node objects and chain rewinds."""
 
 from __future__ import annotations
 
@@ -41,16 +41,16 @@ def test_beside_a_voter_that_never_runs_all_three_members_are_needed_until_it_is
     for timeline in histories(
         dead, "{at: 5m, fail: etcd, machine: master-2, for: 2m}", "{at: 30m, fail: master-3}"
     ):
-        seen = [timeline.state_at("etcd", 60.0 * minute) for minute in (0.5, 4, 6, 15, 25, 35)]
-        assert seen == [UP, DEGRADED, State.NO_QUORUM, DEGRADED, UP, DEGRADED]
-        assert any("dead voter 1: added as a voter at" in one.cause for one in timeline.of("etcd"))
+        observed = [timeline.state_at("etcd", 60.0 * minute) for minute in (0.5, 4, 6, 15, 25, 35)]
+        assert observed == [UP, DEGRADED, State.NO_QUORUM, DEGRADED, UP, DEGRADED]
+        assert any("dead voter 1: added as a voter at" in interval.cause for interval in timeline.of("etcd"))
 
 
 def test_the_last_member_serves_alone_where_the_others_were_removed_and_not_where_they_ended() -> None:
-    two = ("{{at: 1m, {}: etcd, machine: master-3}}", "{{at: 2m, {}: etcd, machine: master-2}}")
-    for timeline in histories(*(one.format("remove") for one in two)):
+    templates = ("{{at: 1m, {}: etcd, machine: master-3}}", "{{at: 2m, {}: etcd, machine: master-2}}")
+    for timeline in histories(*(template.format("remove") for template in templates)):
         assert timeline.downtime("etcd") == 0.0
-    for timeline in histories(*(one.format("fail") for one in two)):
+    for timeline in histories(*(template.format("fail") for template in templates)):
         assert timeline.state_at("etcd", 200.0) is State.NO_QUORUM
 
 
@@ -95,8 +95,8 @@ def test_the_full_audit_volume_of_standbys_shows_when_one_takes_over() -> None:
 def test_pods_follow_their_node_object_and_stay_away_until_the_kubelet_starts_anew() -> None:
     deleted = "{at: 1m, delete-node: worker-3}"
     for timeline in histories(deleted):
-        _, away = timeline.of("tron")
-        assert away.state is DOWN and 100.0 <= away.start <= 140.0
+        _, outage = timeline.of("tron")
+        assert outage.state is DOWN and 100.0 <= outage.start <= 140.0
         assert states(timeline, "worker-3") == [UP]
     for timeline in histories(deleted, "{at: 30m, restart: kubelet, machine: worker-3}"):
         assert states(timeline, "tron") == [UP, DOWN, State.SYNCING, UP]
@@ -120,15 +120,15 @@ def test_a_webhook_that_is_down_costs_nothing_until_a_pod_is_deleted() -> None:
 
 
 def test_a_node_that_goes_back_by_days_replays_them() -> None:
-    """Four days are 28,800 blocks of 12 s, replayed at 5 to 50 a second; all else is drawn alike."""
-    far = histories("{at: 1m, rewind: ethereum, by: 4d}")
-    near = histories("{at: 1m, restart: ethereum, machine: worker-2}")
-    for rewound, restarted in zip(far, near, strict=True):
+    """Four days are 28,800 blocks of 12 s, replayed at 5-50 per second. The other random draws are identical."""
+    rewinds = histories("{at: 1m, rewind: ethereum, by: 4d}")
+    restarts = histories("{at: 1m, restart: ethereum, machine: worker-2}")
+    for rewound, restarted in zip(rewinds, restarts, strict=True):
         assert 28_800 / 50 < rewound.downtime("ethereum") - restarted.downtime("ethereum") < 28_800 / 4.9
 
 
 @pytest.mark.parametrize(
-    ("fault", "said"),
+    ("fault", "message"),
     [
         ("seal: etcd", "'seal' does not apply to 'etcd'"),
         ("seal: kubelet, machine: master-1", "'seal' does not apply to 'kubelet'"),
@@ -141,6 +141,6 @@ def test_a_node_that_goes_back_by_days_replays_them() -> None:
         ("delete-node: dc-1", "only to a machine"),
     ],
 )
-def test_what_cannot_have_a_fault_is_told_so_with_its_line(fault: str, said: str) -> None:
-    with pytest.raises(InputError, match=f"(?s)<scenario>:3.*{said}"):
+def test_invalid_target_is_reported_with_line(fault: str, message: str) -> None:
+    with pytest.raises(InputError, match=f"(?s)<scenario>:3.*{message}"):
         parse_scenario(f"horizon: 1h\nfaults:\n  - {{at: 1m, {fault}}}\n", reference())

@@ -1,4 +1,4 @@
-"""The disks of a machine stall: it lives, and who writes there waits."""
+"""A stalled disk blocks writers while the machine keeps running."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def histories(machine: str, lasts: float) -> tuple[Timeline, ...]:
 
 
 def test_a_stall_shorter_than_the_election_time_out_costs_its_length_and_no_leader() -> None:
-    """etcd's followers stand 1 s after the last heartbeat at the soonest."""
+    """etcd's followers campaign no earlier than 1 s after the last heartbeat."""
     for timeline in histories("master-1", 0.5):
         assert not [e for e in timeline.events if e.kind in ("leader", "controller")]
         assert timeline.downtime("etcd") == pytest.approx(0.5)
@@ -34,7 +34,7 @@ def test_a_stall_shorter_than_the_election_time_out_costs_its_length_and_no_lead
 
 
 def test_a_longer_one_costs_etcd_its_leader_and_vault_every_write_until_it_is_over() -> None:
-    """etcd waits for its disk in the loop that sends heartbeats, hashicorp/raft does not (its issue 503)."""
+    """etcd writes in the loop that sends heartbeats; hashicorp/raft does not (its issue 503)."""
     for timeline in histories("master-1", 40.0):
         assert [i.state for i in timeline.of("etcd")] == [
             State.UP,

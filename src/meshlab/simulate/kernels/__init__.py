@@ -1,8 +1,8 @@
-"""Compiled kernels: short functions on plain arrays. Nothing here is imported before somebody needs it.
+"""Numba kernels that operate on plain arrays. Start with `raft_state`, then `raft`.
 
-Every kernel has a slow readable twin under ``tests/simulate/kernels/`` that gives the same bits from the same
-draws. Importing a kernel's module imports numba; its first call compiles (seconds), later processes load the
-machine code from disk (a second). `meshlab.simulate.raft_groups.failovers.prepare` does that for the raft kernel on
-purpose
-and says how long it took.
+Import kernel modules lazily, because they import numba. The first call compiles a kernel, which takes seconds;
+later processes load it from disk in about a second. `raft_groups.failovers.warm_up_kernel` does this in advance
+for the Raft kernel.
+
+Each kernel has a plain Python reference in ``tests/simulate/kernels/`` that must produce bit-identical results.
 """

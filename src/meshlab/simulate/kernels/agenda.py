@@ -1,11 +1,9 @@
-"""A compiled event queue: events leave in order of (time, key).
+"""A compiled event queue ordered by (time, key).
 
-A winner tree: events wait in the leaves, every node above knows the sooner of its two children, so the root knows
-the soonest of all. An event that takes a leaf plays its way to the root, one match a level against a sibling that is
-known beforehand, and the winner is chosen without a branch: which of two times is the sooner nobody can predict,
-the processor neither, and a heap that branches on it stalls at every level. `leave` leaves a hole that the next
-`push` fills, because an event mostly brings forth another one. Keys order events of equal time and say what each
-event is; the caller chooses them, so the order never depends on how the tree came about.
+The queue is a tournament tree: leaves hold events, and each inner node holds the earlier of its two children.
+Updating a leaf takes one branchless comparison per level. A heap would stall on a mispredicted branch at each
+level. `pop` leaves a hole for the next `push` to fill, because most events schedule another one. Keys are
+chosen by the caller. They identify events and break ties, so the order does not depend on the tree's history.
 
 References
 ----------
@@ -24,7 +22,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 COUNT, HOLE, FULL, LEAVES = 0, 1, 2, 3
-"""Columns of `Agenda.size`: leaves taken, whether the root's is a hole, whether an event found none, leaves in use."""
+"""Indices into `TournamentQueue.size`: occupied leaves, hole flag, overflow flag and current number of leaves."""
 
 _ONE = np.uint64(1)
 _NEVER = np.iinfo(np.int64).max
@@ -32,12 +30,11 @@ _FEWEST = 4
 
 
 class Agenda(NamedTuple):
-    """An event queue: a tree whose node 1 is the root, whose leaf k is node ``size[LEAVES] + k``.
+    """A tournament tree in arrays. Node 1 is the root and leaf k is node ``size[LEAVES] + k``.
 
-    ``when[i]`` is the time in seconds of the soonest event below node i, ``leaf[i]`` the leaf that it is in. ``bits``
-    is the same memory as `when`, read as integers: from zero on they are in the order of the times, and an empty
-    leaf's come after all of them, infinity included. ``keys[k]`` is the key of leaf k's event;
-    ``free[size[COUNT]:size[LEAVES]]`` are the empty leaves.
+    ``when[i]`` is the time in seconds of the earliest event below node i, and ``leaf[i]`` is its leaf. ``bits``
+    is an integer view of `when`: non-negative times keep their order, and empty leaves sort after infinity.
+    ``keys[k]`` is the key of the event in leaf k. ``free[size[COUNT]:size[LEAVES]]`` lists the empty leaves.
     """
 
     when: NDArray[np.float64]
@@ -49,20 +46,22 @@ class Agenda(NamedTuple):
 
 
 def agenda(capacity: int) -> Agenda:
-    """Gives an empty queue with room for at least `capacity` events."""
-    most = _FEWEST
-    while most < capacity:
-        most *= 2
-    bits = np.full(2 * most, _NEVER)
-    leaf = np.zeros(2 * most, np.int64)
+    """Return an empty queue that can hold at least `capacity` events."""
+    max_leaves = _FEWEST
+    while max_leaves < capacity:
+        max_leaves *= 2
+    bits = np.full(2 * max_leaves, _NEVER)
+    leaf = np.zeros(2 * max_leaves, np.int64)
     leaf[_FEWEST : 2 * _FEWEST] = np.arange(_FEWEST)
     size = np.array([0, 0, 0, _FEWEST])
-    return Agenda(bits.view(np.float64), bits, leaf, np.zeros(most, np.int64), np.arange(most), size)
+    return Agenda(
+        bits.view(np.float64), bits, leaf, np.zeros(max_leaves, np.int64), np.arange(max_leaves), size
+    )
 
 
 @part
 def clear(queue: Agenda) -> None:
-    """Takes all events out."""
+    """Remove all events."""
     queue.size[:] = 0
     queue.size[LEAVES] = _FEWEST
     for leaf in range(_FEWEST):
@@ -72,7 +71,7 @@ def clear(queue: Agenda) -> None:
 
 @inlined
 def push(queue: Agenda, time: float, key: int) -> None:
-    """Adds an event, at zero or later; without room for it, only marks the queue as full."""
+    """Add an event at a non-negative time. If the queue is full, set the overflow flag instead."""
     size = queue.size
     if size[HOLE]:
         size[HOLE] = 0
@@ -89,7 +88,7 @@ def push(queue: Agenda, time: float, key: int) -> None:
 
 @inlined
 def settle(queue: Agenda) -> int:
-    """Closes the hole that an event has left, if there is one, and gives how many events are waiting."""
+    """Close the hole left by `pop`, if any, and return the number of pending events."""
     size = queue.size
     if size[HOLE]:
         size[HOLE] = 0
@@ -104,31 +103,31 @@ def settle(queue: Agenda) -> int:
 
 @inlined
 def soonest(queue: Agenda) -> float:
-    """Gives the first event's time; after `settle`."""
+    """Return the earliest event's time. Call `close_hole` first."""
     return float(queue.when[_ONE])
 
 
 @inlined
 def soonest_key(queue: Agenda) -> int:
-    """Gives the first event's key; after `settle`."""
+    """Return the earliest event's key. Call `close_hole` first."""
     return int(queue.keys[np.uint64(queue.leaf[_ONE])])
 
 
 @inlined
 def leave(queue: Agenda) -> None:
-    """Takes the first event out; its time and key are read before."""
+    """Remove the earliest event. Read its time and key first."""
     queue.size[HOLE] = 1
 
 
 @inlined
 def waits(queue: Agenda, leaf: int) -> bool:
-    """Whether there is an event in a leaf; after `settle`."""
+    """Return whether a leaf holds an event. Call `close_hole` first."""
     return bool(queue.bits[queue.size[LEAVES] + leaf] != _NEVER)
 
 
 @inlined
 def _play(queue: Agenda, node: np.uint64) -> None:
-    """Plays from a leaf's node up to the root. The sign of the difference, as a mask, picks the sooner."""
+    """Recompute the winners from a leaf to the root, using the sign of the time difference as a selection mask."""
     bits = queue.bits
     leaves = queue.leaf
     keys = queue.keys
@@ -136,14 +135,14 @@ def _play(queue: Agenda, node: np.uint64) -> None:
     leaf = leaves[node]
     while node > _ONE:
         sibling = node ^ _ONE
-        its_time = bits[sibling]
-        its_leaf = leaves[sibling]
-        later = its_time - time
-        if later == 0:
-            later = keys[np.uint64(its_leaf)] - keys[np.uint64(leaf)]
-        sooner = later >> 63
-        time ^= (time ^ its_time) & sooner
-        leaf ^= (leaf ^ its_leaf) & sooner
+        sibling_time = bits[sibling]
+        sibling_leaf = leaves[sibling]
+        difference = sibling_time - time
+        if difference == 0:
+            difference = keys[np.uint64(sibling_leaf)] - keys[np.uint64(leaf)]
+        sibling_mask = difference >> 63
+        time ^= (time ^ sibling_time) & sibling_mask
+        leaf ^= (leaf ^ sibling_leaf) & sibling_mask
         node >>= _ONE
         bits[node] = time
         leaves[node] = leaf
@@ -151,16 +150,16 @@ def _play(queue: Agenda, node: np.uint64) -> None:
 
 @inlined
 def _seated(queue: Agenda, leaf: int, time: float, key: int) -> np.uint64:
-    """Puts an event into a leaf and gives the leaf's node."""
+    """Store an event in a leaf and return the leaf's node index."""
     queue.keys[np.uint64(leaf)] = key
     node = np.uint64(queue.size[LEAVES] + leaf)
-    queue.when[node] = time + 0.0  # -0.0 has other bits
+    queue.when[node] = time + 0.0  # normalise -0.0, whose bit pattern differs
     return node
 
 
 @inlined
 def _rise(queue: Agenda, node: np.uint64) -> None:
-    """Plays from the node of a leaf that was empty up to the first match lost: an event just made is mostly late."""
+    """Propagate a newly filled leaf upwards until it loses. Most new events are late, so this stops early."""
     bits = queue.bits
     leaves = queue.leaf
     keys = queue.keys
@@ -169,10 +168,10 @@ def _rise(queue: Agenda, node: np.uint64) -> None:
     key = keys[np.uint64(leaf)]
     node >>= _ONE
     while node >= _ONE:
-        later = bits[node] - time
-        if later == 0:
-            later = keys[np.uint64(leaves[node])] - key
-        if later < 0:
+        difference = bits[node] - time
+        if difference == 0:
+            difference = keys[np.uint64(leaves[node])] - key
+        if difference < 0:
             return
         bits[node] = time
         leaves[node] = leaf
@@ -181,19 +180,19 @@ def _rise(queue: Agenda, node: np.uint64) -> None:
 
 @part
 def play_all(queue: Agenda) -> None:
-    """Plays every match anew, after times in leaves have changed."""
+    """Recompute all inner nodes after leaf times have changed."""
     bits = queue.bits
     leaves = queue.leaf
     keys = queue.keys
     for node in range(queue.size[LEAVES] - 1, 0, -1):
-        one = 2 * node
-        other = 2 * node + 1
-        later = bits[other] - bits[one]
-        if later == 0:
-            later = keys[leaves[other]] - keys[leaves[one]]
-        won = other if later < 0 else one
-        bits[node] = bits[won]
-        leaves[node] = leaves[won]
+        left = 2 * node
+        right = 2 * node + 1
+        difference = bits[right] - bits[left]
+        if difference == 0:
+            difference = keys[leaves[right]] - keys[leaves[left]]
+        winner = right if difference < 0 else left
+        bits[node] = bits[winner]
+        leaves[node] = leaves[winner]
 
 
 @part
@@ -206,7 +205,7 @@ def _empty(queue: Agenda, leaf: int) -> None:
 
 @part
 def _grow(queue: Agenda) -> None:
-    """Doubles the leaves in use, all of which are taken; without room for that, marks the queue as full."""
+    """Double the number of leaves of a full tree, or set the overflow flag if it is at capacity."""
     size = queue.size
     leaves = size[LEAVES]
     if leaves == queue.keys.shape[0]:
@@ -224,27 +223,27 @@ def _grow(queue: Agenda) -> None:
 def timers(
     queue: Agenda, gaps: NDArray[np.float64], turn: NDArray[np.int64], until: float
 ) -> tuple[int, float]:
-    """Runs timers that start again when they end; timer i waits ``gaps[i, k]`` the k-th time, over and over.
+    """Benchmark model: run repeating timers, where timer i cycles through the intervals ``gaps[i]``.
 
-    `queue` is empty at first; ``turn[i]`` says which gap timer i waits next. Gives how many ended before
-    `until` and the sum of their times.
+    `queue` must be empty. ``turn[i]`` indexes the next interval of timer i. Return the number of expiries
+    before `until` and the sum of their times.
     """
     count, rounds = gaps.shape
     for timer in range(count):
         push(queue, gaps[timer, turn[timer]], timer)
         turn[timer] = (turn[timer] + 1) % rounds
-    ended = 0
+    expiries = 0
     total = 0.0
     while settle(queue) > 0 and soonest(queue) < until:
         now = soonest(queue)
         timer = soonest_key(queue)
         leave(queue)
-        ended += 1
+        expiries += 1
         total += now
         k = turn[timer]
         push(queue, now + gaps[timer, k], timer)
         turn[timer] = k + 1 if k + 1 < rounds else 0
-    return ended, total
+    return expiries, total
 
 
 ARRIVAL = 0
@@ -259,10 +258,9 @@ def queue_of_one_server(
     came: NDArray[np.float64],
     waits: NDArray[np.float64],
 ) -> float:
-    """Runs customers through one server, first come first served, as events; fills when they came, their waits.
+    """Benchmark model: simulate a single-server FIFO queue and return the time of the last departure.
 
-    `between` holds the seconds from one arrival to the next, `service` each customer's time at the server.
-    Gives when the last one leaves.
+    `interarrivals` and `service` are inputs and `arrivals` and `waits` are outputs, all in seconds per customer.
     """
     customers = between.shape[0]
     arrived = served = 0

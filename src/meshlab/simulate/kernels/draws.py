@@ -1,4 +1,4 @@
-"""Random numbers in kernels: counted streams (SplitMix64), and quantile tables that turn them into seconds."""
+"""Random numbers for kernels: SplitMix64 streams and sampling from quantile tables."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def mixed(z: np.uint64) -> np.uint64:
 
 @inlined
 def uniform(streams: NDArray[np.uint64], which: int) -> float:
-    """Draws from [0, 1). A stream is a counter, so k draws are passed over by adding k times `GOLDEN`."""
+    """Draw from [0, 1). A stream is a counter, so adding ``k * GOLDEN`` skips k draws."""
     state = streams[which] + GOLDEN
     streams[which] = state
     return np.float64(mixed(state) >> S11) * UNIT
@@ -39,7 +39,7 @@ def uniform(streams: NDArray[np.uint64], which: int) -> float:
 
 @inlined
 def quantile(table: NDArray[np.float64], u: float) -> float:
-    """Gives the u-quantile of a table by linear interpolation; the last step has finer steps of its own."""
+    """Interpolate the u-quantile from a table. Row 1 holds the last cell at a finer resolution."""
     cells = table.shape[1] - 1
     x = u * cells
     cell = int(x)

@@ -1,9 +1,12 @@
-"""One etcd-style raft group, message by message, many times over: elections, heartbeats, log, disk, clients.
+"""The event loop of the compiled etcd Raft simulation: elections, heartbeats, replication, disks and clients.
 
-Every message has its own delay, drawn for its direction; messages of one direction keep their order (TCP).
-Nothing is skipped but stretches in which only heartbeats go round: those are leapt over by moving the whole
-state in time, with every random stream moved on by the draws that were left out, so that what follows comes
-out the same to the bit. `tests/simulate/kernels/raft_twin.py` says the same in plain Python.
+Each message has a random delay, and messages in one direction stay in order, as with TCP. Periods that contain
+only heartbeats are skipped by shifting the state in time and advancing each random stream past the omitted
+draws. The results are bit-identical with and without skipping. ``tests/simulate/kernels/raft_reference.py`` is
+the equivalent in plain Python.
+
+Notation: ``g`` is the group's arrays, ``s`` its settings, ``n`` its size, ``i`` and ``j`` member indices, ``m``
+the row of member i, ``c`` a client index and ``x`` the `raft_state` module, which names the columns.
 """
 
 from __future__ import annotations
@@ -52,7 +55,7 @@ ONE = np.uint64(1)
 
 @part
 def begin(g: Group, s: Settings, key: np.uint64) -> None:
-    """Sets a group up at rest: a leader in term 1, followers who have heard it, clocks of their own."""
+    """Reset the group to a steady state: an established leader in term 1 and random clock phases."""
     n = g.phase.shape[0]
     slots = g.slots.shape[0]
     clear(g.queue)
@@ -101,25 +104,25 @@ def begin(g: Group, s: Settings, key: np.uint64) -> None:
 
 @part
 def leader_now(g: Group) -> int:
-    """Gives the acting leader of the highest term, -1 if there is none."""
+    """Return the running leader with the highest term, or -1."""
     best = -1
     for i in range(g.phase.shape[0]):
         m = g.member[i]
-        acts = m[x.ROLE] == x.LEADER and m[x.ALIVE] and m[x.PAUSED] < 0
-        if acts and (best < 0 or m[x.TERM] > g.member[best, x.TERM]):
+        is_active = m[x.ROLE] == x.LEADER and m[x.ALIVE] and m[x.PAUSED] < 0
+        if is_active and (best < 0 or m[x.TERM] > g.member[best, x.TERM]):
             best = i
     return best
 
 
 @part
 def strike(g: Group, s: Settings, number: int, now: float) -> None:
-    """Does what a fault says to a member, or to what one member sends to another."""
+    """Apply a fault to a member or to one direction of a link."""
     n = g.phase.shape[0]
     if g.tally[x.PIVOT] < 0:
         g.tally[x.PIVOT] = max(leader_now(g), 0)
     g.tally[x.NEXT_FAULT] = number + 1
     g.outcome[x.RESTLESS] = now
-    what = g.fault[number, 0]
+    action = g.fault[number, 0]
     i = g.fault[number, 1]
     j = g.fault[number, 2]
     if i < 0:
@@ -127,9 +130,9 @@ def strike(g: Group, s: Settings, number: int, now: float) -> None:
     if j < 0:
         j = (g.tally[x.PIVOT] - 1 - j) % n
     m = g.member[i]
-    if what == x.CUT or what == x.HEAL:
-        g.opened[i, j] = what == x.HEAL
-    elif what == x.KILL and m[x.ALIVE]:
+    if action == x.CUT or action == x.HEAL:
+        g.opened[i, j] = action == x.HEAL
+    elif action == x.KILL and m[x.ALIVE]:
         if m[x.ROLE] == x.LEADER:
             abandon(g, s, now)
         m[x.ALIVE] = m[x.BUSY] = m[x.DIRTY] = m[x.OUT] = m[x.CAPTURED] = m[x.HELD] = 0
@@ -139,7 +142,7 @@ def strike(g: Group, s: Settings, number: int, now: float) -> None:
         m[x.TERM], m[x.VOTE] = m[x.ON_DISK], m[x.ON_DISK + 1]
         m[x.LAST], m[x.LOG] = m[x.ON_DISK + 2], m[x.ON_DISK + 3]
         m[x.COMMIT] = min(m[x.COMMIT], m[x.LAST])
-    elif what == x.RESTART and not m[x.ALIVE]:
+    elif action == x.RESTART and not m[x.ALIVE]:
         m[x.ALIVE] = 1
         m[x.BASE] = tick_of(g.phase[i], s.tick, now)
         for k in range(n):
@@ -147,11 +150,11 @@ def strike(g: Group, s: Settings, number: int, now: float) -> None:
                 m[x.BASE] = tick_of(g.phase[i], s.tick, now) - s.fast_forward
         m[x.TIMEOUT] = new_timeout(g, s, i)
         watch(g, s, i)
-    elif what == x.PAUSE and m[x.ALIVE] and m[x.PAUSED] < 0:
+    elif action == x.PAUSE and m[x.ALIVE] and m[x.PAUSED] < 0:
         if m[x.ROLE] == x.LEADER:
             abandon(g, s, now)
         m[x.PAUSED] = tick_of(g.phase[i], s.tick, now)
-    elif what == x.RESUME and m[x.PAUSED] >= 0:
+    elif action == x.RESUME and m[x.PAUSED] >= 0:
         tick = tick_of(g.phase[i], s.tick, now)
         m[x.BASE] += tick - m[x.PAUSED]
         m[x.PAUSED] = -1
@@ -166,7 +169,7 @@ def strike(g: Group, s: Settings, number: int, now: float) -> None:
 
 @part
 def propose(g: Group, s: Settings, c: int, now: float) -> int:
-    """A client's request reaches the leader, which it gives; without one, the client tries again later."""
+    """Append a client's write and return the leader. If there is no leader, schedule a retry and return -1."""
     i = leader_now(g)
     if i < 0:
         put(g, now + s.backoff, 256 + c, x.REQUEST, 0, c, 0)
@@ -184,7 +187,7 @@ def propose(g: Group, s: Settings, c: int, now: float) -> int:
 
 @part
 def replied(g: Group, s: Settings, c: int, now: float) -> None:
-    """A client has its answer: the latency is noted, the next request leaves."""
+    """Record a request's latency and send the client's next request."""
     n = g.phase.shape[0]
     count = g.tally[x.SAMPLES]
     if g.asked[c] >= s.warm:
@@ -192,13 +195,13 @@ def replied(g: Group, s: Settings, c: int, now: float) -> None:
             g.samples[count] = now - g.asked[c]
         g.tally[x.SAMPLES] = count + 1
     g.asked[c] = now
-    leg = quantile(g.tables[g.tables.shape[0] - 1], uniform(g.stream, n * n + 2 * n + 1 + c))
-    put(g, now + leg, 256 + c, x.REQUEST, 0, c, 0)
+    delay_s = quantile(g.tables[g.tables.shape[0] - 1], uniform(g.stream, n * n + 2 * n + 1 + c))
+    put(g, now + delay_s, 256 + c, x.REQUEST, 0, c, 0)
 
 
 @inlined
 def flush(g: Group, s: Settings, i: int, now: float) -> None:
-    """What etcd does with a Ready: a leader sends, then writes; others write, then send; one write at a time."""
+    """Process a Ready as etcd does: leaders send before writing, others after. Writes do not overlap."""
     m = g.member[i]
     if m[x.BUSY]:
         return
@@ -214,12 +217,12 @@ def flush(g: Group, s: Settings, i: int, now: float) -> None:
         j = message[x.AT]
         if not g.opened[i, j] or not g.member[j, x.ALIVE]:
             continue
-        left = g.tally[x.FREE]
-        if left == 0:
+        free_slots = g.tally[x.FREE]
+        if free_slots == 0:
             g.tally[x.TROUBLE] = 1
             return
-        g.tally[x.FREE] = left - 1
-        slot = g.free[left - 1]
+        g.tally[x.FREE] = free_slots - 1
+        slot = g.free[free_slots - 1]
         row = g.slots[slot]
         for column in range(9):
             row[column] = message[column]
@@ -241,44 +244,49 @@ def flush(g: Group, s: Settings, i: int, now: float) -> None:
         m[x.CAPTURED] = m[x.OUT]
         m[x.IN_FLIGHT], m[x.IN_FLIGHT + 1] = m[x.TERM], m[x.VOTE]
         m[x.IN_FLIGHT + 2], m[x.IN_FLIGHT + 3] = m[x.LAST], m[x.LOG]
-        took = quantile(g.tables[g.fsync_of[i]], uniform(g.stream, n * n + n + i))
-        put(g, now + took, 192 + i, x.DISK_DONE, i, m[x.LIFE], 0)
+        fsync_s = quantile(g.tables[g.fsync_of[i]], uniform(g.stream, n * n + n + i))
+        put(g, now + fsync_s, 192 + i, x.DISK_DONE, i, m[x.LIFE], 0)
 
 
 @part
 def calm(g: Group, s: Settings, i: int) -> bool:
-    """Whether nothing but leader i's heartbeats goes round: all who act follow it and have all it has."""
+    """Return whether all running members are in sync with leader i and only heartbeats are in flight."""
     n = g.phase.shape[0]
     m = g.member[i]
     if g.tally[x.LIVELY] or m[x.BUSY] or m[x.DIRTY] or m[x.COMMIT] != m[x.LAST]:
         return False
     active = 1
     for j in range(n):
-        f = g.member[j]
-        p = g.progress[i, j]
+        follower = g.member[j]
+        progress = g.progress[i, j]
         if j == i:
             continue
-        if not f[x.ALIVE] or f[x.PAUSED] >= 0:
-            if p[x.ACTIVE]:
+        if not follower[x.ALIVE] or follower[x.PAUSED] >= 0:
+            if progress[x.ACTIVE]:
                 return False
             continue
         active += 1
-        same = f[x.TERM] == m[x.TERM] and f[x.LAST] == m[x.LAST] and f[x.LOG] == m[x.LOG]
-        if not same or f[x.ROLE] != x.FOLLOWER or f[x.LEAD] != i or f[x.COMMIT] != m[x.COMMIT]:
+        same = follower[x.TERM] == m[x.TERM] and follower[x.LAST] == m[x.LAST] and follower[x.LOG] == m[x.LOG]
+        if (
+            not same
+            or follower[x.ROLE] != x.FOLLOWER
+            or follower[x.LEAD] != i
+            or follower[x.COMMIT] != m[x.COMMIT]
+        ):
             return False
-        if f[x.BUSY] or f[x.DIRTY] or not g.opened[i, j] or not g.opened[j, i]:
+        if follower[x.BUSY] or follower[x.DIRTY] or not g.opened[i, j] or not g.opened[j, i]:
             return False
-        if not p[x.ACTIVE] or not p[x.REPLICATING] or p[x.MATCH] != m[x.LAST]:
+        if not progress[x.ACTIVE] or not progress[x.REPLICATING] or progress[x.MATCH] != m[x.LAST]:
             return False
     return bool(active > n // 2)
 
 
 @part
 def leap(g: Group, s: Settings, i: int, now: float, tick: int) -> int:
-    """Moves a calm group on by whole election time-outs; gives by how many ticks, 0 if it cannot.
+    """Advance an idle group by whole election timeouts and return the number of ticks skipped, possibly 0.
 
-    The times of pending events move, the streams pass over the draws of the heartbeats left out. The leap ends
-    well before the next fault, so that all that is in flight then is made anew.
+    Pending events are shifted, and the streams advance past the omitted heartbeats. The skip stops well before
+    the next fault, so every message in flight at that time is simulated normally.
     """
     n = g.phase.shape[0]
     settling = 2 * s.bound + 4 * s.tick
@@ -294,18 +302,18 @@ def leap(g: Group, s: Settings, i: int, now: float, tick: int) -> int:
         return 0
     ticks = rounds * s.ticks
     for j in range(n):
-        f = g.member[j]
-        if f[x.TIMER] >= 0:
-            f[x.TIMER] += ticks
-        if not f[x.ALIVE]:
+        follower = g.member[j]
+        if follower[x.TIMER] >= 0:
+            follower[x.TIMER] += ticks
+        if not follower[x.ALIVE]:
             continue
         draws = np.uint64(ticks) * GOLDEN
         if j != i and g.opened[i, j]:
             g.stream[i * n + j] += draws
             g.arrived[i, j] += ticks * s.tick
             g.tally[x.MESSAGES] += ticks
-        if f[x.PAUSED] < 0:
-            f[x.BASE] += ticks
+        if follower[x.PAUSED] < 0:
+            follower[x.BASE] += ticks
             if j != i:
                 g.stream[j * n + i] += draws
                 g.arrived[j, i] += ticks * s.tick
@@ -331,7 +339,7 @@ def leap(g: Group, s: Settings, i: int, now: float, tick: int) -> int:
 
 @inlined
 def play(g: Group, s: Settings, key: np.uint64) -> None:
-    """Runs one replicate to its horizon, or to the new leader's first commit."""
+    """Run one replicate until the horizon or, if ``s.early``, until the new leader's first commit."""
     begin(g, s, key)
     while settle(g.queue) > 0 and soonest(g.queue) < s.horizon and g.tally[x.TROUBLE] == 0:
         now = soonest(g.queue)
@@ -351,14 +359,14 @@ def play(g: Group, s: Settings, key: np.uint64) -> None:
         g.tally[x.FREE] += 1
         g.tally[x.EVENTS] += 1
         m = g.member[i]
-        acts = m[x.ALIVE] and m[x.PAUSED] < 0
+        is_active = m[x.ALIVE] and m[x.PAUSED] < 0
         if kind >= x.HEARTBEAT:
             g.tally[x.LIVELY] -= kind > x.HEARTBEAT_REPLY
-            if not acts:
+            if not is_active:
                 continue
             receive(g, s, i, source, kind, term, a, b, c, d, e, now)
         elif kind == x.TICK_DUE:
-            if not acts or m[x.ROLE] != x.LEADER or a != m[x.TICK]:
+            if not is_active or m[x.ROLE] != x.LEADER or a != m[x.TICK]:
                 continue
             if s.skip:
                 ticks = leap(g, s, i, now, a)
@@ -370,7 +378,7 @@ def play(g: Group, s: Settings, key: np.uint64) -> None:
             if a != m[x.TIMER]:
                 continue
             m[x.TIMER] = -1
-            if not acts or m[x.ROLE] == x.LEADER:
+            if not is_active or m[x.ROLE] == x.LEADER:
                 continue
             if a < m[x.BASE] + m[x.TIMEOUT]:
                 watch(g, s, i)
@@ -404,11 +412,13 @@ def play(g: Group, s: Settings, key: np.uint64) -> None:
 def replicates(
     g: Group, s: Settings, keys: NDArray[np.uint64], times: NDArray[np.float64], counts: NDArray[np.int64]
 ) -> int:
-    """Plays one replicate for each key.
+    """Run one replicate per key.
 
-    Fills ``times[r]`` with (elected, serving), in seconds after the mark, infinite when it did not happen, and
-    ``counts[r]`` with (leader, its term, split votes, campaigns, messages, events, skipped ticks, samples).
-    Gives 0, or 1 + r when replicate r found an array too small: give it more `room` and go on from r.
+    ``times[r]`` receives (elected, serving) in seconds after ``s.mark``, or infinity. ``counts[r]`` receives
+    (leader, term, split votes, campaigns, messages, events, skipped ticks, samples).
+
+    Return 0 on success, or r + 1 if an array overflowed in replicate r. Then increase `capacity_factor` and
+    resume at r.
     """
     for r in range(keys.shape[0]):
         play(g, s, keys[r])

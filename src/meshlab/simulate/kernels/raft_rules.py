@@ -1,7 +1,11 @@
-"""What a member of an etcd-style raft group does with a tick, a message, a finished write (etcd-io/raft 3.5).
+"""Compiled Raft state transitions for ticks, messages and completed writes, following etcd-io/raft 3.5.
 
-Each rule changes the arrays of `raft_state.Group` and puts messages into the member's outbox; `raft.flush`
-sends them, at once or behind a write, as etcd's Ready loop does. The columns are named in `raft_state`.
+Each function updates `raft_state.GroupArrays` and queues messages in the member's outbox. `raft.flush` sends
+them immediately or after a disk write, like etcd's Ready loop.
+
+Notation: ``g`` is the group's arrays, ``s`` its settings, ``n`` its size, ``i`` the acting member, ``m`` its
+row, ``j`` a peer, ``p`` the peer's progress, ``a`` to ``e`` a message's payload and ``x`` the `raft_state`
+module.
 """
 
 from __future__ import annotations
@@ -24,20 +28,20 @@ if TYPE_CHECKING:
 
 @inlined
 def tick_of(phase: float, tick: float, now: float) -> int:
-    """Gives how many ticks a member's clock has made by now."""
-    made: int = math.floor((now - phase) / tick + 1e-9)
-    return made
+    """Return the number of ticks of a member's clock up to `now`."""
+    ticks: int = math.floor((now - phase) / tick + 1e-9)
+    return ticks
 
 
 @part
 def put(g: Group, time: float, key: int, kind: int, i: int, a: int, b: int) -> None:
-    """Adds an event of member i; `key` orders events of equal time."""
-    left = g.tally[x.FREE]
-    if left == 0:
+    """Schedule an event for member i. `key` breaks ties between simultaneous events."""
+    free_slots = g.tally[x.FREE]
+    if free_slots == 0:
         g.tally[x.TROUBLE] = 1
         return
-    g.tally[x.FREE] = left - 1
-    slot = g.free[left - 1]
+    g.tally[x.FREE] = free_slots - 1
+    slot = g.free[free_slots - 1]
     row = g.slots[slot]
     row[x.KIND] = kind
     row[x.AT] = i
@@ -48,7 +52,7 @@ def put(g: Group, time: float, key: int, kind: int, i: int, a: int, b: int) -> N
 
 @inlined
 def watch(g: Group, s: Settings, i: int) -> None:
-    """Sees to it that an event waits where member i's election timer ends, at the latest."""
+    """Ensure that a timer event is scheduled no later than member i's election deadline."""
     m = g.member[i]
     due = m[x.BASE] + m[x.TIMEOUT]
     if m[x.TIMER] < 0 or due < m[x.TIMER]:
@@ -73,7 +77,7 @@ def new_timeout(g: Group, s: Settings, i: int) -> int:
 
 @inlined
 def wrote(leaderships: NDArray[np.int64], log: int, index: int) -> int:
-    """Gives the leadership that wrote the entry at `index` of a log."""
+    """Return the leadership that wrote the entry at `index`."""
     while index < leaderships[log, x.LEAD_START]:
         log = leaderships[log, x.LEAD_BEFORE]
     return log
@@ -81,7 +85,7 @@ def wrote(leaderships: NDArray[np.int64], log: int, index: int) -> int:
 
 @inlined
 def last_not_after(leaderships: NDArray[np.int64], log: int, index: int, term: int) -> int:
-    """Gives the last index up to `index` whose entry's term is at most `term` (findConflictByTerm)."""
+    """Return the last index up to `index` whose term is at most `term` (findConflictByTerm)."""
     log = wrote(leaderships, log, index)
     while leaderships[log, x.LEAD_TERM] > term:
         index = leaderships[log, x.LEAD_START] - 1
@@ -97,7 +101,7 @@ def say(
     out: NDArray[np.int64], member: NDArray[np.int64], tally: NDArray[np.int64], i: int, kind: int, to: int,
     term: int, a: int, b: int, c: int, d: int, e: int,
 ) -> None:  # fmt: skip
-    """Puts a message into member i's outbox."""
+    """Queue a message in member i's outbox."""
     at = member[i, x.OUT]
     if at >= out.shape[1]:
         tally[x.TROUBLE] = 2
@@ -117,19 +121,19 @@ def say(
 
 @part
 def append(g: Group, i: int, j: int, even_if_empty: bool) -> bool:
-    """Sends follower j what it lacks (maybeSendAppend); gives whether something was sent."""
+    """Send follower j its missing entries and return whether a message was sent (maybeSendAppend)."""
     m = g.member[i]
     p = g.progress[i, j]
     if not p[x.REPLICATING] and p[x.PROBED]:
         return False
     last = m[x.LAST]
-    before = p[x.NEXT] - 1
-    full = before < last
-    if not full and not even_if_empty:
+    prev_index = p[x.NEXT] - 1
+    has_entries = prev_index < last
+    if not has_entries and not even_if_empty:
         return False
-    log = wrote(g.leaderships, m[x.LOG], before)
-    say(g.out, g.member, g.tally, i, x.APPEND, j, m[x.TERM], before, log, last, m[x.LOG], m[x.COMMIT])
-    if full:
+    log = wrote(g.leaderships, m[x.LOG], prev_index)
+    say(g.out, g.member, g.tally, i, x.APPEND, j, m[x.TERM], prev_index, log, last, m[x.LOG], m[x.COMMIT])
+    if has_entries:
         if p[x.REPLICATING]:
             p[x.NEXT] = last + 1
         else:
@@ -153,7 +157,7 @@ def tell(
     i: int,
     what: int,
 ) -> None:
-    """Writes a line of the group's history, if it is kept."""
+    """Append a row to the history if there is space."""
     at = tally[x.TOLD]
     if at < told.shape[0]:
         told[at, 0], told[at, 1], told[at, 2], told[at, 3] = now, i, member[i, x.TERM], what
@@ -165,7 +169,7 @@ def tell(
 
 @part
 def abandon(g: Group, s: Settings, now: float) -> None:
-    """Clients that wait for a leader which is no more: their time-out decides when they ask again."""
+    """Make the clients of a lost leader retry when their requests time out."""
     clients = g.waiting.shape[0]
     for c in range(clients):
         if g.waiting[c] >= 0:
@@ -175,7 +179,7 @@ def abandon(g: Group, s: Settings, now: float) -> None:
 
 @part
 def follow(g: Group, s: Settings, i: int, term: int, lead: int, now: float) -> None:
-    """Becomes a follower of `lead` (-1: of nobody yet) in `term`."""
+    """Follow `lead` in `term`. A `lead` of -1 means that the leader is unknown."""
     m = g.member[i]
     if m[x.ROLE] == x.LEADER:
         tell(g.told, g.tally, g.member, now, i, x.STEPPED_DOWN)
@@ -193,21 +197,21 @@ def follow(g: Group, s: Settings, i: int, term: int, lead: int, now: float) -> N
 
 @part
 def committed(g: Group, i: int) -> bool:
-    """Moves the leader's commit index up to what a majority has; gives whether it moved.
+    """Advance the leader's commit index to the majority's match index and return whether it changed.
 
-    The leader counts itself at once, as etcd 3.5 does; `released` waits for its own write.
+    As in etcd 3.5, the leader counts itself immediately. `apply_committed` waits for its disk write.
     """
     n = g.phase.shape[0]
     m = g.member[i]
     best = m[x.COMMIT]
     for j in range(n):
-        here = g.progress[i, j, x.MATCH]
-        if here > best:
+        match_index = g.progress[i, j, x.MATCH]
+        if match_index > best:
             count = 0
             for k in range(n):
-                count += g.progress[i, k, x.MATCH] >= here
+                count += g.progress[i, k, x.MATCH] >= match_index
             if count > n // 2:
-                best = here
+                best = match_index
     if best == m[x.COMMIT] or best < g.leaderships[m[x.LOG], x.LEAD_START]:
         return False
     m[x.COMMIT] = best
@@ -216,7 +220,7 @@ def committed(g: Group, i: int) -> bool:
 
 @part
 def released(g: Group, s: Settings, i: int, now: float) -> None:
-    """Applies what is committed and on the leader's disk, and answers the clients who wait for it."""
+    """Apply the committed entries that the leader has persisted, and reply to their clients."""
     n = g.phase.shape[0]
     m = g.member[i]
     upto = min(m[x.COMMIT], m[x.ON_DISK + 2])
@@ -233,14 +237,14 @@ def released(g: Group, s: Settings, i: int, now: float) -> None:
             c = g.owner[index & (g.owner.shape[0] - 1)]
             if g.waiting[c] == index:
                 g.waiting[c] = -1
-                back = quantile(g.tables[clients], uniform(g.stream, n * n + 2 * n + 1 + c))
-                put(g, now + s.apply + back, 256 + c, x.REPLY, 0, c, 0)
+                reply_delay = quantile(g.tables[clients], uniform(g.stream, n * n + 2 * n + 1 + c))
+                put(g, now + s.apply + reply_delay, 256 + c, x.REPLY, 0, c, 0)
     m[x.APPLIED] = upto
 
 
 @part
 def lead(g: Group, s: Settings, i: int, now: float) -> None:
-    """Becomes leader: an empty entry of its term, sent to all."""
+    """Take over as leader and broadcast an empty entry for the new term."""
     n = g.phase.shape[0]
     m = g.member[i]
     number = g.tally[x.LEADERSHIPS]
@@ -276,7 +280,7 @@ def lead(g: Group, s: Settings, i: int, now: float) -> None:
 
 @part
 def stand(g: Group, s: Settings, i: int, now: float) -> None:
-    """Becomes a candidate of the next term and asks for votes."""
+    """Increment the term and request votes."""
     n = g.phase.shape[0]
     m = g.member[i]
     m[x.ROLE] = x.CANDIDATE
@@ -302,7 +306,7 @@ def stand(g: Group, s: Settings, i: int, now: float) -> None:
 
 @part
 def timed_out(g: Group, s: Settings, i: int, now: float, tick: int) -> None:
-    """The election timer ended: asks whether it may stand (PreVote), or stands."""
+    """Start a pre-vote if enabled, or else an election."""
     n = g.phase.shape[0]
     m = g.member[i]
     if m[x.ROLE] == x.CANDIDATE:
@@ -340,13 +344,13 @@ def members_in(bits: int) -> int:
 def answer(
     g: Group, s: Settings, i: int, j: int, pre: bool, term: int, last: int, log: int, now: float
 ) -> None:
-    """Grants or refuses j's (pre-)vote; the term has been dealt with."""
+    """Grant or reject j's vote or pre-vote request. The caller has already handled the term."""
     m = g.member[i]
     kind = x.PREVOTE_REPLY if pre else x.VOTE_REPLY
-    may = m[x.VOTE] == j or (m[x.VOTE] < 0 and m[x.LEAD] < 0) or (pre and term > m[x.TERM])
-    theirs = g.leaderships[log, x.LEAD_TERM]
-    ours = g.leaderships[m[x.LOG], x.LEAD_TERM]
-    if may and (theirs > ours or (theirs == ours and last >= m[x.LAST])):
+    can_vote = m[x.VOTE] == j or (m[x.VOTE] < 0 and m[x.LEAD] < 0) or (pre and term > m[x.TERM])
+    their_term = g.leaderships[log, x.LEAD_TERM]
+    our_term = g.leaderships[m[x.LOG], x.LEAD_TERM]
+    if can_vote and (their_term > our_term or (their_term == our_term and last >= m[x.LAST])):
         if not pre:
             m[x.BASE] = tick_of(g.phase[i], s.tick, now)
             m[x.VOTE] = j
@@ -359,7 +363,7 @@ def answer(
 
 @part
 def counted(g: Group, s: Settings, i: int, j: int, pre: bool, refused: bool, now: float) -> None:
-    """Counts an answer to a (pre-)candidate's question."""
+    """Count a vote or pre-vote and change role once a majority has agreed."""
     n = g.phase.shape[0]
     m = g.member[i]
     if ((m[x.GRANTED] | m[x.REFUSED]) >> j) & 1:
@@ -385,7 +389,7 @@ def counted(g: Group, s: Settings, i: int, j: int, pre: bool, refused: bool, now
 def appended(
     g: Group, i: int, j: int, before: int, log_before: int, last: int, log: int, commit: int
 ) -> None:
-    """Takes a leader's entries, or refuses them with a hint (handleAppendEntries)."""
+    """Accept the leader's entries, or reject them with a hint (handleAppendEntries)."""
     m = g.member[i]
     if before < m[x.COMMIT]:
         say(g.out, g.member, g.tally, i, x.APPEND_REPLY, j, m[x.TERM], m[x.COMMIT], 0, 0, 0, 0)
@@ -421,7 +425,7 @@ def appended(
 def append_replied(
     g: Group, s: Settings, i: int, j: int, index: int, refused: bool, hint: int, hint_log: int, now: float
 ) -> None:
-    """A follower's answer to an append, at its leader (stepLeader, MsgAppResp)."""
+    """Update a follower's progress from its reply (stepLeader, MsgAppResp)."""
     m = g.member[i]
     p = g.progress[i, j]
     p[x.ACTIVE] = 1
@@ -458,15 +462,15 @@ def append_replied(
 def other_term(
     g: Group, s: Settings, i: int, j: int, kind: int, term: int, refused: bool, now: float
 ) -> bool:
-    """Deals with a message of another term than the member's; gives whether the rest of it counts.
+    """Handle a message from a different term and return whether to continue processing it.
 
-    `refused` means something for answers to a (pre-)vote only.
+    `refused` applies only to vote and pre-vote replies.
     """
     m = g.member[i]
     if term > m[x.TERM]:
-        asks = kind == x.PREVOTE or kind == x.ASK_VOTE
-        fresh = m[x.ROLE] == x.LEADER or tick_of(g.phase[i], s.tick, now) - m[x.BASE] < s.ticks
-        if asks and s.check_quorum and m[x.LEAD] >= 0 and fresh:
+        is_vote_request = kind == x.PREVOTE or kind == x.ASK_VOTE
+        in_lease = m[x.ROLE] == x.LEADER or tick_of(g.phase[i], s.tick, now) - m[x.BASE] < s.ticks
+        if is_vote_request and s.check_quorum and m[x.LEAD] >= 0 and in_lease:
             return False
         if kind == x.PREVOTE or (kind == x.PREVOTE_REPLY and not refused):
             return True
@@ -485,7 +489,7 @@ def receive(
     g: Group, s: Settings, i: int, j: int, kind: int, term: int,
     a: int, b: int, c: int, d: int, e: int, now: float,
 ) -> None:  # fmt: skip
-    """Member i takes a message from j (raft.Step)."""
+    """Handle a message from member j at member i (raft.Step)."""
     m = g.member[i]
     if term != m[x.TERM] and not other_term(g, s, i, j, kind, term, a != 0, now):
         return
@@ -523,7 +527,7 @@ def receive(
 
 @inlined
 def beat(g: Group, s: Settings, i: int, now: float, tick: int) -> None:
-    """A leader's tick: looks for its quorum every election time-out, then sends heartbeats."""
+    """Send heartbeats, and check the quorum once per election timeout."""
     n = g.phase.shape[0]
     m = g.member[i]
     m[x.ELAPSED] += 1

@@ -1,4 +1,4 @@
-"""A raft group as arrays: what each column means, and the group at rest before the first event."""
+"""The array layout of the compiled Raft simulation: column indices, settings and allocation."""
 
 from __future__ import annotations
 
@@ -40,25 +40,28 @@ ON_DISK = 22
 IN_FLIGHT = 26
 APPLIED = 30
 MEMBER_COLUMNS = 31
-"""Columns of `Group.member`.
+"""Columns of `GroupArrays.member`.
 
-BASE: the member's tick at which its election timer began; TIMEOUT: after how many ticks it stands. LAST and
-LOG: index of the last entry and the leadership that wrote it. LIFE counts kills. GRANTED and REFUSED: voters
-as bits. ELAPSED: the leader's ticks since it looked for its quorum. TIMER and TICK: the tick of the pending
-event, -1 for none. BUSY: a write is under way; DIRTY: something must be written before messages leave;
-CAPTURED: how many waiting messages that write covers; OUT: waiting messages; HELD: the write ended in a pause.
-ON_DISK and IN_FLIGHT: four columns each, (term, vote, last, log) on disk and being written. APPLIED: last entry
-that a leader has handed to its clients.
+- BASE, TIMEOUT: the tick at which the election timer started, and its length in ticks.
+- LAST, LOG: the index of the last entry, and the leadership that wrote it.
+- LIFE: the number of times the member was killed.
+- GRANTED, REFUSED: bit sets of voters.
+- ELAPSED: ticks since the leader's last quorum check.
+- TIMER, TICK: the tick of the pending election timer or heartbeat event, or -1.
+- BUSY: a disk write is in progress. DIRTY: a write is needed before messages can be sent.
+- OUT: the number of queued messages. CAPTURED: how many of them the current write covers.
+- HELD: a write completed while the member was paused.
+- ON_DISK, IN_FLIGHT: four columns each for the (term, vote, last, log) that is persisted or being written.
+- APPLIED: the last entry that the leader acknowledged to clients.
 """
 
 MATCH, NEXT, REPLICATING, PROBED, ACTIVE = 0, 1, 2, 3, 4
-"""Columns of `Group.progress[leader, follower]`, as in etcd's tracker."""
+"""Columns of `GroupArrays.progress[leader, follower]`, as in etcd's tracker."""
 
 LEAD_TERM, LEAD_START, LEAD_BEFORE = 0, 1, 2
-"""Columns of `Group.leaderships`: its term, its first entry's index, the leadership of the entry before that.
+"""Columns of `GroupArrays.leaderships`: the term, its first index and the leadership of the preceding entry.
 
-Entries of one term come from one leader, so (last index, leadership) names a whole log: that is the log
-matching property, and it saves keeping the entries.
+By the log matching property, (last index, leadership) identifies a whole log, so entries need not be stored.
 """
 
 KIND = 0
@@ -82,10 +85,10 @@ HEARTBEAT_REPLY = 9
 APPEND = 10
 APPEND_REPLY = 11
 PREVOTE, PREVOTE_REPLY, ASK_VOTE, VOTE_REPLY = 12, 13, 14, 15
-"""Columns of a waiting event or message, and its kinds; messages begin at HEARTBEAT."""
+"""Columns and kinds of a queued event. Kinds from HEARTBEAT upwards are messages; A to E are the payload."""
 
 KILL, RESTART, PAUSE, RESUME, CUT, HEAL = 0, 1, 2, 3, 4, 5
-"""What a fault does; CUT and HEAL concern what one member sends to another."""
+"""Fault actions. CUT and HEAL apply to one direction of a link."""
 
 SEQUENCE = 0
 FREE = 1
@@ -102,26 +105,35 @@ SAMPLES = 11
 TOLD = 12
 LIVELY = 13
 SKIPPED, NEXT_FAULT = 14, 15
-"""Columns of `Group.tally`. TROUBLE: an array was too small. LIVELY: messages on their way that are no heartbeats."""
+"""Indices into `GroupArrays.tally`.
+
+PIVOT is the leader at the first fault. OVERFLOW is set if an array was too small. NON_HEARTBEATS counts the
+messages in flight other than heartbeats.
+"""
 
 ELECTED, SERVING, RESTLESS = 0, 1, 2
-"""Columns of `Group.outcome`: seconds from the mark to a new leader, to its first commit; when it was last restless."""
+"""Indices into `GroupArrays.outcome`: seconds to a new leader and to its first commit, and the last non-idle time."""
 
 BECAME_LEADER, STEPPED_DOWN, STOOD, ASKED, SPLIT, COMMITTED = 0, 1, 2, 3, 4, 5
-"""What a row of `Group.told` tells: (time, member, term, what)."""
+"""Event kinds in `GroupArrays.history`, whose rows are (time, member, term, kind)."""
 
 CELLS = 512
-"""Cells of a quantile table; the last of them has a table of its own."""
+"""The number of cells in a quantile table. The last cell is subdivided in a second row."""
 
 KEY_BITS = 16
 
 
 class Settings(NamedTuple):
-    """What a group is told. Times in seconds; `ticks` is the election time-out in heartbeats.
+    """Scalar settings of the Raft kernel. Times are in seconds.
 
-    `mark`: outcomes count leaders elected from then on; `early`: stop when one of them has committed;
-    `skip`: leap over quiet stretches; `bound`: the longest delay there is; `first`: who leads at time 0;
-    `patience`: a client's time-out; `backoff`: its wait when nobody leads; `warm`: latencies count from then.
+    - `tick`, `ticks`: the heartbeat interval, and the election timeout in heartbeats.
+    - `mark`: only leaders elected from this time on count as outcomes.
+    - `early`: stop at the first commit of such a leader.
+    - `skip`: skip idle periods.
+    - `bound`: the longest possible message delay.
+    - `first`: the leader at time 0, or -1 for a random one.
+    - `patience`, `backoff`: a client's request timeout, and its retry delay while there is no leader.
+    - `warm`: the warm-up period, in which latencies are not recorded.
     """
 
     tick: float
@@ -142,7 +154,7 @@ class Settings(NamedTuple):
 
 
 class Group(NamedTuple):
-    """One group's arrays. Used again for replicate after replicate."""
+    """The state of one Raft group. The arrays are reused across replicates."""
 
     queue: Agenda
     slots: NDArray[np.int64]
@@ -181,19 +193,19 @@ def group(
     told: int = 0,
     room: int = 1,
 ) -> Group:
-    """Gives a group's arrays.
+    """Allocate the arrays of a group.
 
     Parameters
     ----------
     delay_of, fsync_of
-        Which quantile table holds for what member i sends to j, and for i's disk; clients use the last table.
+        The quantile table index for messages from i to j, and for i's disk. Clients use the last table.
     tables
-        ``tables[t, 0]`` quantiles of even steps, ``tables[t, 1]`` those within the last step; seconds.
+        In seconds: ``tables[t, 0]`` has evenly spaced quantiles, and ``tables[t, 1]`` subdivides the last step.
     fault_at, fault
-        Times in order, and rows (what, member, other member); -1 is the leader at the first fault, -2 the
-        member after it, and so on.
-    room
-        Multiplies the room for events and waiting messages.
+        Sorted times, and rows of (action, member, peer). Member -1 is the leader at the first fault, -2 the next
+        member, and so on.
+    capacity_factor
+        Scales the space for events and queued messages.
     """
     n = len(fsync_of)
     slots = 64 * n * n + 16 * clients * n + len(fault_at)

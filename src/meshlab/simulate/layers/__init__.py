@@ -1,1 +1,4 @@
-"""The layers through which time flows, each a pure function of the tracks below it."""
+"""The simulation layers. Each is a pure function of the tracks of the layers below it.
+
+Read them in order: `faults`, `underlay`, `overlay`, `quorums`, `control_plane`, `workloads`, `objectives`.
+"""

@@ -1,8 +1,7 @@
-"""How far a chain node is behind its network, and how long it takes to be well again.
+"""Block lag and catch-up time of blockchain nodes.
 
-``HEALTH`` says what "well" means for each chain, what is compared with what, and what the same probe says while the
-whole network stands still. A network that halts makes no blocks: nobody falls behind, a node that was behind
-catches up with a tip that waits, and no restart of a pod makes the network go on.
+A halted network produces no blocks. No node falls behind, lagging nodes catch up with the stationary tip, and
+restarting a pod does not help.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Health:
-    """What a chain's health says: the call, what it compares, and what it answers while the network halts."""
+    """A chain's health check: the RPC call, what it compares and its result during a network halt."""
 
     call: str
     compares: str
@@ -44,7 +43,7 @@ HEALTH = {
         "in sync; a probe that checks only the age of the head block would fail",
     ),
 }
-"""By chain; sources: parameters.md H and B ("the pod is healthy; nothing may restart it")."""
+"""Health checks by chain. During a halt the pod is healthy and must not be restarted."""
 
 _RUNNING: Track[bool] = Track(False)
 
@@ -52,15 +51,15 @@ _RUNNING: Track[bool] = Track(False)
 def made(
     start: float, end: float, role: str, parameters: Parameters, halted: Track[bool] = _RUNNING
 ) -> float:
-    """Gives how many blocks a chain's network makes between two instants: none while it is halted."""
+    """Return the number of blocks that the network produces between two times, allowing for halts."""
     if end <= start:
         return 0.0
-    still = sum(
+    halted_s = sum(
         max(0.0, min(until, end) - max(since, start))
-        for since, until, stands, _ in halted.spans(end)
-        if stands
+        for since, until, is_halted, _ in halted.spans(end)
+        if is_halted
     )
-    return (end - start - still) / parameters.value(f"{role}.block-time")
+    return (end - start - halted_s) / parameters.value(f"{role}.block-time")
 
 
 def caught_up(
@@ -71,24 +70,22 @@ def caught_up(
     rate: float,
     halted: Track[bool] = _RUNNING,
 ) -> float:
-    """Gives the seconds from `now` until a node `behind` blocks behind is within its health limit.
+    """Return the seconds from `now` until a lagging node is within its health limit.
 
-    Notes
-    -----
-    Blocks come at 1/t per second, none during a halt, and are processed at `rate`: the lag falls by the
-    difference (parameters.md H). Infinite where the node is no faster than its chain.
+    The node processes `rate` blocks per second. The network produces one per block time, or none while halted.
+    The lag shrinks by the difference; the result is infinite if the node never catches up.
     """
-    grows = 1 / parameters.value(f"{role}.block-time")
-    left = behind - parameters.value(f"{role}.health-limit")
-    if left <= 0:
+    production_rate = 1 / parameters.value(f"{role}.block-time")
+    remaining_blocks = behind - parameters.value(f"{role}.health-limit")
+    if remaining_blocks <= 0:
         return 0.0
-    for since, until, stands, _ in halted.spans(FOREVER):
+    for since, until, is_halted, _ in halted.spans(FOREVER):
         if until <= now:
             continue
         start = max(since, now)
-        gains = rate if stands else rate - grows
-        if gains > 0 and left <= gains * (until - start):
-            return start - now + left / gains
+        net_rate = rate if is_halted else rate - production_rate
+        if net_rate > 0 and remaining_blocks <= net_rate * (until - start):
+            return start - now + remaining_blocks / net_rate
         if until < FOREVER:
-            left -= gains * (until - start)
+            remaining_blocks -= net_rate * (until - start)
     return FOREVER

@@ -1,25 +1,24 @@
-"""What clients see: per kind of request, the stretches in which it gets no answer, beside the group's own state.
+"""Outages as clients experience them, by request type.
 
-A group that has a new leader after 1.3 s may have kept a client waiting for 7 s: its request was under way to the old
-leader, and nobody tells it. The rules (parameters.md A "request deadlines", C, D, T.5):
+A Raft group may elect a new leader in 1.3 s while a request in flight to the old one waits for 7 s. The rules:
 
-- An etcd member forwards writes to the leader that it knows. One sent to a dead leader is lost and waits for etcd's
-  time-out of 7 s; one that comes in once the member knows that its leader is gone waits for the next one. Whether a
-  write was already safe on a quorum when the leader died is not asked: it counts as lost.
-- An etcd over its quota refuses writes at once and answers reads, also linearizable ones.
-- A linearizable read (ReadIndex) that waits is ended by the change of the leader and asked again at once
-  (docs/validation.md); serializable ones need no leader and see no outage.
-- An open connection to an API server that fell silent ends when KubePrism's TCP gives unacknowledged data up (30 s)
-  or client-go's ping has had no answer (30 + 15 s after the last frame), whichever is first.
-- One whose process ends closes its connections, and its clients go on elsewhere at once. One that hangs on a machine
-  that lives acknowledges what it gets: only client-go's ping ends the connection. One whose own etcd is away answers
-  with errors until its kubelet gives it up and starts it anew (liveness probe on /livez, which asks etcd).
-- New connections through KubePrism reach the silent server, one in n, until it is off the list (15-35 s).
-- An API server whose etcd endpoint is on another machine notices a silent one after 30-40 s.
-- Vault's standbys forward to the active pod; a request under way to one that fell silent waits for its client's own
-  time-out. Until the standbys know the new address all requests wait, which is the group's own state.
+- An etcd member forwards writes to its known leader. A write sent to a dead leader waits for etcd's 7 s timeout.
+  Once the member has detected the loss, writes wait for the next leader. A write in flight counts as lost even if a
+  quorum had persisted it.
+- Over its quota, etcd rejects writes immediately and still serves reads, including linearizable ones.
+- A leader change aborts a pending linearizable read (ReadIndex), which is retried immediately (docs/validation.md).
+  Serializable reads need no leader and see no outage.
+- A connection to an unresponsive machine closes at KubePrism's TCP user timeout (30 s) or client-go's ping timeout
+  (30 + 15 s after the last frame), whichever comes first.
+- An API server that exits closes its connections, so clients fail over immediately. If it hangs on a running
+  machine, TCP still acknowledges data and only the ping closes the connection. If its local etcd is down, it returns
+  errors until the kubelet restarts it (the /livez probe checks etcd).
+- KubePrism sends one in n new connections to an unresponsive server until it removes it (15-35 s).
+- An API server detects an unresponsive remote etcd endpoint after 30-40 s.
+- Vault standbys forward to the active pod. A request in flight to an unresponsive pod waits for the client timeout.
+  All requests wait until the standbys learn the new address, which the group's state already reflects.
 
-Each client keeps one request under way, through a member that survives; which one is drawn for each replicate.
+Each client keeps one request in flight through a surviving member, chosen at random in each replicate.
 """
 
 from __future__ import annotations
@@ -48,13 +47,13 @@ REQUESTS: Mapping[str, tuple[str, ...]] = {
     "kubernetes-api": ("write", "open connection", "new connection"),
     "vault": ("request", "request under way"),
 }
-"""The kinds of requests that are looked at, by the role of the service."""
+"""The simulated request types of each service."""
 _QUANTITY = "no answer to: "
 
 
 @dataclass(frozen=True)
 class NoAnswer:
-    """A stretch in which one kind of request got no answer (seconds from the scenario's zero)."""
+    """A period in which one type of request gets no response, in seconds from the start of the scenario."""
 
     service: str
     kind: str
@@ -72,37 +71,37 @@ def client_outages(
     streams: Streams,
     horizon: float,
 ) -> list[NoAnswer]:
-    """Gives what clients see in one replicate."""
-    found: list[NoAnswer] = []
+    """Return the client outages of one replicate."""
+    outages: list[NoAnswer] = []
     api = next((s for s in topology.services if s.role == "api"), None)
     for group in groups:
         rng = streams.of(f"{group.spec.name}/client")
         if group.spec.engine == "etcd":
-            found += _etcd(group, group.spec.name, None, parameters, faults, rng, horizon)
+            outages += _etcd(group, group.spec.name, None, parameters, faults, rng, horizon)
             if api is not None:
                 rng = streams.of(f"{api.name}/client")
-                found += _etcd(group, api.name, api.members, parameters, faults, rng, horizon)
+                outages += _etcd(group, api.name, api.members, parameters, faults, rng, horizon)
         else:
-            found += _vault(group, parameters, faults, horizon)
+            outages += _vault(group, parameters, faults, horizon)
     if api is not None:
         rng = streams.of(f"{api.name}/connections")
         etcd = next((group.spec.name for group in groups if group.spec.engine == "etcd"), "")
-        found += _connections(api.name, etcd, control, parameters, faults, rng, horizon)
-    return [n for n in found if n.start < min(n.end, horizon)]
+        outages += _connections(api.name, etcd, control, parameters, faults, rng, horizon)
+    return [outage for outage in outages if outage.start < min(outage.end, horizon)]
 
 
 def _losses(group: Group) -> Iterator[tuple[float, float, str]]:
-    """Gives when a group lost its service, when it had it again, and why."""
-    begun: Interval | None = None
+    """Yield (start, end, cause) for each outage of a Raft group that starts after time 0."""
+    outage: Interval | None = None
     for interval in group.intervals:
         if not interval.state.serving:
-            begun = begun or interval
-        elif begun is not None:
-            if begun.start > 0:
-                yield begun.start, interval.start, begun.cause
-            begun = None
-    if begun is not None and begun.start > 0:
-        yield begun.start, FOREVER, begun.cause
+            outage = outage or interval
+        elif outage is not None:
+            if outage.start > 0:
+                yield outage.start, interval.start, outage.cause
+            outage = None
+    if outage is not None and outage.start > 0:
+        yield outage.start, FOREVER, outage.cause
 
 
 def _etcd(
@@ -114,47 +113,55 @@ def _etcd(
     rng: np.random.Generator,
     horizon: float,
 ) -> Iterator[NoAnswer]:
-    """Gives what a client of etcd sees; `doors` are the API servers through which one of the API comes."""
-    patience = parameters.value("etcd.request-timeout")
-    for lost, back, cause in _losses(group):
-        if group.full.at(lost):
-            yield NoAnswer(service, "write", lost, min(back, horizon), cause)
+    """Yield the outages of an etcd client, or of a Kubernetes client if `api_servers` is given."""
+    timeout_s = parameters.value("etcd.request-timeout")
+    for lost_at, restored_at, cause in _losses(group):
+        if group.full.at(lost_at):
+            yield NoAnswer(service, "write", lost_at, min(restored_at, horizon), cause)
             continue
-        able = [
-            m
-            for m in (doors or group.spec.voters)
-            if not _silent(faults, m, lost)
-            and not any(away(one, m, faults, lost) for one in (group.spec.name, service))
+        survivors = [
+            machine
+            for machine in (doors or group.spec.voters)
+            if not _silent(faults, machine, lost_at)
+            and not any(away(component, machine, faults, lost_at) for component in (group.spec.name, service))
         ]
-        if not able:
-            yield NoAnswer(service, "write", lost, min(back, horizon), cause)
+        if not survivors:
+            yield NoAnswer(service, "write", lost_at, min(restored_at, horizon), cause)
             continue
-        door = able[int(rng.integers(len(able)))]
-        member = door if door in group.spec.voters else ""
-        after = group.leader_at(back)
-        same = after is not None and after.serving < lost  # what was sent to it is answered when it goes on
-        end = back if same else _written(lost, back, _aware(group, member, lost, back), patience)
-        why = (
+        entry_point = survivors[int(rng.integers(len(survivors)))]
+        member = entry_point if entry_point in group.spec.voters else ""
+        next_leadership = group.leader_at(restored_at)
+        same_leader = (
+            next_leadership is not None and next_leadership.serving < lost_at
+        )  # it serves queued requests on resuming
+        end = (
+            restored_at
+            if same_leader
+            else _written(lost_at, restored_at, _aware(group, member, lost_at, restored_at), timeout_s)
+        )
+        reason = (
             cause
-            if end <= back + 1e-9
-            else f"requests to the lost leader time out after {patience:g} s ({cause})"
+            if end <= restored_at + 1e-9
+            else f"requests to the lost leader time out after {timeout_s:g} s ({cause})"
         )
         if not member:
             endpoint = group.spec.voters[int(rng.integers(len(group.spec.voters)))]
-            notices = lost + float(parameters.distribution("apiserver.etcd-dead-connection").sample(rng))
-            if _silent(faults, endpoint, lost) and notices > end:
-                end = notices
-                why = f"{door} still uses the unresponsive etcd on {endpoint} ({cause})"
-        yield NoAnswer(service, "write", lost, min(end, horizon), why)
+            detected_at = lost_at + float(
+                parameters.distribution("apiserver.etcd-dead-connection").sample(rng)
+            )
+            if _silent(faults, endpoint, lost_at) and detected_at > end:
+                end = detected_at
+                reason = f"{entry_point} still uses the unresponsive etcd on {endpoint} ({cause})"
+        yield NoAnswer(service, "write", lost_at, min(end, horizon), reason)
         if doors is None:
-            yield NoAnswer(service, "linearizable read", lost, min(back, horizon), cause)
+            yield NoAnswer(service, "linearizable read", lost_at, min(restored_at, horizon), cause)
 
 
 def _written(lost: float, back: float, aware: float, patience: float) -> float:
-    """Gives when a client that always has one write under way gets its next answer.
+    """Return when a client that always has one write in flight next succeeds.
 
-    Writes begun before the member knows that its leader is gone are lost, and fail after `patience`; one begun
-    later waits for the new leader, unless that takes longer than its patience.
+    Writes sent before the member detects the leader's loss time out. Later writes wait for the new leader, up
+    to the same timeout.
     """
     if back == FOREVER:
         return FOREVER
@@ -167,16 +174,16 @@ def _written(lost: float, back: float, aware: float, patience: float) -> float:
 
 
 def _aware(group: Group, member: str, lost: float, back: float) -> float:
-    """Gives when a member stopped forwarding to the lost leader: it stood itself, or was asked for its real vote."""
-    own = (
+    """Return when a member stops forwarding to a lost leader: at its own pre-vote or a peer's vote request."""
+    pre_votes = (
         e.time
         for e in group.log
         if e.member == member and lost < e.time <= back and e.kind == "pre-candidate"
     )
-    asked = (
+    vote_requests = (
         e.time for e in group.log if e.member != member and lost < e.time <= back and e.kind == "candidate"
     )
-    return min([*own, *asked], default=back)
+    return min([*pre_votes, *vote_requests], default=back)
 
 
 def _silent(faults: Faults, machine: str, time: float) -> bool:
@@ -192,77 +199,79 @@ def _connections(
     rng: np.random.Generator,
     horizon: float,
 ) -> Iterator[NoAnswer]:
-    """Gives what connections to one API server see when its machine falls silent, or it has no answers."""
-    share = len(control.servers)
+    """Yield the outages of connections to unresponsive API servers."""
+    server_count = len(control.servers)
     for machine, server in control.servers.items():
-        for start, end, answers, cause in server.spans(horizon):
-            if answers or start <= 0:
+        for start, end, serving, cause in server.spans(horizon):
+            if serving or start <= 0:
                 continue
             if not _silent(faults, machine, start):
                 if listens_in_vain(service, etcd, machine, faults, start):
-                    over = start + _held_on(service, machine, start, parameters, faults, rng)
-                    why = f"the API server on {machine} accepts connections but does not respond ({cause})"
-                    yield NoAnswer(service, "open connection", start, min(over, end, horizon), why)
+                    closed_at = start + _held_on(service, machine, start, parameters, faults, rng)
+                    reason = f"the API server on {machine} accepts connections but does not respond ({cause})"
+                    yield NoAnswer(service, "open connection", start, min(closed_at, end, horizon), reason)
                 continue
-            speaks = float(rng.uniform(0, 10))
-            heard = float(rng.uniform(0, 10))
-            given_up = start + parameters.value("kubeprism.user-timeout") + speaks
-            pinged = start - heard + parameters.value("client-go.dead-connection")
-            power = faults.power_of(machine).next_at(start, State.UP)
-            there = max(power, faults.frozen_of(machine).next_at(start, False))
-            over = min(given_up, pinged, max(there, start))
-            why = f"dead connections to {machine} have not timed out yet ({cause})"
-            yield NoAnswer(service, "open connection", start, min(over, horizon), why)
-            listed = control.listed[machine].next_at(start, False)
-            gone = min(listed, end, horizon)
-            why = f"KubePrism still sends one in {share} new connections to {machine} ({cause})"
-            yield NoAnswer(service, "new connection", start, gone, why)
+            until_next_send = float(rng.uniform(0, 10))
+            since_last_frame = float(rng.uniform(0, 10))
+            tcp_deadline = start + parameters.value("kubeprism.user-timeout") + until_next_send
+            ping_deadline = start - since_last_frame + parameters.value("client-go.dead-connection")
+            booted_at = faults.power_of(machine).next_at(start, State.UP)
+            recovered_at = max(booted_at, faults.frozen_of(machine).next_at(start, False))
+            closed_at = min(tcp_deadline, ping_deadline, max(recovered_at, start))
+            reason = f"dead connections to {machine} have not timed out yet ({cause})"
+            yield NoAnswer(service, "open connection", start, min(closed_at, horizon), reason)
+            delisted_at = control.listed[machine].next_at(start, False)
+            outage_end = min(delisted_at, end, horizon)
+            reason = f"KubePrism still sends one in {server_count} new connections to {machine} ({cause})"
+            yield NoAnswer(service, "new connection", start, outage_end, reason)
 
 
 def _held_on(
     service: str, machine: str, start: float, parameters: Parameters, faults: Faults, rng: np.random.Generator
 ) -> float:
-    """Gives the seconds for which a client stays with an API server that takes connections and has no answers."""
+    """Draw the seconds for which a client stays connected to an API server that listens but does not serve."""
     if faults.held_of(service, machine).at(start):
         return parameters.value("client-go.dead-connection") - float(rng.uniform(0, 10))
     return float(parameters.distribution("apiserver.liveness").sample(rng))
 
 
 def _vault(group: Group, parameters: Parameters, faults: Faults, horizon: float) -> Iterator[NoAnswer]:
-    """Gives what a client of Vault sees; standbys that do not know the active pod's address yet let it wait."""
+    """Yield the outages of a Vault client. Requests wait until the standbys know the active pod's address."""
     name = group.spec.name
-    for lost, back, cause in _losses(group):
-        yield NoAnswer(name, "request", lost, min(back, horizon), cause)
-        leader = next((r.leader for r in reversed(group.reigns) if r.serving <= lost <= r.end + 1e-6), "")
-        if leader and (_silent(faults, leader, lost) or faults.held_of(name, leader).at(lost)):
+    for lost_at, restored_at, cause in _losses(group):
+        yield NoAnswer(name, "request", lost_at, min(restored_at, horizon), cause)
+        leader = next((r.leader for r in reversed(group.reigns) if r.serving <= lost_at <= r.end + 1e-6), "")
+        if leader and (_silent(faults, leader, lost_at) or faults.held_of(name, leader).at(lost_at)):
             wait = parameters.value("vault.client-timeout")
-            why = f"requests to unresponsive {leader} hit the {wait:g} s client timeout ({cause})"
-            yield NoAnswer(name, "request under way", lost, min(max(lost + wait, back), horizon), why)
+            reason = f"requests to unresponsive {leader} hit the {wait:g} s client timeout ({cause})"
+            yield NoAnswer(
+                name, "request under way", lost_at, min(max(lost_at + wait, restored_at), horizon), reason
+            )
 
 
 def as_series(outages: Iterable[NoAnswer]) -> tuple[Series, ...]:
-    """Gives the outages as series of a Timeline, one for each service and kind: 1 while there is no answer, else 0."""
+    """Return one series per service and request type, with the value 1 during outages and 0 otherwise."""
     by_kind: dict[tuple[str, str], list[NoAnswer]] = {}
     for outage in outages:
         by_kind.setdefault((outage.service, outage.kind), []).append(outage)
-    found = []
-    for (service, kind), given in sorted(by_kind.items()):
+    series = []
+    for (service, kind), kind_outages in sorted(by_kind.items()):
         times = [0.0]
         values = [0.0]
         until = 0.0
-        for outage in sorted(given, key=lambda o: (o.start, o.end)):
+        for outage in sorted(kind_outages, key=lambda o: (o.start, o.end)):
             if outage.start > until or len(times) == 1:
                 times += [outage.start, outage.end]
                 values += [1.0, 0.0]
             elif outage.end > until:
                 times[-1] = outage.end
             until = max(until, outage.end)
-        found.append(Series(service, f"{_QUANTITY}{kind}", "", tuple(times), tuple(values)))
-    return tuple(found)
+        series.append(Series(service, f"{_QUANTITY}{kind}", "", tuple(times), tuple(values)))
+    return tuple(series)
 
 
 def client_intervals(timeline: Timeline, service: str, kind: str) -> tuple[Interval, ...]:
-    """Gives the stretches of a predicted Timeline in which a kind of request got no answer, as `down` intervals."""
+    """Return the outages of one request type in a predicted timeline, as `down` intervals."""
     for series in timeline.series:
         if series.component == service and series.quantity == f"{_QUANTITY}{kind}":
             edges = series.times[1:]

@@ -1,9 +1,8 @@
-"""Layer 5, control plane: the Kubernetes API as its clients see it, its controllers, the nodes it hears of.
+"""Layer 5, control plane: the Kubernetes API, the controller-manager and contact with nodes.
 
-The rules (parameters.md D, T.5): an API server answers while it runs, its own etcd member follows a
-leader, and that leader has its quorum. A silent one stays in KubePrism's list for 15-35 s, so some new
-connections fail: `degraded`. Requests in flight to a lost etcd leader wait for etcd's 7 s time-out. What becomes
-of nodes that are not heard of is in `nodes`.
+An API server serves while it is running and its etcd member follows a leader that has quorum. KubePrism lists
+an unresponsive server for another 15-35 s; some new connections then fail and the API is `degraded`. Requests
+in flight to a lost etcd leader wait for etcd's 7 s timeout. `nodes` handles unreachable nodes.
 """
 
 from __future__ import annotations
@@ -31,12 +30,16 @@ if TYPE_CHECKING:
 
 @dataclass
 class ControlPlane:
-    """What the control plane does: the API's intervals, when it answers at all, which pods are told to go.
+    """The history of the control plane in one replicate.
 
-    ``servers`` says when each API server answers, ``runs`` when nobody has ended or stopped its process, ``listed``
-    when KubePrism offers it, ``no_pods`` when it makes no new pods, ``no_node`` when a machine has no Node object to
-    which they could go. ``controller`` is true while a controller-manager leads, ``spells`` are the periods in which
-    nodes are unreachable, and ``orphaned`` lists when the pods of a deleted Node are garbage-collected.
+    - ``intervals``, ``responding``: the state of the API, and whether any server responds.
+    - ``evictions``: by machine, when its pods are evicted and when its kubelet learns of it.
+    - ``contact``: whether a node reaches the control plane.
+    - ``servers``, ``running``, ``listed``: whether each API server serves, has a live process, and is in KubePrism.
+    - ``no_pods``, ``no_node``: whether pod creation is rejected, and whether a machine lacks its Node object.
+    - ``controller``: whether a controller-manager is leader.
+    - ``node_outages``: the periods in which nodes are unreachable.
+    - ``orphaned``: when the pods of a deleted Node are garbage-collected.
     """
 
     intervals: list[Interval] = field(default_factory=list)
@@ -54,24 +57,24 @@ class ControlPlane:
     orphaned: list[tuple[float, str]] = field(default_factory=list)
 
     def without_pod(self, machine: str, deleted: float) -> tuple[float, str]:
-        """Gives for how many seconds (maybe infinite) no pod takes the place of one that was deleted, and why."""
-        never = either(self.no_pods, self.no_node.get(machine, self.no_pods))
-        if deleted == FOREVER or not never.at(deleted):
+        """Return the seconds, possibly infinite, until a deleted pod can be recreated, and the cause."""
+        blocked = either(self.no_pods, self.no_node.get(machine, self.no_pods))
+        if deleted == FOREVER or not blocked.at(deleted):
             return 0.0, ""
-        return never.next_at(deleted, False) - deleted, never.cause_at(deleted)
+        return blocked.next_at(deleted, False) - deleted, blocked.cause_at(deleted)
 
     def pods_known(self, machine: str, time: float) -> float:
-        """Gives when a kubelet that starts at `time` has learnt of its pods from the API; maybe never.
+        """Return when a kubelet that starts at `time` receives its pods from the API, or infinity.
 
-        A kubelet keeps no pods over a reboot: without the API it starts none but static ones.
+        After a reboot, a kubelet without API access starts only static pods.
         """
         contact = self.contact.get(machine)
         while time < FOREVER:
-            heard = contact.next_at(time, True) if contact else time
-            answered = self.answers.next_at(heard, True)
-            if answered == heard:
-                return heard
-            time = answered
+            connected_at = contact.next_at(time, True) if contact else time
+            served_at = self.answers.next_at(connected_at, True)
+            if served_at == connected_at:
+                return connected_at
+            time = served_at
         return FOREVER
 
 
@@ -84,26 +87,32 @@ def run_control_plane(
     streams: Streams,
     horizon: float,
 ) -> ControlPlane:
-    """Gives the control plane's history over the etcd group's."""
-    found = ControlPlane()
+    """Derive the control plane's history from that of etcd."""
+    control = ControlPlane()
     api = next((s for s in topology.services if s.role == "api"), None)
     if api is None:
         if topology.applications:
-            _watch_nodes(found, (), topology, parameters, faults, overlay, streams, horizon)
-        return found
-    away = {m: api_server_away(api.name, m, faults, parameters, streams) for m in api.members}
-    servers = {m: _server(m, api, away[m], parameters, faults, etcd, streams, horizon) for m in api.members}
-    found.runs = {m: unless(Track(True), either(away[m], faults.broken_of(api.name))) for m in api.members}
-    own = etcd.spec.name if etcd else ""
-    listed = {m: _listed(m, api.name, own, servers[m], faults, parameters, streams) for m in api.members}
-    found.servers = servers
-    found.listed = listed
-    _states(api, found, servers, listed, parameters, faults, etcd, horizon)
-    full = faults.full_of(own)
+            _watch_nodes(control, (), topology, parameters, faults, overlay, streams, horizon)
+        return control
+    process_down = {m: api_server_away(api.name, m, faults, parameters, streams) for m in api.members}
+    servers = {
+        m: _server(m, api, process_down[m], parameters, faults, etcd, streams, horizon) for m in api.members
+    }
+    control.runs = {
+        m: unless(Track(True), either(process_down[m], faults.broken_of(api.name))) for m in api.members
+    }
+    etcd_name = etcd.spec.name if etcd else ""
+    listed = {
+        m: _listed(m, api.name, etcd_name, servers[m], faults, parameters, streams) for m in api.members
+    }
+    control.servers = servers
+    control.listed = listed
+    _states(api, control, servers, listed, parameters, faults, etcd, horizon)
+    full = faults.full_of(etcd_name)
     writers = {m: unless(server, full) for m, server in servers.items()}
-    found.controller = _controller(topology, parameters, writers, found, streams, horizon)
-    _watch_nodes(found, api.members, topology, parameters, faults, overlay, streams, horizon)
-    return found
+    control.controller = _controller(topology, parameters, writers, control, streams, horizon)
+    _watch_nodes(control, api.members, topology, parameters, faults, overlay, streams, horizon)
+    return control
 
 
 def _watch_nodes(
@@ -123,16 +132,18 @@ def _watch_nodes(
         contact = unless(contact, faults.kubelet_away(machine.name))
         if not all(contact.values):
             found.contact[machine.name] = contact
-    given_up = give_up_nodes(topology, parameters, found.contact, controller, found.answers, streams, horizon)
-    found.evictions, found.spells = given_up.evictions, given_up.spells
-    found.events += given_up.events
+    lifecycle = give_up_nodes(
+        topology, parameters, found.contact, controller, found.answers, streams, horizon
+    )
+    found.evictions, found.spells = lifecycle.evictions, lifecycle.spells
+    found.events += lifecycle.events
     found.no_pods, found.no_node = faults.no_pods, {m: unregistered(m, faults) for m in faults.no_node}
     for name, gone in found.no_node.items():
-        for told in orphaned(name, gone, controller, found.answers, parameters, streams):
-            found.orphaned.append((told, name))
-            found.evictions.setdefault(name, []).append((told, found.pods_known(name, told)))
+        for deleted_at in orphaned(name, gone, controller, found.answers, parameters, streams):
+            found.orphaned.append((deleted_at, name))
+            found.evictions.setdefault(name, []).append((deleted_at, found.pods_known(name, deleted_at)))
             found.events.append(
-                Event(told, name, f"pods on {name} are deleted: their Node is gone", "eviction")
+                Event(deleted_at, name, f"pods on {name} are deleted: their Node is gone", "eviction")
             )
 
 
@@ -163,37 +174,37 @@ def _controller(
     streams: Streams,
     horizon: float,
 ) -> Track[bool]:
-    """Gives when a controller-manager leads: its lease of 15 s outlives short gaps of the API (parameters.md D).
+    """Return when a controller-manager is leader. Its 15 s lease outlasts short API outages.
 
-    ``servers`` says when each API server takes writes, which is what a lease is renewed by.
-    Who leads at first is drawn; one whose machine's API server stays silent is replaced after 15-20 s.
+    ``servers`` tracks whether each API server accepts writes, which lease renewal needs. The first leader is
+    random. A leader whose local API server stays unresponsive is replaced after 15-20 s.
     """
     service = next((s for s in topology.services if s.role == "controller"), None)
     members = [m for m in service.members if m in servers] if service else []
-    leads: Track[bool] = Track(True)
+    has_leader: Track[bool] = Track(True)
     if service is None or not members:
-        return leads
+        return has_leader
     rng = streams.of(f"{service.name}/leader")
     leader = members[int(rng.integers(len(members)))]
     failover = parameters.distribution("controller.failover")
     now = 0.0
     while now < horizon:
-        lost = servers[leader].next_at(now, False)
-        back = servers[leader].next_at(lost, True) if lost < FOREVER else FOREVER
-        if lost >= horizon:
+        lost_at = servers[leader].next_at(now, False)
+        restored_at = servers[leader].next_at(lost_at, True) if lost_at < FOREVER else FOREVER
+        if lost_at >= horizon:
             break
-        expired = lost + float(failover.sample(rng))
-        now = back
-        if back > expired:
-            leads.set(lost, False, f"the {service.name} leader on {leader} is lost")
-            able = {m: servers[m].next_at(expired, True) for m in members}
-            leader = min(able, key=lambda m: able[m])
-            now = able[leader]
+        expired = lost_at + float(failover.sample(rng))
+        now = restored_at
+        if restored_at > expired:
+            has_leader.set(lost_at, False, f"the {service.name} leader on {leader} is lost")
+            available_at = {m: servers[m].next_at(expired, True) for m in members}
+            leader = min(available_at, key=lambda m: available_at[m])
+            now = available_at[leader]
             if now < horizon:
-                leads.set(now, True, f"the {service.name} on {leader} is leader")
-                text = f"the {service.name} on {leader} is leader after {duration(now - lost)}"
+                has_leader.set(now, True, f"the {service.name} on {leader} is leader")
+                text = f"the {service.name} on {leader} is leader after {duration(now - lost_at)}"
                 found.events.append(Event(now, service.name, text, "controller"))
-    return leads
+    return has_leader
 
 
 def _server(
@@ -206,7 +217,7 @@ def _server(
     streams: Streams,
     horizon: float,
 ) -> Track[bool]:
-    """Gives when one API server answers."""
+    """Return when one API server is serving."""
     stream = f"{machine}/apiserver"
     start = parameters.distribution("apiserver.start")
     resume = parameters.distribution("apiserver.etcd-return")
@@ -215,30 +226,30 @@ def _server(
     frozen = either(faults.frozen_of(machine), away)
     track: Track[bool] = Track(True)
     times = {*moments([power]), *moments([frozen, broken]), *(etcd.times() if etcd else ())}
-    transfers = {one.time for one in etcd.log if one.kind == "transfer"} if etcd else set()
-    able_from = 0.0
-    before = True
-    handed_over = False
+    transfers = {event.time for event in etcd.log if event.kind == "transfer"} if etcd else set()
+    started_at = 0.0
+    was_working = True
+    transferring = False
     for now in sorted(t for t in times if t < horizon):
         if power.at(now) is not State.UP or broken.at(now):
             cause = power.cause_at(now) if power.at(now) is not State.UP else broken.cause_at(now)
-            able_from = -1.0
+            started_at = -1.0
             track.set(now, False, cause)
-            before = handed_over = False
+            was_working = transferring = False
             continue
-        if able_from < 0:
-            able_from = faults.with_kubelet(machine, now) + float(start.sample(streams.of(stream)))
-        follows, why = follows_leader(etcd, machine, now)
+        if started_at < 0:
+            started_at = faults.with_kubelet(machine, now) + float(start.sample(streams.of(stream)))
+        follows, reason = follows_leader(etcd, machine, now)
         works = follows and not frozen.at(now)
-        if works and not before:
-            later = float(resume.sample(streams.of(stream)))
-            back = now if handed_over else now + later
-            track.set(max(able_from, back), True, f"the API server on {machine} is serving")
+        if works and not was_working:
+            reconnect_s = float(resume.sample(streams.of(stream)))
+            restored_at = now if transferring else now + reconnect_s
+            track.set(max(started_at, restored_at), True, f"the API server on {machine} is serving")
         elif not works:
-            # In a hand-over no call fails, so that no client backs off: writes wait, and go on with the new leader.
-            handed_over = (now in transfers if before else handed_over) and not frozen.at(now)
-            track.set(now, False, frozen.cause_at(now) if frozen.at(now) else why)
-        before = works
+            # Writes wait during a leadership transfer instead of failing, so no client backs off.
+            transferring = (now in transfers if was_working else transferring) and not frozen.at(now)
+            track.set(now, False, frozen.cause_at(now) if frozen.at(now) else reason)
+        was_working = works
     return track
 
 
@@ -263,17 +274,17 @@ def _listed(
     parameters: Parameters,
     streams: Streams,
 ) -> Track[bool]:
-    """Gives whether KubePrism still offers an API server: a silent one leaves the list 15-35 s later."""
+    """Return when KubePrism lists an API server. An unresponsive one is removed after 15-35 s."""
     removal = parameters.distribution("kubeprism.removal")
     track: Track[bool] = Track(True)
     spans = list(server.spans(FOREVER))
-    for start, end, answers, cause in spans:
-        if answers:
+    for start, end, serving, cause in spans:
+        if serving:
             track.set(start, True, cause)
         else:
-            gone = start + float(removal.sample(streams.of(f"{machine}/kubeprism")))
-            if gone < end and not listens_in_vain(api, etcd, machine, faults, start):
-                track.set(gone, False, f"KubePrism dropped {machine}")
+            removed_at = start + float(removal.sample(streams.of(f"{machine}/kubeprism")))
+            if removed_at < end and not listens_in_vain(api, etcd, machine, faults, start):
+                track.set(removed_at, False, f"KubePrism dropped {machine}")
     return track
 
 
@@ -287,52 +298,52 @@ def _states(
     etcd: Group | None,
     horizon: float,
 ) -> None:
-    waits = parameters.value("etcd.request-timeout")
-    stuck = [r.end for r in (etcd.reigns if etcd else ()) if r.end < horizon]
+    timeout_s = parameters.value("etcd.request-timeout")
+    leader_losses = [r.end for r in (etcd.reigns if etcd else ()) if r.end < horizon]
     full = faults.full_of(etcd.spec.name if etcd else "")
-    changes = {*moments(servers.values(), listed.values(), [full, faults.no_pods]), *stuck}
-    changes |= {end + waits for end in stuck}
+    changes = {*moments(servers.values(), listed.values(), [full, faults.no_pods]), *leader_losses}
+    changes |= {end + timeout_s for end in leader_losses}
     lane: Lane | None = None
     for now in sorted(t for t in changes if t < horizon):
         working = [m for m, server in servers.items() if server.at(now)]
-        silent = [m for m in servers if m not in working and listed[m].at(now)]
+        unresponsive = [m for m in servers if m not in working and listed[m].at(now)]
         if not working:
             state = State.DOWN
-            why = next(iter(server.cause_at(now) for server in servers.values() if not server.at(now)), "")
-            why = _because_of_etcd(etcd, now) or why
+            reason = next(iter(server.cause_at(now) for server in servers.values() if not server.at(now)), "")
+            reason = _because_of_etcd(etcd, now) or reason
         elif full.at(now):
             state = State.DOWN
-            why = f"reads succeed, writes are rejected: {full.cause_at(now)}"
+            reason = f"reads succeed, writes are rejected: {full.cause_at(now)}"
         elif faults.no_pods.at(now):
             state = State.DEGRADED
-            why = faults.no_pods.cause_at(now)
-        elif silent:
+            reason = faults.no_pods.cause_at(now)
+        elif unresponsive:
             state = State.DEGRADED
-            last = max(silent, key=lambda m: servers[m].next_at(now, True))
-            why = f"KubePrism still lists unresponsive {last}: {servers[last].cause_at(now)}"
-        elif any(end <= now < end + waits for end in stuck):
+            last = max(unresponsive, key=lambda m: servers[m].next_at(now, True))
+            reason = f"KubePrism still lists unresponsive {last}: {servers[last].cause_at(now)}"
+        elif any(end <= now < end + timeout_s for end in leader_losses):
             state = State.DEGRADED
-            why = "requests in flight to the lost etcd leader wait for their 7 s timeout"
+            reason = "requests in flight to the lost etcd leader wait for their 7 s timeout"
         else:
             state = State.UP
-            why = f"served by {', '.join(working)}"
+            reason = f"served by {', '.join(working)}"
         if lane is None:
-            lane = Lane(api.name, state, why if state is not State.UP else "")
+            lane = Lane(api.name, state, reason if state is not State.UP else "")
         else:
-            lane.at(now, state, why)
-        found.answers.set(now, bool(working), why)
+            lane.at(now, state, reason)
+        found.answers.set(now, bool(working), reason)
     found.intervals = (lane or Lane(api.name)).until(horizon)
 
 
 def _because_of_etcd(etcd: Group | None, now: float) -> str:
     if etcd is None:
         return ""
-    at = next((i for i in etcd.intervals if i.start <= now < i.end), None)
-    return "" if at is None or at.state.serving else f"etcd is {at.state}: {at.cause}"
+    interval = next((i for i in etcd.intervals if i.start <= now < i.end), None)
+    return "" if interval is None or interval.state.serving else f"etcd is {interval.state}: {interval.cause}"
 
 
 def reached(machine: str, members: tuple[str, ...], faults: Faults, overlay: Overlay) -> Track[bool]:
-    """Gives whether a node and some control-plane machine hear each other."""
+    """Return when a node has two-way connectivity with at least one control-plane node."""
     others = [m for m in members if m != machine]
     power = faults.power_of(machine)
     frozen = faults.frozen_of(machine)
@@ -341,17 +352,17 @@ def reached(machine: str, members: tuple[str, ...], faults: Faults, overlay: Ove
         times = sorted({*moments([power]), *moments([frozen])})
         track: Track[bool] = Track(True)
         for now in times:
-            well = power.at(now) is State.UP and not frozen.at(now)
+            healthy = power.at(now) is State.UP and not frozen.at(now)
             track.set(
-                now, well, power.cause_at(now) if power.at(now) is not State.UP else frozen.cause_at(now)
+                now, healthy, power.cause_at(now) if power.at(now) is not State.UP else frozen.cause_at(now)
             )
         return track
     track = Track(True)
     for now in sorted({*moments([power]), *moments([frozen], *flows)}):
-        ways = [to.at(now) and back.at(now) for to, back in flows]
-        well = power.at(now) is State.UP and not frozen.at(now) and any(ways)
+        connected = [to.at(now) and back.at(now) for to, back in flows]
+        healthy = power.at(now) is State.UP and not frozen.at(now) and any(connected)
         cause = power.cause_at(now) if power.at(now) is not State.UP else frozen.cause_at(now)
         if not cause or power.at(now) is State.UP:
             cause = next((f.cause_at(now) for pair in flows for f in pair if not f.at(now)), cause)
-        track.set(now, well, cause)
+        track.set(now, healthy, cause)
     return track

@@ -50,43 +50,54 @@ def with_dependencies(
         w.name: dependencies(topology, w) for w in topology.all_workloads if w.needs and w.name in services
     }
     states: dict[str, Track[State]] = {}
-    for one in intervals if dependents else ():
-        states.setdefault(one.component, Track(State.UP)).set(one.start, one.state, one.cause)
+    for interval in intervals if dependents else ():
+        states.setdefault(interval.component, Track(State.UP)).set(
+            interval.start, interval.state, interval.cause
+        )
 
     @cache
-    def nodes(name: str) -> Track[tuple[str, ...]]:
+    def get_nodes(name: str) -> Track[tuple[str, ...]]:
         component = topology[name]
         if pod_nodes and isinstance(component, Workload) and not component.role:
             return pod_nodes(component)
         return Track(tuple(serving_machines(topology, component)))
 
     @cache
-    def unmet(client: str, server: str) -> Track[bool]:
+    def build_unmet_track(client: str, server: str) -> Track[bool]:
         state = states.get(server, Track(State.DOWN, "it has no replicas"))
-        near = nodes(client)
-        far = nodes(server)
+        client_nodes = get_nodes(client)
+        server_nodes = get_nodes(server)
         track = Track(False)
         for now in sorted(
-            {*state.times, *moments([near, far]), *overlay.underlay.times, *overlay.closed.times}
+            {
+                *state.times,
+                *moments([client_nodes, server_nodes]),
+                *overlay.underlay.times,
+                *overlay.closed.times,
+            }
         ):
             if not state.at(now).serving:
                 track.set(now, True, f"needs {server}, which is unavailable: {state.cause_at(now)}")
             else:
-                connected = reaches(_Network(topology, overlay, now), near.at(now), far.at(now))
+                connected = reaches(
+                    _Network(topology, overlay, now), client_nodes.at(now), server_nodes.at(now)
+                )
                 track.set(now, not connected, f"{client} has no network path to {server}")
         return track
 
-    found = [one for one in intervals if one.component not in dependents]
+    result = [interval for interval in intervals if interval.component not in dependents]
     for name, edges in dependents.items():
-        own = states[name]
-        blocked = either(Track(False), *(unmet(*edge) for edge in edges))
+        own_state = states[name]
+        blocked = either(Track(False), *(build_unmet_track(*edge) for edge in edges))
         lane = Lane(name)
-        for now in sorted({*own.times, *blocked.times}):
-            if own.at(now).serving and blocked.at(now):
+        for now in sorted({*own_state.times, *blocked.times}):
+            if own_state.at(now).serving and blocked.at(now):
                 lane.at(now, State.DOWN, blocked.cause_at(now))
             else:
                 lane.at(
-                    now, own.at(now), own.cause_at(now) if now in own.times else "its dependencies recovered"
+                    now,
+                    own_state.at(now),
+                    own_state.cause_at(now) if now in own_state.times else "its dependencies recovered",
                 )
-        found += lane.until(horizon)
-    return found
+        result += lane.until(horizon)
+    return result

@@ -1,7 +1,9 @@
-"""Endpoints: what clients of a virtual IP, load balancer or DNS name see.
+"""Client-visible availability of virtual IPs, load balancers and DNS names.
 
-Talos elects the holder of a virtual IP in etcd. The holder resigns on a graceful shutdown; otherwise the address moves
-when its lease expires. A crashed API server does not move it. A load balancer sends some connections to a failed target
+Talos elects the holder of a virtual IP in etcd. The holder resigns on a graceful shutdown; otherwise the
+address moves
+when its lease expires. A crashed API server does not move it. A load balancer sends some connections to a
+failed target
 until its health check fails, and a DNS name does so until the target is back.
 """
 

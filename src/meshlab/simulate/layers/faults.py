@@ -1,4 +1,4 @@
-"""Layer 1, faults: from the scenario to what is powered, frozen, broken or rebooting, and when."""
+"""Layer 1, faults: convert a scenario into tracks of when components are off, paused, failed or booting."""
 
 from __future__ import annotations
 
@@ -21,16 +21,20 @@ if TYPE_CHECKING:
 
 @dataclass
 class Faults:
-    """What the scenario does to the parts.
+    """The direct effects of a scenario in one replicate. Unaffected components have no entries.
 
-    ``power`` holds up, down or booting for every machine that ever leaves ``up``; ``frozen`` the machines that are
-    paused; ``broken`` the other components that fail; ``halted`` the chains (by workload) whose whole network makes no
-    blocks, which is nothing that our own parts do; ``disks`` (machine, at, lasts) the lost ones; ``clean_stops`` when a
-    machine's services are stopped in order (a restart, not a loss of power); ``ended`` when single processes cannot
-    run, though their machines do, and ``held`` when they are paused; ``stalled`` when a machine's disks let every write
-    wait; ``full`` when a group of etcd refuses writes; ``kubelets`` when the kubelet of a machine is away; ``no_disk``
-    from the loss of a data disk to its replacement; the rest is that of `Effects`.
-    Machines and components that a scenario does not touch are not in it.
+    - ``power``: whether a machine is up, down or booting.
+    - ``frozen``, ``stalled``: whether a machine is paused, and whether its disk writes block.
+    - ``broken``: whether a component other than a machine has failed.
+    - ``halted``: by workload, whether the external blockchain network has stopped.
+    - ``disks``, ``no_disk``: disk losses as (machine, time, duration), and the windows until replacement.
+    - ``clean_stops``: the times of graceful shutdowns.
+    - ``crashed``, ``paused``: faults of single processes on running machines.
+    - ``full``: whether an etcd cluster is over its quota.
+    - ``kubelets``: whether a kubelet is down.
+    - ``audit_blocked``: whether a Vault server cannot write its audit log.
+
+    `Effects` describes the other fields.
     """
 
     power: dict[str, Track[State]] = field(default_factory=dict)
@@ -68,7 +72,7 @@ class Faults:
         return self.broken.get(component) or _NEVER
 
     def ended_of(self, component: str, machine: str) -> list[Window]:
-        """Gives from when until when one process cannot run; a window without length where it only ended once."""
+        """Return the windows in which a process cannot run. A single crash is a window of zero length."""
         return self.ended.get((component, machine), [])
 
     def held_of(self, component: str, machine: str) -> Track[bool]:
@@ -84,7 +88,7 @@ class Faults:
         return self.kubelets.get(machine) or _NEVER
 
     def with_kubelet(self, machine: str, time: float) -> float:
-        """Gives when a machine has its kubelet, from `time` on: nobody else starts its containers."""
+        """Return the first time at or after `time` when the kubelet is running and can start containers."""
         return self.kubelet_away(machine).next_at(time, False)
 
 
@@ -93,51 +97,53 @@ _NEVER: Track[bool] = Track(False)
 
 
 def apply_faults(topology: Topology, scenario: Scenario, parameters: Parameters, streams: Streams) -> Faults:
-    """Gives the faults' effects. Boot durations come from ``machine.<name>.boot``, one draw per boot."""
-    in_time = sorted(scenario.faults, key=lambda f: f.at)
-    done = effects(in_time, topology)
-    found = Faults(
-        disks=done.disks,
-        clean_stops=done.clean_stops,
-        removed=done.removed,
-        sealed=done.sealed,
-        mute={process: windows_track(parts) for process, parts in done.mute.items()},
-        rewound=done.rewound,
-        no_node=done.no_node,
-        dead_voters=done.dead_voters,
-        no_pods=windows_track(done.no_pods),
+    """Build the fault tracks. Each boot draws its duration from ``machine.<name>.boot``."""
+    ordered = sorted(scenario.faults, key=lambda f: f.at)
+    fault_effects = effects(ordered, topology)
+    faults = Faults(
+        disks=fault_effects.disks,
+        clean_stops=fault_effects.clean_stops,
+        removed=fault_effects.removed,
+        sealed=fault_effects.sealed,
+        mute={process: windows_track(periods) for process, periods in fault_effects.mute.items()},
+        rewound=fault_effects.rewound,
+        no_node=fault_effects.no_node,
+        dead_voters=fault_effects.dead_voters,
+        no_pods=windows_track(fault_effects.no_pods),
     )
-    found.events = [Event(fault.at, fault.names[0], str(fault), "fault") for fault in in_time]
+    faults.events = [Event(fault.at, fault.names[0], str(fault), "fault") for fault in ordered]
     for tracks, windows in (
-        (found.broken, done.broken),
-        (found.frozen, done.frozen),
-        (found.halted, done.halted),
-        (found.stalled, done.stalled),
-        (found.full, done.full),
-        (found.narrow, done.narrow),
+        (faults.broken, fault_effects.broken),
+        (faults.frozen, fault_effects.frozen),
+        (faults.halted, fault_effects.halted),
+        (faults.stalled, fault_effects.stalled),
+        (faults.full, fault_effects.full),
+        (faults.narrow, fault_effects.narrow),
     ):
-        tracks.update({name: windows_track(parts) for name, parts in windows.items()})
-    found.ended = {process: merged(parts) for process, parts in done.ended.items()}
-    found.held = {process: windows_track(parts) for process, parts in done.held.items()}
-    found.kubelets = _kubelets(done, parameters, streams)
-    found.no_disk = _without_disks(done, topology, parameters, streams)
+        tracks.update({name: windows_track(periods) for name, periods in windows.items()})
+    faults.ended = {process: merged(periods) for process, periods in fault_effects.ended.items()}
+    faults.held = {process: windows_track(periods) for process, periods in fault_effects.held.items()}
+    faults.kubelets = _kubelets(fault_effects, parameters, streams)
+    faults.no_disk = _without_disks(fault_effects, topology, parameters, streams)
     discovery = topology.discovery
     orchestrator = topology.orchestrator
-    if discovery and discovery.within and discovery.within in found.broken:
-        found.broken.setdefault(discovery.name, found.broken[discovery.within])
-    locked = found.broken.get(orchestrator.name) if orchestrator and orchestrator.disk_encryption else None
+    if discovery and discovery.within and discovery.within in faults.broken:
+        faults.broken.setdefault(discovery.name, faults.broken[discovery.within])
+    locked = faults.broken.get(orchestrator.name) if orchestrator and orchestrator.disk_encryption else None
     for machine in topology.machines:
-        if machine.name in done.off:
+        if machine.name in fault_effects.off:
             boot = parameters.distribution(f"machine.{machine.name}.boot")
             rng = streams.of(f"{machine.name}/boot")
-            found.power[machine.name] = _power_track(
-                sorted(done.off[machine.name]), lambda boot=boot, rng=rng: float(boot.sample(rng)), locked
+            faults.power[machine.name] = _power_track(
+                sorted(fault_effects.off[machine.name]),
+                lambda boot=boot, rng=rng: float(boot.sample(rng)),
+                locked,
             )
-    return found
+    return faults
 
 
 def tried_anew(ended: float, mended: float, parameters: Parameters) -> float:
-    """Gives when Talos starts one of its services that ends again and again until `mended`: it tries every 5 s."""
+    """Return when Talos successfully restarts a service that crashes until `fixed_at`. It retries every 5 s."""
     if mended == FOREVER:
         return FOREVER
     wait = parameters.value("etcd.service-restart")
@@ -145,44 +151,48 @@ def tried_anew(ended: float, mended: float, parameters: Parameters) -> float:
 
 
 def _kubelets(done: Effects, parameters: Parameters, streams: Streams) -> dict[str, Track[bool]]:
-    """Gives when kubelets are away: Talos starts one anew that ended, and none that hangs."""
-    away: dict[str, list[Window]] = {}
+    """Return when each kubelet is down. Talos restarts a kubelet that exits, but not one that hangs."""
+    outages: dict[str, list[Window]] = {}
     for (component, machine), windows in done.ended.items():
         if component == KUBELET:
-            away[machine] = [
-                (at, tried_anew(at, until, parameters), why) for at, until, why in merged(windows)
+            outages[machine] = [
+                (at, tried_anew(at, until, parameters), reason) for at, until, reason in merged(windows)
             ]
     for (component, machine), windows in done.held.items():
         if component == KUBELET:
-            away.setdefault(machine, []).extend(windows)
+            outages.setdefault(machine, []).extend(windows)
     for machine, windows in done.narrow.items():
-        for at, until, why in merged(windows):
+        for at, until, reason in merged(windows):
             due = at + float(
                 parameters.distribution("node.status-phase").sample(streams.of(f"{machine}/status"))
             )
             if due < until:
-                away.setdefault(machine, []).append((due, until, f"{why}: node status updates hang"))
-    return {machine: windows_track(windows) for machine, windows in away.items()}
+                outages.setdefault(machine, []).append((due, until, f"{reason}: node status updates hang"))
+    return {machine: windows_track(windows) for machine, windows in outages.items()}
 
 
 def _without_disks(
     done: Effects, topology: Topology, parameters: Parameters, streams: Streams
 ) -> dict[str, list[Window]]:
-    """Gives when machines have no data disk; where a fault does not say how long, the replacement is drawn."""
-    found: dict[str, list[Window]] = {}
-    for machine, at, lasts in done.disks:
-        if lasts == FOREVER:
-            own = (one.name for one in topology.workloads if one.is_blockchain and machine in one.machines)
-            stream = streams.of(f"{next(own, machine)}/disk")
-            lasts = float(parameters.distribution("disk.replace").sample(stream))
-        found.setdefault(machine, []).append(
-            (at, at + lasts, f"{machine} lost its data disk at {duration(at)}")
+    """Return when machines lack their data disk. The replacement time is random unless the fault specifies it."""
+    outages: dict[str, list[Window]] = {}
+    for machine, at, duration_s in done.disks:
+        if duration_s == FOREVER:
+            chains = (
+                workload.name
+                for workload in topology.workloads
+                if workload.is_blockchain and machine in workload.machines
+            )
+            stream = streams.of(f"{next(chains, machine)}/disk")
+            duration_s = float(parameters.distribution("disk.replace").sample(stream))
+        outages.setdefault(machine, []).append(
+            (at, at + duration_s, f"{machine} lost its data disk at {duration(at)}")
         )
-    return found
+    return outages
 
 
 def windows_track(windows: list[Window]) -> Track[bool]:
-    """Gives a track that holds within the windows."""
+    """Return a track that is true during the windows."""
     track: Track[bool] = Track(False)
     for start, end, cause in merged(windows):
         track.set(start, True, cause)
@@ -192,34 +202,34 @@ def windows_track(windows: list[Window]) -> Track[bool]:
 
 
 def merged(windows: list[Window]) -> list[Window]:
-    """Gives the union of windows, in order; each keeps the cause of its first part."""
-    found: list[Window] = []
+    """Sort and merge overlapping windows. A merged window keeps its earliest cause."""
+    union: list[Window] = []
     for start, end, cause in sorted(windows):
-        if found and start <= found[-1][1]:
-            found[-1] = (found[-1][0], max(end, found[-1][1]), found[-1][2])
+        if union and start <= union[-1][1]:
+            union[-1] = (union[-1][0], max(end, union[-1][1]), union[-1][2])
         else:
-            found.append((start, end, cause))
-    return found
+            union.append((start, end, cause))
+    return union
 
 
 def _power_track(windows: list[Window], boot: object, locked: Track[bool] | None) -> Track[State]:
     track: Track[State] = Track(State.UP)
-    ends = merged(windows)
-    for index, (start, end, cause) in enumerate(ends):
+    outages = merged(windows)
+    for index, (start, end, cause) in enumerate(outages):
         if end > start:
             track.set(start, State.DOWN, cause)
         if end == FOREVER:
             break
-        draw = boot() if callable(boot) else 0.0
+        boot_s = boot() if callable(boot) else 0.0
         track.set(end, State.BOOTING, f"power is back at {duration(end)}" if end > start else cause)
-        ready = end + draw
-        why = f"booted in {duration(draw)}"
+        ready = end + boot_s
+        reason = f"booted in {duration(boot_s)}"
         if locked is not None:
             unlocked = locked.next_at(ready, False)
             if unlocked > ready:
-                why = "booted once Omni could unlock its disks"
+                reason = "booted once Omni could unlock its disks"
             ready = unlocked
-        following = ends[index + 1][0] if index + 1 < len(ends) else FOREVER
-        if ready < following and ready < FOREVER:
-            track.set(ready, State.UP, why)
+        next_outage = outages[index + 1][0] if index + 1 < len(outages) else FOREVER
+        if ready < next_outage and ready < FOREVER:
+            track.set(ready, State.UP, reason)
     return track

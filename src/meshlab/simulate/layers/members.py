@@ -1,4 +1,4 @@
-"""Between the layers: members that are taken out of their raft groups and join anew, and voters that never run."""
+"""Raft membership faults: members that are removed and rejoin, and voters that never start."""
 
 from __future__ import annotations
 
@@ -15,20 +15,21 @@ if TYPE_CHECKING:
 
 
 def unless_removed(votes: Track[bool], group: str, machine: str, faults: Faults) -> Track[bool]:
-    """Gives when a machine votes in a group: as it otherwise would, while it is among its members."""
+    """Return a member's voting track without the periods in which it is removed from the group."""
     return unless(votes, windows_track(faults.removed.get((group, machine), [])))
 
 
 def ended_by_removal(group: str, machine: str, faults: Faults, parameters: Parameters) -> list[Window]:
-    """Gives when a member's process does not run because it was removed: it takes part in that, and then ends."""
-    last = parameters.value("raft.removed-ends")
+    """Return when a removed member's process is down. It takes part in its own removal and then exits."""
+    exit_delay = parameters.value("raft.removed-ends")
     return [
-        (min(at + last, until), until, cause) for at, until, cause in faults.removed.get((group, machine), [])
+        (min(at + exit_delay, until), until, cause)
+        for at, until, cause in faults.removed.get((group, machine), [])
     ]
 
 
 def with_dead_voters(world: World, group: str, faults: Faults) -> World:
-    """Gives the surroundings of a group with the voters that have no machine."""
+    """Return the environment extended by the voters that have no machine."""
     dead = {f"dead voter {n}": window for n, window in enumerate(faults.dead_voters.get(group, ()), 1)}
     if not dead:
         return world
@@ -38,7 +39,7 @@ def with_dead_voters(world: World, group: str, faults: Faults) -> World:
         world,
         members=members,
         without_machine=tuple(dead),
-        running=world.running | {name: Track(False, why) for name, (_, _, why) in dead.items()},
+        running=world.running | {name: Track(False, cause) for name, (_, _, cause) in dead.items()},
         frozen=world.frozen | dict.fromkeys(dead, never),
         flows={(a, b): world.flows.get((a, b), never) for a in members for b in members if a != b},
         voting=world.voting | {name: windows_track([window]) for name, window in dead.items()},

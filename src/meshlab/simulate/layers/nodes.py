@@ -1,19 +1,18 @@
-"""Node leases, taints and evictions: when the control plane gives a node up, and which pods it then tells to go.
+"""Node leases, taints and evictions, following the Kubernetes node lifecycle controller.
 
-The rules (parameters.md D; Kubernetes' node life-cycle controller): a node that does not renew its lease is
-Unknown 40-55 s later, if a controller leads and the API answers then. A node that is Unknown gets the
-`unreachable:NoExecute` taint, zone by zone, one every 10 s; its pods are told to go 300 s after their taint.
+A node that stops renewing its lease becomes Unknown after 40-55 s, provided that the controller and the API are
+up. Unknown nodes get the `unreachable:NoExecute` taint at one node per zone every 10 s. Pods are evicted 300 s
+later.
 
-- A zone with no node left is tainted at that same rate: its pods are wanted elsewhere.
-- A zone that has lost more than two nodes, and 55 % or more but not all, is in partial disruption: taints stop, or
-  slow down to one in 100 s where the zone has more than 50 nodes.
-- When no zone has a node left, the control plane takes itself for the one that is cut off: no taints, and those that
-  are there are taken away.
+- A zone with no healthy node is tainted at the normal rate, so that its pods can move.
+- A zone that has lost more than two nodes and at least 55 %, but not all, is in partial disruption. Tainting stops,
+  or slows to one node every 100 s if the zone has more than 50 nodes.
+- If all zones are down, the controller assumes that it is partitioned itself and removes all taints.
 
-A node that is only cut off runs its pods on, and stops them when it hears that they were told to go. Pods on a local
-volume then start anew on the same node; those of a dead node stay Terminating until it is back.
+A partitioned node runs its pods until it learns of their eviction. Pods with a local volume then restart on the
+same node. The pods of a dead node stay Terminating until it returns.
 
-Pods whose Node object is gone are deleted without any of this, by the collector of orphans (pkg/controller/podgc).
+The pod garbage collector (pkg/controller/podgc) separately deletes pods whose Node object is missing.
 """
 
 from __future__ import annotations
@@ -38,9 +37,10 @@ if TYPE_CHECKING:
 
 @dataclass
 class Spell:
-    """A time in which a node was not heard of: lost at `start`, back at `end`, given up at `unknown`.
+    """A period in which a node is unreachable.
 
-    ``tainted`` is when it got its taint (infinite: never, or it was taken away again).
+    ``unknown`` is when it is marked Unknown. ``tainted`` is when it is tainted, or infinity if the taint is
+    never applied or is withdrawn.
     """
 
     machine: str
@@ -54,7 +54,7 @@ class Spell:
 
 @dataclass
 class GivenUp:
-    """What became of the nodes: whose pods were told to go (and until when they did not hear it), and the events."""
+    """The controller's actions. ``evictions`` lists (eviction time, reconnection time) by machine."""
 
     evictions: dict[str, list[tuple[float, float]]]
     events: list[Event]
@@ -70,50 +70,52 @@ def give_up_nodes(
     streams: Streams,
     horizon: float,
 ) -> GivenUp:
-    """Gives which nodes are given up, and whose pods are told to go.
+    """Determine when nodes become Unknown and when their pods are evicted.
 
     Parameters
     ----------
     contact
-        For each machine that ever loses touch with the control plane: whether it has it.
-    controller, answers
-        Whether a controller-manager leads, and whether the API answers at all.
+        Whether a machine reaches the control plane, for each machine that ever loses contact.
+    controller, api_up
+        Whether a controller-manager is leader, and whether any API server responds.
     """
-    found = GivenUp({}, [])
-    found.spells = spells = [
-        spell
-        for machine in topology.machines
-        if machine.name in contact
-        for spell in _spells(machine.name, machine.zone or machine.site, contact[machine.name], parameters,
-                             controller, answers, streams, horizon)
-    ]  # fmt: skip
-    for spell in spells:
-        text = f"node {spell.machine} is Unknown: lease expired"
-        found.events.append(Event(spell.unknown, spell.machine, text, "node"))
+    lifecycle = GivenUp({}, [])
+    outages = lifecycle.spells
+    for machine in topology.machines:
+        if machine.name in contact:
+            zone = machine.zone or machine.site
+            track = contact[machine.name]
+            outages.extend(
+                _spells(machine.name, zone, track, parameters, controller, answers, streams, horizon)
+            )
+    for outage in outages:
+        text = f"node {outage.machine} is Unknown: lease expired"
+        lifecycle.events.append(Event(outage.unknown, outage.machine, text, "node"))
     sizes: dict[str, int] = {}
     for machine in topology.machines:
         zone = machine.zone or machine.site
         sizes[zone] = sizes.get(zone, 0) + 1
-    _taint(spells, sizes, parameters, found.events)
-    for spell in spells:
-        if spell.tainted == FOREVER:
+    _taint(outages, sizes, parameters, lifecycle.events)
+    for outage in outages:
+        if outage.tainted == FOREVER:
             continue
-        told = first_common(spell.tainted + parameters.value("node.toleration"), controller, answers)
-        if told < min(spell.end, horizon):
-            text = f"pods on {spell.machine} are evicted; those with local volumes cannot move"
-            found.events.append(Event(told, spell.machine, text, "eviction"))
-            found.evictions.setdefault(spell.machine, []).append((told, spell.end))
-    return found
+        deleted_at = first_common(outage.tainted + parameters.value("node.toleration"), controller, answers)
+        if deleted_at < min(outage.end, horizon):
+            text = f"pods on {outage.machine} are evicted; those with local volumes cannot move"
+            lifecycle.events.append(Event(deleted_at, outage.machine, text, "eviction"))
+            lifecycle.evictions.setdefault(outage.machine, []).append((deleted_at, outage.end))
+    return lifecycle
 
 
 def unregistered(machine: str, faults: Faults) -> Track[bool]:
-    """Gives when a machine has no Node object: until the fault ends, or its kubelet starts anew and registers."""
-    found = []
+    """Return when a machine has no Node object. A restarted kubelet registers again, even during the fault."""
+    windows = []
     for at, until, cause in faults.no_node.get(machine, ()):
         booted = (time for time, state, _ in faults.power_of(machine).changes() if state is State.UP)
-        ended = (faults.with_kubelet(machine, time) for time, _, _ in faults.ended_of(KUBELET, machine))
-        found.append((at, min([until, *(time for time in (*booted, *ended) if time > at)]), cause))
-    return windows_track(found)
+        restarted = (faults.with_kubelet(machine, time) for time, _, _ in faults.ended_of(KUBELET, machine))
+        registrations = [time for time in (*booted, *restarted) if time > at]
+        windows.append((at, min([until, *registrations]), cause))
+    return windows_track(windows)
 
 
 def orphaned(
@@ -124,13 +126,13 @@ def orphaned(
     parameters: Parameters,
     streams: Streams,
 ) -> Iterator[float]:
-    """Gives when the pods of a machine are deleted because its Node object is `gone`."""
+    """Yield the times at which a machine's pods are deleted because its Node object is missing."""
     for start, end, missing, _ in gone.spans(FOREVER):
         if missing:
             wait = parameters.distribution("node.orphans").sample(streams.of(f"{machine}/orphans"))
-            told = first_common(start + float(wait), controller, answers)
-            if told < end:
-                yield told
+            deleted_at = first_common(start + float(wait), controller, answers)
+            if deleted_at < end:
+                yield deleted_at
 
 
 def _spells(
@@ -143,11 +145,11 @@ def _spells(
     streams: Streams,
     horizon: float,
 ) -> Iterable[Spell]:
-    """Gives a node's spells of silence that were long enough for it to be given up."""
+    """Yield the outages that last long enough for the node to become Unknown."""
     rng = streams.of(f"{machine}/lease")
     phase, monitor = (parameters.distribution(f"node.{name}") for name in ("lease-phase", "monitor"))
-    for start, end, heard, _ in contact.spans(FOREVER):
-        if heard or start >= horizon:
+    for start, end, in_contact, _ in contact.spans(FOREVER):
+        if in_contact or start >= horizon:
             continue
         due = start + parameters.value("node.grace") - float(phase.sample(rng)) + float(monitor.sample(rng))
         unknown = first_common(due, controller, answers)
@@ -156,7 +158,7 @@ def _spells(
 
 
 def first_common(time: float, *tracks: Track[bool]) -> float:
-    """Gives the first instant from `time` on at which all tracks hold."""
+    """Return the first time at or after `time` when all tracks are true."""
     while time < FOREVER:
         latest = max(track.next_at(time, True) for track in tracks)
         if latest == time:
@@ -166,42 +168,47 @@ def first_common(time: float, *tracks: Track[bool]) -> float:
 
 
 def _taint(spells: list[Spell], sizes: dict[str, int], parameters: Parameters, events: list[Event]) -> None:
-    """Sweeps over all changes and gives the nodes their taints, as fast as the state of their zone allows."""
-    large = parameters.value("node.large-cluster")
-    normal = parameters.value("node.eviction-rate")
-    slow = parameters.value("node.secondary-eviction-rate")
+    """Set each outage's taint time, subject to the rate limit of its zone."""
+    large_zone_size = parameters.value("node.large-cluster")
+    normal_rate = parameters.value("node.eviction-rate")
+    secondary_rate = parameters.value("node.secondary-eviction-rate")
     threshold = parameters.value("node.unhealthy-zone")
-    waiting = {t for s in spells for t in (s.unknown, s.end) if t < FOREVER}
-    times = sorted(waiting)
-    free: dict[str, float] = {}  # when a zone may taint its next node
+    scheduled = {t for s in spells for t in (s.unknown, s.end) if t < FOREVER}
+    times = sorted(scheduled)
+    next_taint_at: dict[str, float] = {}  # when a zone may taint its next node
     while times:
         now = heapq.heappop(times)
-        gone = [s for s in spells if s.unknown <= now < s.end]
+        unreachable = [s for s in spells if s.unknown <= now < s.end]
         lost: dict[str, int] = {}
-        for spell in gone:
-            lost[spell.zone] = lost.get(spell.zone, 0) + 1
+        for outage in unreachable:
+            lost[outage.zone] = lost.get(outage.zone, 0) + 1
         if len(lost) == len(sizes) and all(lost[zone] == sizes[zone] for zone in sizes):
-            for spell in gone:
-                spell.tainted = FOREVER
+            for outage in unreachable:
+                outage.tainted = FOREVER
             continue
-        for spell in sorted(gone, key=lambda s: (s.unknown, s.machine)):
-            if spell.tainted < FOREVER:
+        for outage in sorted(unreachable, key=lambda s: (s.unknown, s.machine)):
+            if outage.tainted < FOREVER:
                 continue
-            bad = lost[spell.zone]
-            size = sizes[spell.zone]
-            partial = 2 < bad < size and bad / size >= threshold
-            rate = normal if not partial else slow if size > large else 0.0
+            unhealthy = lost[outage.zone]
+            size = sizes[outage.zone]
+            partial = 2 < unhealthy < size and unhealthy / size >= threshold
+            rate = normal_rate
+            if partial:
+                rate = secondary_rate if size > large_zone_size else 0.0
             if rate <= 0:
-                if not spell.said:
-                    text = f"evictions from {spell.machine} are suspended: {bad} of {size} nodes in its zone are down"
-                    events.append(Event(now, spell.machine, text, "eviction"))
-                    spell.said = True
+                if not outage.said:
+                    text = (
+                        f"evictions from {outage.machine} are suspended: "
+                        f"{unhealthy} of {size} nodes in its zone are down"
+                    )
+                    events.append(Event(now, outage.machine, text, "eviction"))
+                    outage.said = True
                 continue
-            at = free.get(spell.zone, 0.0)
+            at = next_taint_at.get(outage.zone, 0.0)
             if at > now:
-                if at not in waiting:
-                    waiting.add(at)
+                if at not in scheduled:
+                    scheduled.add(at)
                     heapq.heappush(times, at)
                 continue
-            spell.tainted = now
-            free[spell.zone] = now + 1 / rate
+            outage.tainted = now
+            next_taint_at[outage.zone] = now + 1 / rate

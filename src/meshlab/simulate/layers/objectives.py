@@ -1,4 +1,4 @@
-"""Layer 7, objectives: the mesh and the lanes of single parts, downtimes, and their spread over replicates."""
+"""Layer 7, objectives: state histories of the mesh and other components, and downtime statistics."""
 
 from __future__ import annotations
 
@@ -60,26 +60,26 @@ class ServiceOutlook:
 def outlooks(
     timelines: Sequence[Timeline], horizon: float, services: Iterable[str]
 ) -> dict[str, ServiceOutlook]:
-    """Gives the outlook of each of these services that the timelines know."""
-    found: dict[str, ServiceOutlook] = {}
+    """Return the downtime statistics of each given service that appears in the timelines."""
+    by_service: dict[str, ServiceOutlook] = {}
     for service in services:
         if not any(timeline.of(service) for timeline in timelines):
             continue
-        found[service] = _outlook([timeline.of(service) for timeline in timelines], horizon)
-    return found
+        by_service[service] = _outlook([timeline.of(service) for timeline in timelines], horizon)
+    return by_service
 
 
 def client_outlooks(timelines: Sequence[Timeline], horizon: float) -> dict[str, dict[str, ServiceOutlook]]:
-    """Gives for every service and kind of request how long it got no answer; nothing for services not there."""
-    found: dict[str, dict[str, ServiceOutlook]] = {}
+    """Return client downtime statistics by service and request type, for the services in the timelines."""
+    by_service: dict[str, dict[str, ServiceOutlook]] = {}
     for service, kinds in REQUESTS.items():
         if not any(service in timeline.components for timeline in timelines):
             continue
-        found[service] = {
+        by_service[service] = {
             kind: _outlook([client_intervals(timeline, service, kind) for timeline in timelines], horizon)
             for kind in kinds
         }
-    return found
+    return by_service
 
 
 def _outlook(histories: Sequence[Sequence[Interval]], horizon: float) -> ServiceOutlook:
@@ -103,41 +103,41 @@ def _outlook(histories: Sequence[Sequence[Interval]], horizon: float) -> Service
 
 
 def machine_lanes(topology: Topology, faults: Faults, overlay: Overlay, horizon: float) -> list[Interval]:
-    """Gives the machines' states; one that runs but hears no control-plane machine is `unreachable`."""
-    found: list[Interval] = []
-    masters = tuple(machine.name for machine in topology.control_plane)
+    """Return the machines' states. A running machine with no path to the control plane is `unreachable`."""
+    intervals: list[Interval] = []
+    control_plane = tuple(machine.name for machine in topology.control_plane)
     for machine in topology.machines:
         power = faults.power_of(machine.name)
-        contact = reached(machine.name, masters, faults, overlay)
+        contact = reached(machine.name, control_plane, faults, overlay)
         lane: Lane | None = None
         for now in sorted({*moments([power]), *moments([contact])}):
             if now >= horizon:
                 break
             state = power.at(now)
-            why = power.cause_at(now)
+            reason = power.cause_at(now)
             if state is State.UP and not contact.at(now):
                 state = State.UNREACHABLE
-                why = contact.cause_at(now)
+                reason = contact.cause_at(now)
             if lane is None:
-                lane = Lane(machine.name, state, why)
+                lane = Lane(machine.name, state, reason)
             else:
                 if state is State.UP and lane.state is State.UNREACHABLE:
-                    why = "reachable from the control plane again"
-                lane.at(now, state, why)
-        found += (lane or Lane(machine.name)).until(horizon)
-    return found
+                    reason = "reachable from the control plane again"
+                lane.at(now, state, reason)
+        intervals += (lane or Lane(machine.name)).until(horizon)
+    return intervals
 
 
 def broken_lanes(topology: Topology, faults: Faults, horizon: float, always: Iterable[str]) -> list[Interval]:
-    """Gives the states of failed sites, zones, links, and of the parts that are always shown."""
-    found: list[Interval] = []
+    """Return the states of failed sites, zones and hosts, and of the components in `always`."""
+    intervals: list[Interval] = []
     shown = {*always, *(name for name in faults.broken if topology[name].kind in ("site", "zone", "host"))}
     for name in sorted(shown):
         lane = Lane(name)
         for time, _, broken, cause in faults.broken_of(name).spans(horizon):
             lane.at(time, State.DOWN if broken else State.UP, cause)
-        found += lane.until(horizon)
-    return found
+        intervals += lane.until(horizon)
+    return intervals
 
 
 def process_lanes(
@@ -146,57 +146,62 @@ def process_lanes(
     sealed: Mapping[Process, Track[bool]],
     horizon: float,
 ) -> list[Interval]:
-    """Gives the states of the single processes that a scenario strikes, of those whose running is known."""
-    found: list[Interval] = []
-    stuck = ((KUBELET, machine) for machine in faults.narrow)
-    for process in sorted(
-        running.keys() & {*faults.ended, *faults.held, *faults.removed, *faults.sealed, *stuck}
-    ):
+    """Return the states of the processes in `running` that a fault targets."""
+    intervals: list[Interval] = []
+    stuck_kubelets = ((KUBELET, machine) for machine in faults.narrow)
+    targeted = {*faults.ended, *faults.held, *faults.removed, *faults.sealed, *stuck_kubelets}
+    for process in sorted(running.keys() & targeted):
         runs = running[process]
-        held = faults.held_of(*process)
-        locked = sealed.get(process, Track(False))
+        paused = faults.held_of(*process)
+        seal = sealed.get(process, Track(False))
         lane = Lane(process_name(*process))
-        for now in moments([runs, held, locked]):
+        for now in moments([runs, paused, seal]):
             if now < horizon:
-                well = runs.at(now) and not held.at(now)
-                state = State.UP if well else State.SEALED if locked.at(now) else State.DOWN
-                why = held.cause_at(now) if held.at(now) else runs.cause_at(now)
-                lane.at(now, state, why or "the process resumed")
-        found += lane.until(horizon)
-    return found
+                if runs.at(now) and not paused.at(now):
+                    state = State.UP
+                else:
+                    state = State.SEALED if seal.at(now) else State.DOWN
+                reason = paused.cause_at(now) if paused.at(now) else runs.cause_at(now)
+                lane.at(now, state, reason or "the process resumed")
+        intervals += lane.until(horizon)
+    return intervals
 
 
 def link_lanes(topology: Topology, underlay: Underlay, horizon: float) -> list[Interval]:
-    """Gives the states of the links that a scenario cuts or slows: down when nothing gets through it."""
-    found: list[Interval] = []
+    """Return the states of the links that a scenario affects. A link is down when it passes no traffic."""
+    intervals: list[Interval] = []
     if underlay.calm:
-        return found
+        return intervals
     for index, link in enumerate(topology.links):
         pairs = underlay.link == index
         if not pairs.any():
             continue
         epochs = range(len(underlay.times))
-        whole = [bool(underlay.open[e, pairs].all()) for e in epochs]
-        some = [bool(underlay.open[e, pairs].any()) for e in epochs]
+        all_open = [bool(underlay.open[epoch, pairs].all()) for epoch in epochs]
+        any_open = [bool(underlay.open[epoch, pairs].any()) for epoch in epochs]
         slow = [
             bool(
-                (underlay.latency[e, pairs] > 0).any() or (underlay.loss[e, pairs] > link.loss + 1e-12).any()
+                (underlay.latency[epoch, pairs] > 0).any()
+                or (underlay.loss[epoch, pairs] > link.loss + 1e-12).any()
             )
-            for e in epochs
+            for epoch in epochs
         ]
-        if all(whole) and not any(slow):
+        if all(all_open) and not any(slow):
             continue
         lane: Lane | None = None
-        for e, time in enumerate(underlay.times):
+        for epoch, time in enumerate(underlay.times):
             if time >= horizon:
                 break
-            state = State.DOWN if not some[e] else State.DEGRADED if slow[e] or not whole[e] else State.UP
-            if lane is None:
-                lane = Lane(link.name, state, underlay.causes[e])
+            if not any_open[epoch]:
+                state = State.DOWN
             else:
-                lane.at(time, state, underlay.causes[e])
-        found += lane.until(horizon) if lane else []
-    return found
+                state = State.DEGRADED if slow[epoch] or not all_open[epoch] else State.UP
+            if lane is None:
+                lane = Lane(link.name, state, underlay.causes[epoch])
+            else:
+                lane.at(time, state, underlay.causes[epoch])
+        intervals += lane.until(horizon) if lane else []
+    return intervals
 
 
 @dataclass
@@ -238,8 +243,8 @@ def mesh_lane(
     """Return the mesh's states: down by `mesh_available`, degraded while any two running machines cannot talk."""
     service = next((s for s in topology.services if s.name == name), Service(name=name, role="mesh"))
     sites = workers_by_site(topology, underlay.class_of.get)
-    deciding = [*(m.name for m in topology.control_plane), *(worker for site in sites for worker in site)]
-    pairs = _pairs(deciding, underlay, faults, overlay)
+    key_machines = [*(m.name for m in topology.control_plane), *(worker for site in sites for worker in site)]
+    pairs = _pairs(key_machines, underlay, faults, overlay)
     flows = [overlay.flow(*ends) for a, b in pairs for ends in ((a, b), (b, a))]
     broken = faults.broken_of(name)
     times = sorted(
@@ -259,26 +264,28 @@ def mesh_lane(
                 disconnected[a, b] = lost[0]
             else:
                 disconnected.pop((a, b), None)
-        apart = sorted(disconnected)
-        why = next(
-            filter(None, (_why_apart(overlay, underlay, a, b, disconnected[a, b], now) for a, b in apart)), ""
-        )
+        broken_pairs = sorted(disconnected)
+        reasons = (_why_apart(overlay, underlay, a, b, disconnected[a, b], now) for a, b in broken_pairs)
+        reason = next(filter(None, reasons), "")
         if mesh_available(_MeshInstant(topology, faults, now, overlay), service, sites):
-            state = State.DEGRADED if apart else State.UP
+            state = State.DEGRADED if broken_pairs else State.UP
         else:
             state = State.DOWN
             if broken.at(now):
-                why = broken.cause_at(now)
+                reason = broken.cause_at(now)
             elif not any(_on(faults, machine.name, now) for machine in topology.control_plane):
-                why = "no control-plane node is running"
-            why = why or "a site has no network path to a majority of the control plane"
+                reason = "no control-plane node is running"
+            reason = reason or "a site has no network path to a majority of the control plane"
         if state is State.DEGRADED:
-            why = f"{len(apart)} pair{'s' if len(apart) > 1 else ''} disconnected ({' and '.join(apart[0])}: {why})"
-        why = why or ("all running machines can reach each other" if lane else "")
+            reason = (
+                f"{len(broken_pairs)} pair{'s' if len(broken_pairs) > 1 else ''} disconnected "
+                f"({' and '.join(broken_pairs[0])}: {reason})"
+            )
+        reason = reason or ("all running machines can reach each other" if lane else "")
         if lane is None:
-            lane = Lane(name, state, why)
+            lane = Lane(name, state, reason)
         else:
-            lane.at(now, state, why)
+            lane.at(now, state, reason)
     return (lane or Lane(name)).until(horizon)
 
 
@@ -298,23 +305,23 @@ def _on(faults: Faults, machine: str, now: float) -> bool:
 def _pairs(
     deciding: list[str], underlay: Underlay, faults: Faults, overlay: Overlay
 ) -> list[tuple[str, str]]:
-    """Gives the pairs to look at: one for each two classes, and each touched machine with each class."""
-    touched = sorted(faults.power.keys() | faults.frozen.keys())
-    firsts = [members[0] for members in underlay.members]
-    seconds = [members[1] for members in underlay.members if len(members) > 1]
-    faces = {*firsts, *seconds, *deciding}
-    names = sorted({*touched, *faces})
-    found = []
+    """Return the machine pairs to check: class representatives with each other and with every faulted machine."""
+    faulted = sorted(faults.power.keys() | faults.frozen.keys())
+    first_members = [members[0] for members in underlay.members]
+    second_members = [members[1] for members in underlay.members if len(members) > 1]
+    representatives = {*first_members, *second_members, *deciding}
+    names = sorted({*faulted, *representatives})
+    pairs = []
     for i, a in enumerate(names):
         for b in names[i + 1 :]:
-            if (a in faces or b in faces) and not overlay.untouched(a, b):
-                found.append((a, b))
-    return found
+            if (a in representatives or b in representatives) and not overlay.untouched(a, b):
+                pairs.append((a, b))
+    return pairs
 
 
 def service_lanes(topology: Topology, faults: Faults, horizon: float) -> list[Interval]:
-    """Gives the management service: it is the orchestrator that it stands for."""
-    found: list[Interval] = []
+    """Return the states of the management services, which follow those of their orchestrator."""
+    intervals: list[Interval] = []
     for service in topology.services:
         if service.role != "management":
             continue
@@ -329,5 +336,5 @@ def service_lanes(topology: Topology, faults: Faults, horizon: float) -> list[In
                 lane.at(now, State.DOWN, causes[-1])
             elif now > 0:
                 lane.at(now, State.UP, "responding again")
-        found += lane.until(horizon)
-    return found
+        intervals += lane.until(horizon)
+    return intervals

@@ -1,21 +1,22 @@
-"""Layer 3, overlay: which KubeSpan tunnels carry packets, each direction, over time.
+"""Layer 3, overlay: when each direction of each KubeSpan tunnel carries packets.
 
-The rules (WireGuard's constants and Talos' peer state machine, talos-omni-kubespan.md 3.2-3.5, parameters.md E):
+The rules follow WireGuard's timers and the Talos peer state machine:
 
-- A session's keys are renewed every 120 s and carry nothing after 180 s. A cut that heals earlier costs only
-  the cut; a longer one also up to 5.33 s until the next attempt of a handshake, which both sides make.
-- A handshake needs both directions. In a one-way cut the open direction carries packets until the keys die.
-- A machine that booted knows no peers until the discovery service has told it; its key it has on disk. It then shakes
-  hands at once (measured: 8 ms), without waiting for its peers' next attempt.
-- A peer is marked down 275 s after its last handshake, looked at every 30 s, so 155-305 s after it vanished;
-  its traffic is black-holed meanwhile. Then other endpoints are tried, 15-45 s for each wrong one.
-- A pair of different sites may stay down after that (Talos issue 13160), until something changes for it: a share that
-  is 0 as it ships, for nobody knows how often (`kubespan.stuck-pair`).
-- With `allow-down-peer-bypass`, peers of one site then take the plain path between them, unencrypted.
-- Two peers behind NAT at different sites never meet.
-- Where a tunnel's packets are too large for the way (MTU 1420 and 60 bytes around them do not fit), handshakes and
-  heartbeats pass and full packets vanish: Talos calls the peers up, and no TLS connection gets through.
-- A discovery outage longer than the records' 30 min may come back empty: a drop of the whole mesh.
+- Session keys are renewed every 120 s and expire after 180 s. After a shorter partition, traffic resumes
+immediately.
+  After a longer one it waits up to 5.33 s for the next handshake attempt by either side.
+- A handshake needs both directions. In a one-way partition, the open direction works until the keys expire.
+- A rebooted machine has its key on disk, but must fetch its peers from the discovery service. It then starts a
+  handshake immediately (measured: 8 ms).
+- A peer is marked down 275 s after its last handshake. With a check every 30 s, that is 155-305 s after it is lost,
+  and its traffic is dropped meanwhile. Other endpoints are then tried, at 15-45 s per wrong endpoint.
+- A cross-site pair may then stay down until its next change (Talos issue 13160). The probability,
+  `kubespan.stuck-pair`, is unknown and defaults to 0.
+- With `allow-down-peer-bypass`, down peers in one site use the direct, unencrypted path.
+- Two peers behind NAT at different sites never connect.
+- If the tunnel MTU (1420) plus 60 bytes of overhead exceeds the path MTU, only small packets pass. Talos reports the
+  peers as up, but TLS connections hang.
+- After an outage longer than the 30 min record TTL, discovery may return no peers, which drops the whole mesh.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
 
 @dataclass
 class Constants:
-    """The overlay's constants in seconds, taken from the parameters once."""
+    """WireGuard and KubeSpan timers in seconds. `stuck` is the probability that a pair stays down."""
 
     rekey: float
     reject: float
@@ -71,7 +72,7 @@ class Constants:
 
 @dataclass
 class Overlay:
-    """The mesh of one replicate. Tunnels are worked out when they are asked for, and kept."""
+    """The mesh of one replicate. Tunnels are simulated on demand and cached."""
 
     topology: Topology
     underlay: Underlay
@@ -84,15 +85,15 @@ class Overlay:
     _flows: dict[tuple[str, str], tuple[Track[bool], Track[bool]]] = field(default_factory=dict)
 
     def flow(self, a: str, b: str) -> Track[bool]:
-        """Gives whether what machine a sends to machine b arrives, over time, with the causes."""
+        """Return when packets from machine a reach machine b."""
         first, second = (a, b) if a <= b else (b, a)
-        found = self._flows.get((first, second))
-        if found is None:
-            found = self._flows[first, second] = self._pair(first, second)
-        return found[0] if a == first else found[1]
+        flows = self._flows.get((first, second))
+        if flows is None:
+            flows = self._flows[first, second] = self._pair(first, second)
+        return flows[0] if a == first else flows[1]
 
     def untouched(self, a: str, b: str) -> bool:
-        """Whether nothing happens to a tunnel in this replicate, so that it is up all the time."""
+        """Return whether nothing affects the tunnel in this replicate."""
         faults = self.faults
         if {a, b} & (faults.power.keys() | faults.frozen.keys()) or any(self.closed.values):
             return False
@@ -107,7 +108,7 @@ class Overlay:
 
     @cached_property
     def _holes(self) -> bool:
-        """Whether any link at all is too narrow for the tunnel's packets."""
+        """Whether any link's MTU is too small for the tunnel's packets."""
         return any(black_hole(self.topology, link) for link in self.topology.links)
 
     def _hole(self, a: str, b: str) -> str:
@@ -118,17 +119,17 @@ class Overlay:
         if self.untouched(a, b):
             return _OPEN, _OPEN
         if self._never(a, b):
-            why = (
+            reason = (
                 "are both behind NAT at different sites"
                 if self.topology.overlay
                 else "have no network path to each other"
             )
-            closed: Track[bool] = Track(False, f"{a} and {b} {why}")
+            closed: Track[bool] = Track(False, f"{a} and {b} {reason}")
             return closed, closed
         hole = self._hole(a, b) if self._holes else ""
         if hole:
-            vanish: Track[bool] = Track(False, hole)
-            return vanish, vanish
+            dropped: Track[bool] = Track(False, hole)
+            return dropped, dropped
         return _Tunnel(self, a, b).run()
 
 
@@ -137,28 +138,27 @@ AROUND = WIREGUARD_OVERHEAD
 
 
 def black_hole(topology: Topology, link: Link) -> str:
-    """Gives why full packets of the tunnel vanish on a link, or an empty text where they fit.
+    """Explain why a link drops full-size tunnel packets, or return an empty string if they fit.
 
-    Supposes that fragments, or the messages that would ask for smaller packets, are dropped on the way, as
-    firewalls do; where they are not, the same link is only slower.
+    This assumes that a firewall drops fragments or path MTU discovery messages. Otherwise the link is only slower.
     """
     mesh = topology.overlay
     if mesh is None or not exceeds_mtu(topology, link):
         return ""
-    fits = link.mtu - AROUND
+    max_mtu = link.mtu - AROUND
     return (
         f"full-size packets are dropped on {link.name}: tunnel MTU {mesh.mtu} plus {AROUND} bytes of overhead exceeds "
-        f"the link MTU {link.mtu} (set the mesh's mtu to {fits}); KubeSpan peers are up, but TLS connections hang"
+        f"the link MTU {link.mtu} (set the mesh's mtu to {max_mtu}); KubeSpan peers are up, but TLS connections hang"
     )
 
 
 def build_overlay(
     topology: Topology, parameters: Parameters, underlay: Underlay, faults: Faults, streams: Streams
 ) -> Overlay:
-    """Gives the overlay of one replicate: who has joined it when; its tunnels follow from that."""
+    """Build the overlay of one replicate, determining when each rebooted machine rediscovers its peers."""
     joined: dict[str, Track[bool]] = {}
     discovery = topology.discovery
-    down = faults.broken_of(discovery.name) if discovery else None
+    discovery_down = faults.broken_of(discovery.name) if discovery else None
     fetch = parameters.distribution("discovery.fetch")
     for name, power in faults.power.items():
         track: Track[bool] = Track(power.at(0.0) is State.UP, power.cause_at(0.0))
@@ -167,11 +167,11 @@ def build_overlay(
                 if topology.overlay is None:
                     track.set(time, True, cause)
                     continue
-                asked = down.next_at(time, False) if down else time
-                if asked < FOREVER:
-                    late = " (the discovery service was down)" if asked > time else ""
-                    ready = asked + float(fetch.sample(streams.of(f"{name}/discovery")))
-                    track.set(ready, True, f"{name} discovered its KubeSpan peers{late}")
+                queried_at = discovery_down.next_at(time, False) if discovery_down else time
+                if queried_at < FOREVER:
+                    suffix = " (the discovery service was down)" if queried_at > time else ""
+                    ready = queried_at + float(fetch.sample(streams.of(f"{name}/discovery")))
+                    track.set(ready, True, f"{name} discovered its KubeSpan peers{suffix}")
             else:
                 track.set(time, False, cause)
         joined[name] = track
@@ -180,7 +180,7 @@ def build_overlay(
 
 
 def _closures(topology: Topology, parameters: Parameters, faults: Faults, streams: Streams) -> Track[bool]:
-    """Gives when the whole mesh is closed: the overlay failed, or every peer was dropped."""
+    """Return when the whole mesh is down because the overlay failed or all peers were dropped."""
     track: Track[bool] = Track(False)
     windows: list[tuple[float, float, str]] = []
     if topology.overlay is None:
@@ -207,7 +207,7 @@ def _closures(topology: Topology, parameters: Parameters, faults: Faults, stream
 
 
 class _Tunnel:
-    """One pair of machines: a sweep over everything that changes for it."""
+    """The WireGuard session between two machines, evaluated at every change that affects them."""
 
     def __init__(self, overlay: Overlay, a: str, b: str) -> None:
         self.overlay = overlay
@@ -222,103 +222,106 @@ class _Tunnel:
         self.plain = overlay.topology.overlay is None
 
     def run(self) -> tuple[Track[bool], Track[bool]]:
-        """Gives both directions, from a to b and from b to a."""
-        o, (a, b) = self.overlay, self.names
-        power = [o.faults.power_of(n) for n in self.names]
-        frozen = [o.faults.frozen_of(n) for n in self.names]
-        joined = [o.joined.get(n, _OPEN) for n in self.names]
-        paths = (o.underlay.path(a, b), o.underlay.path(b, a))
-        times = sorted({*moments(power), *moments(frozen, joined, paths, [o.closed])})
-        out: tuple[Track[bool], Track[bool]] = (Track(True), Track(True))
-        key = -float(self.rng.random()) * self.constants.rekey
-        session = whole = True
-        deaf = False
+        """Return the tracks from a to b and from b to a."""
+        overlay = self.overlay
+        a, b = self.names
+        power = [overlay.faults.power_of(n) for n in self.names]
+        frozen = [overlay.faults.frozen_of(n) for n in self.names]
+        joined = [overlay.joined.get(n, _OPEN) for n in self.names]
+        paths = (overlay.underlay.path(a, b), overlay.underlay.path(b, a))
+        times = sorted({*moments(power), *moments(frozen, joined, paths, [overlay.closed])})
+        flows: tuple[Track[bool], Track[bool]] = (Track(True), Track(True))
+        keyed_at = -float(self.rng.random()) * self.constants.rekey
+        has_session = bidirectional = True
+        both_blocked = False
         booted = ""
         established = FOREVER
         lost_at = 0.0
         for now, until in zip(times, [*times[1:], FOREVER], strict=True):
             cause = self._cause(now, power, frozen, joined, paths)
-            off = next((n for n, p in zip(self.names, power, strict=True) if p.at(now) is not State.UP), "")
-            ready = not off and all(j.at(now) for j in joined) and not o.closed.at(now)
-            ways = tuple(p.at(now) and not any(f.at(now) for f in frozen) for p in paths)
-            if off:
-                booted = off
+            down_machine = next(
+                (n for n, p in zip(self.names, power, strict=True) if p.at(now) is not State.UP), ""
+            )
+            ready = not down_machine and all(j.at(now) for j in joined) and not overlay.closed.at(now)
+            directions = tuple(p.at(now) and not any(f.at(now) for f in frozen) for p in paths)
+            if down_machine:
+                booted = down_machine
             if self.plain:
-                for track, way in zip(out, ways, strict=True):
-                    track.set(now, way and not off, cause)
+                for track, is_open in zip(flows, directions, strict=True):
+                    track.set(now, is_open and not down_machine, cause)
                 continue
             if not ready:
-                if session:
-                    key = self._last_key(key, now) if whole else key
+                if has_session:
+                    keyed_at = self._last_key(keyed_at, now) if bidirectional else keyed_at
                     lost_at = now
-                session = False
-                whole = False
+                has_session = False
+                bidirectional = False
                 established = FOREVER
-                _both(out, now, False, cause)
-                self._mark_down(key, now, until)
-                if self.bypass and not off and all(ways) and self._marked(key) < until:
+                _both(flows, now, False, cause)
+                self._mark_down(keyed_at, now, until)
+                if self.bypass and not down_machine and all(directions) and self._marked(keyed_at) < until:
                     _both(
-                        out,
-                        max(now, self._marked(key)),
+                        flows,
+                        max(now, self._marked(keyed_at)),
                         True,
                         "KubeSpan peers are down: traffic bypasses the tunnel",
                     )
                 continue
-            if session and not all(ways):
-                if whole:
-                    key = self._last_key(key, now)
+            if has_session and not all(directions):
+                if bidirectional:
+                    keyed_at = self._last_key(keyed_at, now)
                     lost_at = now
-                    whole = False
-                for track, way in zip(out, ways, strict=True):
-                    track.set(now, way, cause)
-                dies = key + self.constants.reject
-                if dies < until:
-                    session = False
-                    _both(out, max(dies, now), False, f"WireGuard session keys expired ({cause})")
-            elif session:
-                if not whole:
-                    key = now
-                    whole = True
-                _both(out, now, True, cause)
-            elif all(ways):
+                    bidirectional = False
+                for track, is_open in zip(flows, directions, strict=True):
+                    track.set(now, is_open, cause)
+                expires_at = keyed_at + self.constants.reject
+                if expires_at < until:
+                    has_session = False
+                    _both(flows, max(expires_at, now), False, f"WireGuard session keys expired ({cause})")
+            elif has_session:
+                if not bidirectional:
+                    keyed_at = now
+                    bidirectional = True
+                _both(flows, now, True, cause)
+            elif all(directions):
                 if established == FOREVER:
-                    rotated = now > key + self.constants.peer_down + self.constants.tick
-                    begins = bool(booted) and any(now in j.times for j in joined)
-                    established = now + self._meeting(booted, rotated, begins, deaf)
+                    rotated = now > keyed_at + self.constants.peer_down + self.constants.tick
+                    just_discovered = bool(booted) and any(now in j.times for j in joined)
+                    established = now + self._meeting(booted, rotated, just_discovered, both_blocked)
                     booted = "" if established < FOREVER else booted
                 if established < until:
-                    _both(out, established, True, self._met(established, lost_at))
-                    session, whole, key, established = True, True, established, FOREVER
+                    _both(flows, established, True, self._met(established, lost_at))
+                    has_session, bidirectional, keyed_at, established = True, True, established, FOREVER
             else:
                 established = FOREVER
-                _both(out, now, False, cause)
-            if not whole:
-                self._mark_down(key, now, until)
-            deaf = not any(ways)
-        return out
+                _both(flows, now, False, cause)
+            if not bidirectional:
+                self._mark_down(keyed_at, now, until)
+            both_blocked = not any(directions)
+        return flows
 
     def _last_key(self, key: float, now: float) -> float:
         return key + self.constants.rekey * ((now - key) // self.constants.rekey)
 
     def _meeting(self, booted: str, rotated: bool, begins: bool, deaf: bool) -> float:
-        """Draws the time until the handshake after which a pair can talk again (parameters T.3, facts 3.4).
+        """Draw the seconds until the handshake that reconnects the pair.
 
-        ``begins``: a machine that booted has just learnt of its peers. It tries at once; who tried in vain tries again.
-        ``deaf``: neither heard the other, so both try, and the first of two attempts counts (docs/validation.md).
+        If ``just_discovered``, a rebooted machine has just fetched its peers and does not wait for a retry. If
+        ``both_blocked``, both sides are retrying and the earlier attempt counts (docs/validation.md).
         """
-        c = self.constants
+        timers = self.constants
         rng = self.rng
         attempts = [float(rng.random()) for _ in range(2 if deaf else 1)]
-        retry = min(attempts) * c.retry * (not begins)
-        wrong = c.endpoint + float(rng.random()) * c.tick
+        retry = min(attempts) * timers.retry * (not begins)
+        wrong_endpoint_s = timers.endpoint + float(rng.random()) * timers.tick
         if self.same_site:
             return retry
-        if rotated and c.stuck > 0 and rng.random() < c.stuck:
+        if rotated and timers.stuck > 0 and rng.random() < timers.stuck:
             return FOREVER
         boots_behind_nat = any(m.name == booted and m.nat for m in self.machines)
         if boots_behind_nat:
-            return wrong  # its peer's private address comes first and leads nowhere
-        return wrong if rotated and not booted and rng.random() < 0.5 else retry
+            return wrong_endpoint_s  # the peer's unreachable private address is tried first
+        return wrong_endpoint_s if rotated and not booted and rng.random() < 0.5 else retry
 
     def _marked(self, key: float) -> float:
         if key not in self.marks:
@@ -326,7 +329,7 @@ class _Tunnel:
         return self.marks[key]
 
     def _mark_down(self, key: float, now: float, until: float) -> None:
-        """Tells when Talos calls the peer down, if that falls between now and the next change."""
+        """Record an event if Talos marks the peer down between `now` and `until`."""
         marked = self._marked(key)
         if now <= marked < until:
             a, b = self.names

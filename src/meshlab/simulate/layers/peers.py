@@ -1,8 +1,8 @@
-"""What Talos says of a KubeSpan peer, which is not what its traffic does: `up` for minutes while nothing gets through.
+"""The KubeSpan peer state that Talos reports. It can stay `up` for minutes after traffic has stopped.
 
-The state machine (talos-omni-kubespan.md 3.4, E since the endpoint was set, H since the last handshake): for E above
-275 s `up` while H is below 275 s, else `down`; below that `up` once a handshake is newer than the endpoint, else
-`unknown` for 15 s and `down` from then on. It is looked at every 30 s.
+Talos evaluates it every 30 s (adapters/kubespan/peer_status.go). If the endpoint was set more than 275 s ago,
+the peer is `up` when its last handshake is less than 275 s old. With a newer endpoint, the peer is `up` after
+the first handshake; until then it is `unknown` for 15 s and then `down`.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ PeerState = Literal["up", "unknown", "down"]
 def stated(
     since_endpoint: float, since_handshake: float, peer_down: float = 275.0, endpoint_timeout: float = 15.0
 ) -> PeerState:
-    """Gives a peer's state from the seconds since its endpoint was set and since its last handshake.
+    """Return a peer's state, given the seconds since its endpoint was set and since its last handshake.
 
     Examples
     --------
-    >>> stated(20.0, 300.0), stated(5.0, 300.0), stated(20.0, 3.0), stated(1000.0, 120.0)
+    >>> classify_peer(20.0, 300.0), classify_peer(5.0, 300.0), classify_peer(20.0, 3.0), classify_peer(1000.0, 120.0)
     ('down', 'unknown', 'up', 'up')
     """
     if since_endpoint > peer_down:
@@ -35,10 +35,7 @@ def stated(
 
 
 def peer_state(overlay: Overlay, a: str, b: str) -> Track[PeerState]:
-    """Gives what machine a says of its peer b over time, as far as one replicate's overlay tells it.
-
-    While a machine is without power it says nothing; its last word is kept.
-    """
+    """Return the state that machine a reports for peer b. A powered-off machine keeps its last reported state."""
     overlay.flow(a, b)
     first, second = (a, b) if a <= b else (b, a)
     changes: list[tuple[float, PeerState, str]] = []
@@ -57,15 +54,15 @@ def peer_state(overlay: Overlay, a: str, b: str) -> Track[PeerState]:
             changes.append((event.time, "up", event.text))
     joined = overlay.joined.get(a)
     if joined is not None:
-        for time, knows, cause in joined.changes():
-            if knows:
+        for time, discovered, cause in joined.changes():
+            if discovered:
                 changes.append((time, "unknown", cause))
                 changes.append((time + overlay.constants.endpoint, "down", f"no handshake with {b} yet"))
     track: Track[PeerState] = Track("up")
     latest = 0.0
     for time, state, cause in sorted(changes, key=lambda change: (change[0], change[1] == "up")):
         if state == "down" and track.at(time) == "up" and cause.startswith("no handshake"):
-            continue  # it was met before the endpoint's time was over
+            continue  # the handshake completed before the endpoint timeout
         track.set(max(time, latest), state, cause)
         latest = time
     return track

@@ -82,7 +82,7 @@ class Pods:
         while self._agenda:
             now, _, action = heapq.heappop(self._agenda)
             action(now)
-        self._moved = {w for w, _ in self._bindings}
+        self._moved = {workload_id for workload_id, _ in self._bindings}
 
     def _at(self, time: float, action: Callable[[float], None]) -> None:
         if time < self._horizon:
@@ -91,15 +91,15 @@ class Pods:
     def _plan(self) -> None:
         control = self._control
         delays = sorted({workload.eviction_delay for workload in self._cluster.workloads})
-        for spell in control.spells:
-            self._closed.append((spell.unknown, spell.end, spell.machine))
+        for outage in control.spells:
+            self._closed.append((outage.unknown, outage.end, outage.machine))
             for delay in delays:
-                waits = (
+                toleration_s = (
                     self._parameters.value("node.toleration") if delay == Workload.eviction_delay else delay
                 )
-                due = first_common(spell.tainted + waits, self._controllers, control.answers)
-                if due < spell.end:
-                    self._at(due, partial(self._evict, spell, delay))
+                due = first_common(outage.tainted + toleration_s, self._controllers, control.answers)
+                if due < outage.end:
+                    self._at(due, partial(self._evict, outage, delay))
         for machine, missing in control.no_node.items():
             self._closed += [(start, end, machine) for start, end, gone, _ in missing.spans(FOREVER) if gone]
         for time, machine in control.orphaned:
@@ -195,10 +195,14 @@ class Pods:
 
     def nodes(self, workload: Workload) -> Track[tuple[str, ...]]:
         """Return the machines on which a workload's pods were last ready."""
-        w = self._cluster.workload_index[workload.name]
+        workload_id = self._cluster.workload_index[workload.name]
         nodes = list(self._initial.nodes[workload.name])
         track = Track(tuple(nodes))
-        moves = ((b.ready, i, b.machine) for i in range(len(nodes)) for b in self._bindings.get((w, i), ()))
+        moves = (
+            (b.ready, i, b.machine)
+            for i in range(len(nodes))
+            for b in self._bindings.get((workload_id, i), ())
+        )
         for time, replica, machine in sorted(moves):
             nodes[replica] = machine
             track.set(time, tuple(nodes))
@@ -206,15 +210,15 @@ class Pods:
 
     def intervals(self, workload: Workload) -> list[Interval]:
         """Return a workload's states, without regard to its dependencies."""
-        w = self._cluster.workload_index[workload.name]
+        workload_id = self._cluster.workload_index[workload.name]
         homes = self._initial.nodes[workload.name]
         failed = workload.name in self._faults.broken
         complete = all(homes) and len(homes) >= workload.min_ready
-        if complete and not failed and w not in self._moved and self._disturbed.isdisjoint(homes):
+        if complete and not failed and workload_id not in self._moved and self._disturbed.isdisjoint(homes):
             return Lane(workload.name).until(self._horizon)
         changes = [(0.0, 0, 0, "")]
         for replica in range(len(homes)):
-            for binding in self._history((w, replica)):
+            for binding in self._history((workload_id, replica)):
                 for start, end, cause in self._ready_periods(workload, binding):
                     started = f"a pod is ready on {binding.machine}" if start else ""
                     changes += [(start, 1, replica, started), (end, -1, replica, cause)]
@@ -227,7 +231,10 @@ class Pods:
                 ready[replica] += step
                 first = first or cause
             pods = sum(map(bool, ready.values()))
-            state = State.DOWN if pods < needed else State.DEGRADED if pods < len(homes) else State.UP
+            if pods < needed:
+                state = State.DOWN
+            else:
+                state = State.DEGRADED if pods < len(homes) else State.UP
             lane.at(now, state, f"{pods} of {len(homes)} pods ready: {first or 'pods are Pending'}")
         return lane.until(self._horizon)
 
@@ -250,16 +257,18 @@ class Pods:
         if machine not in self._disturbed:
             return
         power = faults.power_of(machine)
-        stays = obstacle(workload)
+        blocker = obstacle(workload)
         for start, end, state, cause in power.spans(FOREVER):
             if state is not State.UP:
                 if power.at(end) is State.UP:
                     known = end if workload.controller == "static" else self._control.pods_known(machine, end)
                     end = known + self._startup(workload)
-                yield start, end, f"{cause}; {REASONS[stays]}" if stays else cause
+                yield start, end, f"{cause}; {REASONS[blocker]}" if blocker else cause
         stalled = paused(name, machine, faults)
         if any(claim.type == "local" for claim in workload.claims):
             stalled = either(stalled, faults.stalled_of(machine))
             for start, end, cause in faults.no_disk.get(machine, ()):
                 yield start, end + self._startup(workload), f"{cause}; restoring the data is not simulated"
-        yield from ((start, end, cause) for start, end, held, cause in stalled.spans(FOREVER) if held)
+        yield from (
+            (start, end, cause) for start, end, is_stalled, cause in stalled.spans(FOREVER) if is_stalled
+        )

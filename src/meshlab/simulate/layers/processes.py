@@ -1,8 +1,8 @@
-"""Between the layers: single processes of machines that live, and when whoever runs them starts them again.
+"""Crashes, hangs and restarts of single processes on running machines.
 
-Talos starts etcd and the kubelet anew after a fixed wait, the kubelet a container after one that doubles. What keeps
-ending waits for the next attempt after it was mended. Without a kubelet containers run on, and none that ends is
-started.
+Talos restarts etcd and the kubelet after a fixed delay, and the kubelet restarts containers with exponential
+backoff. A crash-looping process recovers at the first attempt after the fix. While the kubelet is down,
+containers keep running but are not restarted.
 """
 
 from __future__ import annotations
@@ -20,80 +20,81 @@ if TYPE_CHECKING:
 
 
 def next_attempt(crashed: float, mended: float, parameters: Parameters) -> float:
-    """Gives when the kubelet next starts a container that has ended again and again since `crashed`.
+    """Return the kubelet's first restart of a crash-looping container at or after `fixed_at`.
 
-    The first start anew is immediate, the next after 10 s, each wait twice the one before, at most 300 s
-    (D.k8s crashloop_backoff_initial).
+    The first restart is immediate. The backoff then starts at 10 s and doubles up to 300 s.
     """
     if mended == FOREVER:
         return FOREVER
     wait = parameters.value("pod.backoff")
-    most = parameters.value("pod.backoff-most")
+    max_wait = parameters.value("pod.backoff-most")
     attempt = crashed
     while attempt < mended:
         attempt += wait
-        wait = min(2 * wait, most)
+        wait = min(2 * wait, max_wait)
     return attempt
 
 
 def etcd_away(
     group: str, machine: str, faults: Faults, parameters: Parameters, streams: Streams
 ) -> list[Window]:
-    """Gives when an etcd member is away because its process ended: Talos tries again every few seconds."""
-    found: list[Window] = []
-    for ended, mended, cause in faults.ended_of(group, machine):
-        back = tried_anew(ended, mended, parameters)
-        if back < FOREVER:
+    """Return when an etcd member is down after a crash. Talos retries every few seconds."""
+    outages: list[Window] = []
+    for crashed_at, fixed_at, cause in faults.ended_of(group, machine):
+        restored_at = tried_anew(crashed_at, fixed_at, parameters)
+        if restored_at < FOREVER:
             start = parameters.distribution("etcd.start").sample(streams.of(f"{machine}/etcd-process"))
-            back += float(start)
-        found.append((ended, back, cause))
-    return found
+            restored_at += float(start)
+        outages.append((crashed_at, restored_at, cause))
+    return outages
 
 
 def api_server_away(
     service: str, machine: str, faults: Faults, parameters: Parameters, streams: Streams
 ) -> Track[bool]:
-    """Gives when an API server is away because its process ended or hangs.
+    """Return when an API server process is crashed or hung.
 
-    The kubelet ends one that hangs for longer than its liveness probe allows, and starts it anew.
+    The kubelet restarts a hung process when its liveness probe fails.
     """
-    ended = faults.ended_of(service, machine)
-    held = faults.held_of(service, machine)
-    if not ended and held.constant and not held.values[0]:
-        return held
+    crashes = faults.ended_of(service, machine)
+    pauses = faults.held_of(service, machine)
+    if not crashes and pauses.constant and not pauses.values[0]:
+        return pauses
     rng = streams.of(f"{machine}/apiserver-process")
-    start, patience = (parameters.distribution(f"apiserver.{name}") for name in ("restart", "liveness"))
-    away: list[Window] = []
-    for since, until, cause in ended:
-        begun = faults.with_kubelet(machine, next_attempt(since, until, parameters))
-        away.append((since, begun + float(start.sample(rng)) if begun < FOREVER else FOREVER, cause))
-    for since, until, hangs, cause in held.spans(FOREVER):
+    start, liveness = (parameters.distribution(f"apiserver.{name}") for name in ("restart", "liveness"))
+    outages: list[Window] = []
+    for since, until, cause in crashes:
+        restarted_at = faults.with_kubelet(machine, next_attempt(since, until, parameters))
+        outages.append(
+            (since, restarted_at + float(start.sample(rng)) if restarted_at < FOREVER else FOREVER, cause)
+        )
+    for since, until, hangs, cause in pauses.spans(FOREVER):
         if hangs:
-            killed = faults.with_kubelet(machine, since + float(patience.sample(rng)))
-            away.append((since, min(until, killed + float(start.sample(rng))), cause))
-    found: Track[bool] = Track(False)
-    for since, until, cause in merged(away):
-        found.set(since, True, cause)
+            killed = faults.with_kubelet(machine, since + float(liveness.sample(rng)))
+            outages.append((since, min(until, killed + float(start.sample(rng))), cause))
+    track: Track[bool] = Track(False)
+    for since, until, cause in merged(outages):
+        track.set(since, True, cause)
         if until < FOREVER:
-            found.set(until, False, f"the process on {machine} restarted")
-    return found
+            track.set(until, False, f"the process on {machine} restarted")
+    return track
 
 
 def away(component: str, machine: str, faults: Faults, time: float) -> bool:
-    """Whether a process has ended, hangs or waits for its disk at an instant, although its machine lives."""
-    ended = any(since <= time <= until for since, until, _ in faults.ended_of(component, machine))
-    return ended or faults.held_of(component, machine).at(time) or faults.stalled_of(machine).at(time)
+    """Return whether a process is crashed, hung or blocked on its disk at `time`."""
+    has_crashed = any(since <= time <= until for since, until, _ in faults.ended_of(component, machine))
+    return has_crashed or faults.held_of(component, machine).at(time) or faults.stalled_of(machine).at(time)
 
 
 def listens_in_vain(service: str, etcd: str, machine: str, faults: Faults, time: float) -> bool:
-    """Whether an API server takes connections and has no answers: it hangs, or its own etcd is away.
+    """Return whether an API server accepts connections while it is hung or its local etcd is down.
 
-    KubePrism only looks whether it takes connections (siderolabs/go-loadbalancer, loadbalancer/node.go), so it goes on
-    offering such a server.
+    KubePrism keeps such a server, because it only checks for a TCP connection (siderolabs/go-loadbalancer,
+    loadbalancer/node.go).
     """
     return faults.held_of(service, machine).at(time) or away(etcd, machine, faults, time)
 
 
 def paused(component: str, machine: str, faults: Faults) -> Track[bool]:
-    """Gives when a process does nothing, with its machine or by itself."""
+    """Return when a process or its machine is paused."""
     return either(faults.frozen_of(machine), faults.held_of(component, machine))

@@ -1,4 +1,4 @@
-"""Layer 4, quorums: who leads a raft group when, and what state the group is in."""
+"""Layer 4, quorums: the leaders and states of each Raft group over time."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 @dataclass
 class Group:
-    """A raft group's history: its surroundings, its leaders, its log, and its state as intervals."""
+    """A Raft group's environment, leaders, election log and states in one replicate."""
 
     spec: RaftGroup
     world: World
@@ -38,32 +38,35 @@ class Group:
     intervals: list[Interval]
     events: list[Event]
     full: Track[bool] = field(default_factory=lambda: Track(False))
-    """When it refuses writes, and goes on otherwise."""
+    """When the group is over its quota and rejects writes."""
     mute: Mapping[str, Track[bool]] = field(default_factory=dict)
-    """When a member would answer nothing as the leader, and stay it."""
+    """When each member cannot write its audit log. Such a leader stays in office but serves no requests."""
 
     def leader_at(self, time: float) -> Reign | None:
-        """Gives the reign of a leader that serves at an instant and has its quorum; None if there is none."""
+        """Return the leadership that is serving and can commit at `time`, if any."""
         return self._reign(time, self.world.writers)
 
     def waiting_at(self, time: float) -> Reign | None:
-        """Gives the reign of a leader that a quorum follows, whether or not their disks take what it has them write.
+        """Return the leadership that a quorum follows at `time`, even if their disks are stalled.
 
-        hashicorp/raft keeps a leader whose disk stalls: its heartbeats go on (issue 503).
+        In hashicorp/raft a leader with a stalled disk keeps sending heartbeats and stays leader (issue 503).
         """
         return self._reign(time, self.world.around)
 
     def _reign(self, time: float, counted: Callable[[str, float], list[str]]) -> Reign | None:
-        need = self.world.quorum(time)
-        for reign in reversed(self.reigns):
-            if reign.serving <= time < reign.end and len(counted(reign.leader, time)) >= need:
-                return reign
+        quorum = self.world.quorum(time)
+        for leadership in reversed(self.reigns):
+            if (
+                leadership.serving <= time < leadership.end
+                and len(counted(leadership.leader, time)) >= quorum
+            ):
+                return leadership
         return None
 
     def times(self) -> list[float]:
-        """Gives every instant at which the group's state may change."""
-        own = {t for r in self.reigns for t in (r.elected, r.serving, r.end) if t < math.inf}
-        return sorted({*self.world.times(), *own, *self.full.times, *moments(self.mute.values())})
+        """Return every time at which the group's state may change."""
+        leader_changes = {t for r in self.reigns for t in (r.elected, r.serving, r.end) if t < math.inf}
+        return sorted({*self.world.times(), *leader_changes, *self.full.times, *moments(self.mute.values())})
 
 
 Sealed = Mapping[str, Track[bool]]
@@ -85,17 +88,17 @@ def run_group(
     sealed: Sealed | None = None,
     leader: str = "",
 ) -> Group:
-    """Gives a group's history. ``running[m]``: member m's process is up (for Vault: and unsealed)."""
+    """Simulate a Raft group. ``running[m]`` tracks whether member m is up and, for Vault, unsealed."""
     rng = streams.of(f"{group.name}/raft")
-    still = {m: paused(group.name, m, faults) for m in group.voters}
+    frozen = {m: paused(group.name, m, faults) for m in group.voters}
     stalled = {m: faults.stalled_of(m) for m in group.voters if m in faults.stalled}
     if group.engine == "etcd":
-        still = {m: stands_still(own, faults.stalled_of(m)) for m, own in still.items()}
+        frozen = {m: stands_still(pauses, faults.stalled_of(m)) for m, pauses in frozen.items()}
         stalled = {}
-    world = World(
+    environment = World(
         members=group.voters,
         running={m: running[m] for m in group.voters},
-        frozen=still,
+        frozen=frozen,
         flows={(a, b): overlay.flow(a, b) for a in group.voters for b in group.voters if a != b},
         delay=Delays(topology, parameters, underlay, streams, group.name),
         fsync=_fsync(group, parameters, streams),
@@ -103,12 +106,12 @@ def run_group(
         leaving=faults.clean_stops,
         stalled=stalled,
     )
-    world = with_dead_voters(world, group.name, faults)
+    environment = with_dead_voters(environment, group.name, faults)
     value = parameters.value
     engine: EtcdGroup | HashicorpGroup
     if group.engine == "etcd":
         engine = EtcdGroup(
-            world,
+            environment,
             heartbeat=value(f"raft.{group.name}.heartbeat"),
             election=value(f"raft.{group.name}.election"),
             rng=rng,
@@ -117,10 +120,10 @@ def run_group(
             check_quorum=group.check_quorum,
             fast_forward=round(value("etcd.restart-fast-forward")),
         )
-        reigns, log = engine.run(horizon)
+        leaderships, log = engine.run(horizon)
     else:
         engine = HashicorpGroup(
-            world,
+            environment,
             heartbeat=value(f"raft.{group.name}.heartbeat"),
             election=value(f"raft.{group.name}.election"),
             lease=value(f"raft.{group.name}.lease"),
@@ -131,22 +134,31 @@ def run_group(
             reconnect=parameters.distribution("vault.reconnect"),
             commit_interval=parameters.distribution("vault.commit-interval"),
         )
-        reigns, log = engine.run(horizon)
-        reigns = [_mounted(reign, parameters, streams.of(f"{group.name}/mount")) for reign in reigns]
-    mute = {machine: track for (name, machine), track in faults.mute.items() if name == group.name}
-    found = Group(
-        group, world, sorted(reigns, key=lambda r: r.elected), log, [], [], faults.full_of(group.name), mute
+        leaderships, log = engine.run(horizon)
+        leaderships = [
+            _mounted(leadership, parameters, streams.of(f"{group.name}/mount")) for leadership in leaderships
+        ]
+    audit_blocked = {machine: track for (name, machine), track in faults.mute.items() if name == group.name}
+    history = Group(
+        group,
+        environment,
+        sorted(leaderships, key=lambda r: r.elected),
+        log,
+        [],
+        [],
+        faults.full_of(group.name),
+        audit_blocked,
     )
-    found.events = [Event(e.time, group.name, e.text, e.kind) for e in log if e.kind in _TOLD]
-    found.intervals = _intervals(found, horizon, sealed or {})
-    return found
+    history.events = [Event(e.time, group.name, e.text, e.kind) for e in log if e.kind in _TOLD]
+    history.intervals = _intervals(history, horizon, sealed or {})
+    return history
 
 
 _TOLD = frozenset({"leader", "split-vote", "step-down", "transfer"})
 
 
 def _mounted(reign: Reign, parameters: Parameters, rng: object) -> Reign:
-    """A new active Vault answers everywhere once it has mounted and the standbys know its address."""
+    """Delay the start of service until the new active Vault has mounted and the standbys know its address."""
     if reign.elected <= 0:
         return reign
     mount = float(parameters.distribution("vault.mount").sample(rng))  # type: ignore[arg-type]
@@ -158,12 +170,12 @@ def _mounted(reign: Reign, parameters: Parameters, rng: object) -> Reign:
 
 def _fsync(group: RaftGroup, parameters: Parameters, streams: Streams) -> Callable[[str], float]:
     rng = streams.of(f"{group.name}/fsync")
-    spread = {m: parameters.distribution(f"machine.{m}.fsync") for m in group.voters}
-    return lambda member: float(spread[member].sample(rng))
+    distribution = {m: parameters.distribution(f"machine.{m}.fsync") for m in group.voters}
+    return lambda member: float(distribution[member].sample(rng))
 
 
 class Delays:
-    """Draws the time a message takes from one machine to another: link, tunnel, what a fault adds, loss."""
+    """Samples message delays from link latency, tunnel overhead, injected latency and TCP retransmissions."""
 
     def __init__(
         self, topology: Topology, parameters: Parameters, underlay: Underlay, streams: Streams, who: str
@@ -177,8 +189,8 @@ class Delays:
 
     def __call__(self, a: str, b: str, time: float) -> float:
         link, added, loss = self.underlay.quality(a, b, time)
-        spread = self.links[link] if link >= 0 else self.local
-        delay = float(spread.sample(self.rng)) + self.added + added
+        distribution = self.links[link] if link >= 0 else self.local
+        delay = float(distribution.sample(self.rng)) + self.added + added
         wait = self.retransmit
         while loss > 0 and wait < 60 and self.rng.random() < loss:
             delay += wait
@@ -187,59 +199,63 @@ class Delays:
 
 
 def _intervals(group: Group, horizon: float, sealed: Sealed) -> list[Interval]:
-    """Gives the group's states: serving, degraded, or why it does not serve."""
-    world = group.world
+    """Return the group's states with their causes."""
+    environment = group.world
     lane: Lane | None = None
-    lost: tuple[float, str] = (0.0, "")
-    was: Reign | None = None
+    last_loss: tuple[float, str] = (0.0, "")
+    previous: Reign | None = None
     times = sorted({*group.times(), *moments(sealed.values())})
     for now in [t for t in times if t < horizon]:
-        reign = group.leader_at(now)
-        voters = world.voters(now)
-        if reign is not None:
-            missing = [v for v in voters if v not in world.writers(reign.leader, now)]
+        leadership = group.leader_at(now)
+        voters = environment.voters(now)
+        if leadership is not None:
+            missing = [v for v in voters if v not in environment.writers(leadership.leader, now)]
             missing += [v for v in group.spec.voters if v not in voters]
             state = State.DEGRADED if missing else State.UP
-            why = _reached(group, reign, lost) if was is None or was.leader != reign.leader else ""
+            reason = (
+                _reached(group, leadership, last_loss)
+                if previous is None or previous.leader != leadership.leader
+                else ""
+            )
             if missing:
-                because = _why_missing(world, missing[0], now, reign.leader)
-                why = "; ".join(filter(None, (why, f"missing {', '.join(missing)} ({because})")))
+                missing_cause = _why_missing(environment, missing[0], now, leadership.leader)
+                reason = "; ".join(filter(None, (reason, f"missing {', '.join(missing)} ({missing_cause})")))
             else:
-                why = why or "all voters follow the leader again"
+                reason = reason or "all voters follow the leader again"
             if group.full.at(now):
                 state = State.DOWN
-                why = f"reads succeed, writes are rejected: {group.full.cause_at(now)}"
-            elif reign.leader in group.mute and (mute := group.mute[reign.leader]).at(now):
+                reason = f"reads succeed, writes are rejected: {group.full.cause_at(now)}"
+            elif leadership.leader in group.mute and (audit_blocked := group.mute[leadership.leader]).at(now):
                 state = State.DOWN
-                why = f"the leader {reign.leader} serves no requests: {mute.cause_at(now)}"
+                reason = f"the leader {leadership.leader} serves no requests: {audit_blocked.cause_at(now)}"
             elif lane is not None and lane.state is State.DOWN:
-                why = "writes are accepted again" + f"; {why}" * bool(missing)
+                reason = "writes are accepted again" + f"; {reason}" * bool(missing)
             if lane is None and not missing:
-                why = ""
+                reason = ""
         else:
-            if lane is None or was is not None:
-                lost = (now, _why_lost(group, was, now))
-            waiting = group.waiting_at(now)
-            if waiting is not None:
+            if lane is None or previous is not None:
+                last_loss = (now, _why_lost(group, previous, now))
+            stalled_leader = group.waiting_at(now)
+            if stalled_leader is not None:
                 state = State.DOWN
-                why = _why_nothing_is_written(world, waiting.leader, now)
-            elif world.has_quorum(now):
+                reason = _why_nothing_is_written(environment, stalled_leader.leader, now)
+            elif environment.has_quorum(now):
                 state = State.NO_LEADER
-                why = lost[1]
+                reason = last_loss[1]
                 if lane is not None and lane.state in (State.NO_QUORUM, State.SEALED):
-                    lost = (now, "quorum is restored")
-                    why = lost[1]
+                    last_loss = (now, "quorum is restored")
+                    reason = last_loss[1]
             else:
-                locked = [m for m in world.members if m in sealed and sealed[m].at(now)]
-                there = [m for m in world.members if world.acts(m, now) or m in locked]
-                short = len(there) >= world.quorum(now) and bool(locked)
-                state = State.SEALED if short else State.NO_QUORUM
-                why = _why_no_quorum(world, locked, now)
-        was = reign
+                sealed_members = [m for m in environment.members if m in sealed and sealed[m].at(now)]
+                running = [m for m in environment.members if environment.acts(m, now) or m in sealed_members]
+                blocked_by_seal = len(running) >= environment.quorum(now) and bool(sealed_members)
+                state = State.SEALED if blocked_by_seal else State.NO_QUORUM
+                reason = _why_no_quorum(environment, sealed_members, now)
+        previous = leadership
         if lane is None:
-            lane = Lane(group.spec.name, state, why)
+            lane = Lane(group.spec.name, state, reason)
         else:
-            lane.at(now, state, why)
+            lane.at(now, state, reason)
     return (lane or Lane(group.spec.name)).until(horizon)
 
 
@@ -254,9 +270,8 @@ def _why_lost(group: Group, was: Reign | None, now: float) -> str:
         return f"the leader {was.leader} is lost: {frozen.cause_at(now)}"
     if was.end <= now:
         return f"the leader {was.leader} stepped down"
-    cut = next(
-        (c for c in (_path_cause(group.world, was.leader, v, now) for v in group.world.members) if c), ""
-    )
+    causes = (_path_cause(group.world, was.leader, member, now) for member in group.world.members)
+    cut = next(filter(None, causes), "")
     return f"the leader {was.leader} lost quorum" + (f": {cut}" if cut else "")
 
 
@@ -268,9 +283,8 @@ def _why_nothing_is_written(world: World, leader: str, now: float) -> str:
 def _why_missing(world: World, member: str, now: float, leader: str) -> str:
     if not world.voting[member].at(now):
         return world.voting[member].cause_at(now)
-    for track in (world.running[member],):
-        if not track.at(now):
-            return track.cause_at(now)
+    if not world.running[member].at(now):
+        return world.running[member].cause_at(now)
     if world.frozen[member].at(now):
         return world.frozen[member].cause_at(now)
     if not world.writes(member, now):
@@ -310,6 +324,6 @@ def _reached(group: Group, reign: Reign, lost: tuple[float, str]) -> str:
         return f"{reign.leader} is leader" if not lost[1] else f"{reign.leader} regained quorum"
     if reign.elected < lost[0]:
         return f"{reign.leader} regained quorum"
-    took = duration(max(reign.elected - lost[0], 0.0))
-    text = f"{reign.leader} won the election of term {reign.term} after {took}"
+    elapsed = duration(max(reign.elected - lost[0], 0.0))
+    text = f"{reign.leader} won the election of term {reign.term} after {elapsed}"
     return text if not lost[1] else f"{lost[1]}; {text}"

@@ -1,4 +1,4 @@
-"""Between the layers: Vault's pods. A pod that starts is sealed; people or a KMS unseal it."""
+"""The lifecycle of Vault pods. A pod starts sealed, and operators or a KMS unseal it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 @dataclass
 class Pods:
-    """Vault's pods: unsealed and running, running but sealed, and which of them vote."""
+    """For each Vault pod: when it runs unsealed, when it runs sealed and when it is a voter."""
 
     unsealed: dict[str, Track[bool]] = field(default_factory=dict)
     sealed: dict[str, Track[bool]] = field(default_factory=dict)
@@ -42,18 +42,17 @@ def vault_pods(
     streams: Streams,
     horizon: float,
 ) -> Pods:
-    """Gives the pods' histories.
+    """Return the history of a Vault cluster's pods.
 
-    A pod starts when its machine is up and the kubelet has learnt of it from the API; one that ended on a machine that
-    lives is started again there, and so is one that was told to go while its node was not heard of. With a Shamir seal
-    it waits for people: who come once for all pods that are sealed when they arrive. With ``awskms`` it unseals by
-    itself. A wiped disk makes the member a new one: replaced by hand, then a non-voter for autopilot's stabilisation
-    time (parameters.md C); so is one that was removed from the group.
+    A pod starts once its machine is up and the kubelet has synced with the API. Crashed and evicted pods
+    restart on the same machine. With a Shamir seal, operators unseal all pods that are sealed when they arrive.
+    With ``awskms``, pods unseal automatically. A member that lost its disk or was removed is replaced manually,
+    and is a non-voter for autopilot's stabilisation time.
     """
-    found = Pods()
+    pods = Pods()
     workload = next((w for w in topology.workloads if w.group == group.name), None)
     by_kms = workload is not None and workload.seal == "awskms"
-    off: dict[str, list[tuple[float, float, str]]] = {
+    outages: dict[str, list[tuple[float, float, str]]] = {
         m: _process_down(m, group, topology, faults, workload.name if workload else "") for m in group.voters
     }
     wiped = _wiped(group.voters, faults, parameters, streams)
@@ -61,59 +60,66 @@ def vault_pods(
         if removed := ended_by_removal(group.name, member, faults, parameters):
             wiped[member] = sorted([*wiped.get(member, ()), *removed])
     for member, windows in wiped.items():
-        off[member] += windows
-    ready: list[tuple[float, str, float, str]] = []  # (pod starts, member, down since, cause)
+        outages[member] += windows
+    restarts: list[tuple[float, str, float, str]] = []  # (pod starts, member, down since, cause)
     for member in group.voters:
-        told = [
-            (heard, heard, f"the kubelet on {member} stopped its evicted pods")
-            for _, heard in control.evictions.get(member, ())
-            if heard < FOREVER
+        evictions = [
+            (evicted_at, evicted_at, f"the kubelet on {member} stopped its evicted pods")
+            for _, evicted_at in control.evictions.get(member, ())
+            if evicted_at < FOREVER
         ]
-        for start, end, cause in merged([*off[member], *faults.ended_of(group.name, member), *told]):
-            lives = not any(since <= end and start <= until for since, until, _ in off[member])
-            begins = _begins(member, start, end, lives, faults, control, parameters, streams)
-            if any(start <= heard <= end for heard, _, _ in told):
-                begins += control.without_pod(member, end)[0]
-            ready.append((begins, member, start, cause))
-    unsealed = _unsealed(ready, by_kms, parameters, streams, found, horizon)
+        for start, end, cause in merged([*outages[member], *faults.ended_of(group.name, member), *evictions]):
+            machine_up = not any(since <= end and start <= until for since, until, _ in outages[member])
+            started_at = _begins(member, start, end, machine_up, faults, control, parameters, streams)
+            if any(start <= evicted_at <= end for evicted_at, _, _ in evictions):
+                started_at += control.without_pod(member, end)[0]
+            restarts.append((started_at, member, start, cause))
+    unsealed = _unsealed(restarts, by_kms, parameters, streams, pods, horizon)
     for member in group.voters:
         running: Track[bool] = Track(True)
         sealed: Track[bool] = Track(False)
-        own = sorted((since, begins, cause) for begins, name, since, cause in ready if name == member)
-        for index, (since, begins, cause) in enumerate(own):
-            following = own[index + 1][0] if index + 1 < len(own) else FOREVER
+        member_restarts = sorted(
+            (since, started_at, cause) for started_at, name, since, cause in restarts if name == member
+        )
+        for index, (since, started_at, cause) in enumerate(member_restarts):
+            next_outage = member_restarts[index + 1][0] if index + 1 < len(member_restarts) else FOREVER
             running.set(since, False, cause)
             sealed.set(since, False, cause)
-            if begins >= following:
+            if started_at >= next_outage:
                 continue
-            sealed.set(begins, True, f"the Vault pod on {member} started sealed")
-            opened, why = unsealed[begins, member]
-            running.set(begins, False, f"the pod is sealed ({cause})")
-            if opened < following:
-                sealed.set(opened, False, why)
-                running.set(opened, True, why)
-        locked = _sealed_by_somebody(
+            sealed.set(started_at, True, f"the Vault pod on {member} started sealed")
+            unsealed_at, reason = unsealed[started_at, member]
+            running.set(started_at, False, f"the pod is sealed ({cause})")
+            if unsealed_at < next_outage:
+                sealed.set(unsealed_at, False, reason)
+                running.set(unsealed_at, True, reason)
+        manual_seal = _sealed_by_somebody(
             faults.sealed.get((group.name, member), []), running, parameters, streams
         )
-        found.unsealed[member], found.sealed[member] = unless(running, locked), either(sealed, locked)
+        pods.unsealed[member], pods.sealed[member] = unless(running, manual_seal), either(sealed, manual_seal)
         if member in wiped:
             promoted = _promotion(member, wiped[member], running, parameters, streams)
-            found.voting[member] = unless_removed(promoted, group.name, member, faults)
-    return found
+            pods.voting[member] = unless_removed(promoted, group.name, member, faults)
+    return pods
 
 
 def _sealed_by_somebody(
     windows: list[Window], unsealed: Track[bool], parameters: Parameters, streams: Streams
 ) -> Track[bool]:
-    """Gives when a pod that ran unsealed is sealed: until it is said, or people come, or its process ends."""
-    found: list[Window] = []
+    """Return when a running pod is sealed by a fault.
+
+    The seal lasts for the fault's duration, or until operators arrive if it has none. A process exit cuts it short.
+    """
+    sealed: list[Window] = []
     for at, until, cause in windows:
         if unsealed.at(at):
-            # A stream that is made anew gives the same number: people come once for all that were sealed together.
-            people = Streams(streams.seed, streams.replicate).of(f"vault/people/{at!r}")
-            come = at + float(parameters.distribution("vault.unseal-by-people").sample(people))
-            found.append((at, min(until if until < FOREVER else come, unsealed.next_at(at, False)), cause))
-    return windows_track(found)
+            # A fresh stream repeats the same draw, so pods that were sealed together are unsealed together.
+            rng = Streams(streams.seed, streams.replicate).of(f"vault/people/{at!r}")
+            operators_arrive = at + float(parameters.distribution("vault.unseal-by-people").sample(rng))
+            sealed.append(
+                (at, min(until if until < FOREVER else operators_arrive, unsealed.next_at(at, False)), cause)
+            )
+    return windows_track(sealed)
 
 
 def _begins(
@@ -126,15 +132,15 @@ def _begins(
     parameters: Parameters,
     streams: Streams,
 ) -> float:
-    """Gives when a pod runs again. Where its machine `lives` all the while, the kubelet still knows of it."""
+    """Return when a pod runs again. If the machine stayed up, the kubelet restarts it without the API."""
     if mended == FOREVER:
         return FOREVER
     rng = streams.of(f"{member}/vault-pod")
     if lives:
         draw = parameters.distribution("container.start").sample(rng)
         return faults.with_kubelet(member, next_attempt(ended, mended, parameters)) + float(draw)
-    learnt = control.pods_known(member, mended)
-    return learnt + float(parameters.distribution("vault.pod-start").sample(rng))
+    synced_at = control.pods_known(member, mended)
+    return synced_at + float(parameters.distribution("vault.pod-start").sample(rng))
 
 
 def _promotion(
@@ -144,16 +150,16 @@ def _promotion(
     parameters: Parameters,
     streams: Streams,
 ) -> Track[bool]:
-    """Gives when a member whose disk was wiped votes: not from its replacement until autopilot promotes it."""
+    """Return when a wiped member is a voter. It has no vote between its replacement and its promotion by autopilot."""
     track: Track[bool] = Track(True)
-    for _, back, _ in windows:
-        if back == FOREVER:
+    for _, replaced_at, _ in windows:
+        if replaced_at == FOREVER:
             continue
         wait = parameters.value("vault.stabilization") + float(
             parameters.distribution("vault.reconcile").sample(streams.of(f"{member}/autopilot"))
         )
-        track.set(back, False, f"{member} rejoined and is not a voter yet")
-        joined = running.next_at(back, True)
+        track.set(replaced_at, False, f"{member} rejoined and is not a voter yet")
+        joined = running.next_at(replaced_at, True)
         if joined < FOREVER:
             track.set(joined + wait, True, f"autopilot promoted {member} to voter")
     return track
@@ -181,39 +187,44 @@ def _unsealed(
     found: Pods,
     horizon: float,
 ) -> dict[tuple[float, str], tuple[float, str]]:
-    when: dict[tuple[float, str], tuple[float, str]] = {}
-    visit = -1.0
-    for begins, member, _, _ in sorted(ready):
-        if begins == FOREVER:
-            when[begins, member] = (FOREVER, "")
+    """Map each (pod start, member) to its (unseal time, reason), and record the events in `pods`."""
+    unseals: dict[tuple[float, str], tuple[float, str]] = {}
+    arrival = -1.0
+    for started_at, member, _, _ in sorted(ready):
+        if started_at == FOREVER:
+            unseals[started_at, member] = (FOREVER, "")
             continue
         if by_kms:
             draw = parameters.distribution("vault.unseal-by-kms").sample(streams.of(f"{member}/kms"))
-            at = begins + float(draw)
-            why = f"the KMS unsealed the pod on {member}"
+            at = started_at + float(draw)
+            reason = f"the KMS unsealed the pod on {member}"
         else:
-            if begins > visit:
+            if started_at > arrival:
                 wait = parameters.distribution("vault.unseal-by-people").sample(streams.of("vault/people"))
-                visit = begins + float(wait)
-            at = visit
-            why = f"operators unsealed the pod on {member} {duration(visit - begins)} after it started"
-        when[begins, member] = (at, why)
+                arrival = started_at + float(wait)
+            at = arrival
+            reason = (
+                f"operators unsealed the pod on {member} {duration(arrival - started_at)} after it started"
+            )
+        unseals[started_at, member] = (at, reason)
         if at < horizon:
-            found.events.append(Event(at, "vault", why, "unseal"))
-    return when
+            found.events.append(Event(at, "vault", reason, "unseal"))
+    return unseals
 
 
 def _wiped(
     voters: tuple[str, ...], faults: Faults, parameters: Parameters, streams: Streams
 ) -> dict[str, list[tuple[float, float, str]]]:
     windows: dict[str, list[tuple[float, float, str]]] = {}
-    for machine, at, lasts in faults.disks:
+    for machine, at, duration_s in faults.disks:
         if machine not in voters:
             continue
         rng = streams.of(f"{machine}/vault-member")
-        back = at + (
-            lasts if lasts < FOREVER else float(parameters.distribution("vault.member-replace").sample(rng))
+        replaced_at = at + (
+            duration_s
+            if duration_s < FOREVER
+            else float(parameters.distribution("vault.member-replace").sample(rng))
         )
         cause = f"{machine} lost its disk at {duration(at)}"
-        windows.setdefault(machine, []).append((at, back, cause))
+        windows.setdefault(machine, []).append((at, replaced_at, cause))
     return windows

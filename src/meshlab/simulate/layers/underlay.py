@@ -1,8 +1,7 @@
-"""Layer 2, underlay: which machines' packets arrive, each direction on its own, with latency and loss.
+"""Layer 2, underlay: reachability, latency and packet loss between machines, per direction.
 
-Machines that no fault tells apart stand in one class (their place; themselves where a link or a fault names
-them, or in a small cluster), so that the state of the network between changes is a few arrays of
-classes x classes, whatever the number of machines.
+Machines in one location that no link or fault distinguishes form an equivalence class. The network state is
+stored per pair of classes, so its size does not grow with the number of machines.
 """
 
 from __future__ import annotations
@@ -25,16 +24,16 @@ if TYPE_CHECKING:
     from meshlab.model.topology import Topology
 
 SMALL = 64
-"""Up to so many machines, every machine is a class of its own."""
+"""In clusters up to this size, every machine has its own class."""
 
 
 @dataclass
 class Underlay:
-    """The network between machines over time; it depends on the scenario only, not on the replicate.
+    """The network over time. It depends only on the scenario, so replicates share it.
 
-    ``times[e]`` is when epoch e begins; ``open[e, x, y]`` whether packets of class x reach class y;
-    ``latency`` (seconds added one way), ``loss`` (share) likewise. ``link[x, y]`` indexes `links`, or is -1
-    within one place, -2 where there is no way at all.
+    Epoch e starts at ``times[e]``. ``open[e, x, y]`` is whether packets from class x reach class y. ``latency``
+    (added one-way seconds) and ``loss`` (a fraction) have the same shape. ``link[x, y]`` is an index into
+    `links`, -1 within one location, or -2 if there is no route.
     """
 
     class_of: dict[str, int]
@@ -47,16 +46,16 @@ class Underlay:
     links: tuple[Link, ...]
     causes: list[str]
     calm: bool
-    """Whether the scenario leaves the network alone."""
+    """Whether the scenario has no network faults."""
 
     @cached_property
     def always_open(self) -> list[list[bool]]:
-        """Whether packets of two classes reach each other all the time, both ways; (classes, classes)."""
+        """For each pair of classes, whether both directions are open at all times."""
         both: list[list[bool]] = (self.open & self.open.transpose(0, 2, 1)).min(axis=0).tolist()
         return both
 
     def path(self, a: str, b: str) -> Track[bool]:
-        """Gives whether packets from machine a would reach machine b, over time (both powered)."""
+        """Return when packets from machine a can reach machine b, assuming that both are up."""
         x = self.class_of[a]
         y = self.class_of[b]
         return self.class_path(x, y)
@@ -74,21 +73,21 @@ class Underlay:
         return bisect_right(self.times, time) - 1
 
     def quality(self, a: str, b: str, time: float) -> tuple[int, float, float]:
-        """Gives (link index, added latency, loss) of the way from a to b at an instant."""
-        e = self.epoch(time)
+        """Return (link index, added latency, loss) for the path from a to b."""
+        epoch = self.epoch(time)
         x = self.class_of[a]
         y = self.class_of[b]
-        return int(self.link[x, y]), float(self.latency[e, x, y]), float(self.loss[e, x, y])
+        return int(self.link[x, y]), float(self.latency[epoch, x, y]), float(self.loss[epoch, x, y])
 
 
 def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
-    """Gives the network's epochs: what is cut or slow between one change and the next."""
+    """Build the network state for each epoch between two changes."""
     import numpy as np
 
     class_of, members = _classes(topology, scenario)
     n = len(members)
     link = np.full((n, n), -1, dtype=np.int64)
-    index = {name: i for i, name in enumerate(found.name for found in topology.links)}
+    index = {name: i for i, name in enumerate(declared.name for declared in topology.links)}
     sites = {machine.name: machine.site for machine in topology.machines}
     for x in range(n):
         for y in range(n):
@@ -109,27 +108,27 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
     causes = [""] * len(times)
     for start, end, mask, added, lost, cause in changes:
         cut = lost >= 1.0
-        for e, time in enumerate(times):
+        for epoch, time in enumerate(times):
             if time == start:
-                causes[e] = cause
+                causes[epoch] = cause
             if time == end:
-                causes[e] = causes[e] or f"path restored at {duration(end)}"
+                causes[epoch] = causes[epoch] or f"path restored at {duration(end)}"
             if start <= time < end:
-                where = mask if mask.dtype == bool else (link == int(mask[0]))
+                affected = mask if mask.dtype == bool else (link == int(mask[0]))
                 if cut:
-                    opened[e][where] = False
+                    opened[epoch][affected] = False
                 else:
-                    latency[e][where] += added
-                    loss[e][where] = 1 - (1 - loss[e][where]) * (1 - lost)
-    base = np.array([found.loss for found in topology.links] or [0.0])
-    loss = 1 - (1 - loss) * (1 - np.where(link >= 0, base[np.maximum(link, 0)], 0.0))
+                    latency[epoch][affected] += added
+                    loss[epoch][affected] = 1 - (1 - loss[epoch][affected]) * (1 - lost)
+    base_loss = np.array([declared.loss for declared in topology.links] or [0.0])
+    loss = 1 - (1 - loss) * (1 - np.where(link >= 0, base_loss[np.maximum(link, 0)], 0.0))
     return Underlay(
         class_of, members, times, opened, latency, loss, link, topology.links, causes, not changes
     )
 
 
 def _classes(topology: Topology, scenario: Scenario) -> tuple[dict[str, int], list[list[str]]]:
-    ends = {end for found in topology.links for end in (found.a, found.b)}
+    endpoints = {end for link in topology.links for end in (link.a, link.b)}
     faulty: dict[str, set[str]] = {}
     for fault in scenario.faults:
         for name in fault.names:
@@ -143,24 +142,24 @@ def _classes(topology: Topology, scenario: Scenario) -> tuple[dict[str, int], li
     small = len(topology.machines) <= SMALL
     class_of: dict[str, int] = {}
     members: list[list[str]] = []
-    known: dict[object, int] = {}
+    class_by_key: dict[object, int] = {}
     for machine in topology.machines:
-        own = (
+        is_distinct = (
             small
-            or machine.name in ends
+            or machine.name in endpoints
             or machine.name in voters
             or machine.name in faulty.get(machine.name, ())
         )
         key = (
             machine.name
-            if own
+            if is_distinct
             else (machine.site, machine.zone, machine.nat, frozenset(faulty.get(machine.name, ())))
         )
-        if key not in known:
-            known[key] = len(members)
+        if key not in class_by_key:
+            class_by_key[key] = len(members)
             members.append([])
-        class_of[machine.name] = known[key]
-        members[known[key]].append(machine.name)
+        class_of[machine.name] = class_by_key[key]
+        members[class_by_key[key]].append(machine.name)
     return class_of, members
 
 
@@ -168,14 +167,14 @@ Change = tuple[float, float, "NDArray[np.bool_] | NDArray[np.int64]", float, flo
 
 
 def _changes(topology: Topology, scenario: Scenario, class_of: dict[str, int]) -> list[Change]:
-    """Gives (start, end, mask of class pairs or the index of a link, added latency, loss, cause)."""
+    """Return (start, end, mask of class pairs or link index, added latency, loss, cause) for each network fault."""
     import numpy as np
 
     n = max(class_of.values()) + 1
-    found: list[Change] = []
+    changes: list[Change] = []
     index = {link.name: i for i, link in enumerate(topology.links)}
-    done = effects(scenario.faults, topology)
-    for path in done.paths:
+    fault_effects = effects(scenario.faults, topology)
+    for path in fault_effects.paths:
         mask = np.zeros((n, n), dtype=bool)
         sides = [
             sorted({class_of[m.name] for place in group for m in topology.machines_in(place)})
@@ -187,8 +186,8 @@ def _changes(topology: Topology, scenario: Scenario, class_of: dict[str, int]) -
                 if not path.forward:
                     mask[np.ix_(second, first)] = True
         start, end, cause = path.window
-        found.append((start, end, mask, path.latency, path.loss, cause))
-    for name in (name for name in done.broken if name in index):
-        for start, end, cause in merged(done.broken[name]):
-            found.append((start, end, np.array([index[name]]), 0.0, 1.0, cause))
-    return found
+        changes.append((start, end, mask, path.latency, path.loss, cause))
+    for name in (name for name in fault_effects.broken if name in index):
+        for start, end, cause in merged(fault_effects.broken[name]):
+            changes.append((start, end, np.array([index[name]]), 0.0, 1.0, cause))
+    return changes

@@ -1,13 +1,14 @@
-"""Layer 6, workloads: chain nodes on local disks, and the services that only mirror a part.
+"""Layer 6, workloads: blockchain nodes on local disks.
 
-A chain pod never moves: its data is on one machine. It goes down with the machine, warms up after a boot,
-and is `syncing` until its lag is below its chain's health limit. A worker that is only cut off from the
-control plane keeps running its pods, and a chain's clients and peers do not come through the cluster's own
-mesh: so the chain stays `up` (parameters.md D), while the machine is `unreachable` from the control plane.
-A container that ends is started again at once, then after 10, 20, 40 s and so on up to 300 s (the kubelet's back-off):
-what was mended in between waits for the next attempt.
-While the whole network of a chain is halted its node is well and says so, and has nothing new to tell: `degraded`,
-not down. Nothing restarts it, and nothing that could be restarted would help (parameters.md B).
+A chain pod never moves, because its data is on one machine. After a reboot it warms up and is `syncing` until
+its lag is within the chain's health limit. A crashed container restarts with the kubelet's backoff (0, 10, 20,
+40 s and so on up to 300 s), so a fix takes effect at the next attempt.
+
+A worker that is partitioned from the control plane keeps its pods, and chain traffic does not use the mesh. The
+chain therefore stays `up` while the machine is `unreachable`.
+
+During a network-wide halt the node is healthy but has no new blocks, which counts as `degraded`. Nothing
+restarts it, and a restart would not help.
 """
 
 from __future__ import annotations
@@ -32,8 +33,7 @@ if TYPE_CHECKING:
     from meshlab.simulate.streams import Streams
 
 Outage = tuple[float, float, str, str]
-"""From when to when a chain's process does not run, why, and how it comes back: warm, resume (it was only
-paused), restart (its pod was replaced) or empty (its disk was)."""
+"""(start, end, cause, recovery). Recovery is warm, resume (after a pause), restart (new pod) or empty (new disk)."""
 
 
 def run_chains(
@@ -44,35 +44,37 @@ def run_chains(
     streams: Streams,
     horizon: float,
 ) -> list[Interval]:
-    """Gives the chain nodes' histories."""
-    found: list[Interval] = []
+    """Return the state intervals of all blockchain workloads."""
+    intervals: list[Interval] = []
     for workload in topology.workloads:
         if workload.is_blockchain:
-            lanes = _chain(workload, topology, parameters, faults, control, streams, horizon)
-            found += _halted(workload, lanes, faults, horizon)
-    return found
+            states = _chain(workload, topology, parameters, faults, control, streams, horizon)
+            intervals += _halted(workload, states, faults, horizon)
+    return intervals
 
 
 def _halted(workload: Workload, intervals: list[Interval], faults: Faults, horizon: float) -> list[Interval]:
-    """Gives the intervals with those in which the node is up and its network stands still as `degraded`."""
+    """Mark the periods in which the node is up but its network is halted as `degraded`."""
     halted = faults.halted_of(workload.name)
     if halted.constant or not intervals:
         return intervals
     lane: Lane | None = None
-    cuts = sorted({0.0, *(i.start for i in intervals), *(t for t in halted.times if t < horizon)})
-    for now in cuts:
-        own = next(i for i in intervals if i.start <= now < i.end)
-        state = own.state
-        why = own.cause
+    change_times = sorted({0.0, *(i.start for i in intervals), *(t for t in halted.times if t < horizon)})
+    for now in change_times:
+        interval = next(i for i in intervals if i.start <= now < i.end)
+        state = interval.state
+        reason = interval.cause
         if state is State.UP and halted.at(now):
             state = State.DEGRADED
-            why = f"{halted.cause_at(now)}; the pod is healthy but receives no new blocks"
-        elif state is State.UP and lane is not None and lane.state is State.DEGRADED and own.start != now:
-            why = "the blockchain produces blocks again"
+            reason = f"{halted.cause_at(now)}; the pod is healthy but receives no new blocks"
+        elif (
+            state is State.UP and lane is not None and lane.state is State.DEGRADED and interval.start != now
+        ):
+            reason = "the blockchain produces blocks again"
         if lane is None:
-            lane = Lane(workload.name, state, why)
+            lane = Lane(workload.name, state, reason)
         else:
-            lane.at(now, state, why)
+            lane.at(now, state, reason)
     return lane.until(horizon) if lane else intervals
 
 
@@ -85,7 +87,7 @@ def _chain(
     streams: Streams,
     horizon: float,
 ) -> list[Interval]:
-    """Gives one workload's states: it serves as long as one of its replicas does, degraded if one lacks."""
+    """Combine the replicas' states. A workload is degraded if some are down but `min_ready` are serving."""
     lanes = [
         Lane(workload.name, State.DOWN, f"{machine} cannot reach the control plane, so it runs no pods")
         if stranded(topology, topology.machine(machine))
@@ -94,20 +96,20 @@ def _chain(
     ]
     if len(lanes) == 1:
         return lanes[0].until(horizon)
-    parts = [lane.until(horizon) for lane in lanes]
-    whole: Lane | None = None
-    for now in sorted({i.start for part in parts for i in part}):
-        at = [next(i for i in part if i.start <= now < i.end) for part in parts]
-        serving = [i for i in at if i.state.serving]
-        worst = max(at, key=lambda i: i.state.severity)
-        state = min((i.state for i in at), key=lambda s: s.severity) if not serving else State.UP
-        if serving and len(serving) < len(at):
+    histories = [lane.until(horizon) for lane in lanes]
+    combined: Lane | None = None
+    for now in sorted({i.start for history in histories for i in history}):
+        current = [next(i for i in history if i.start <= now < i.end) for history in histories]
+        serving = [i for i in current if i.state.serving]
+        worst = max(current, key=lambda i: i.state.severity)
+        state = min((i.state for i in current), key=lambda s: s.severity) if not serving else State.UP
+        if serving and len(serving) < len(current):
             state = State.DEGRADED if len(serving) >= workload.min_ready else worst.state
-        if whole is None:
-            whole = Lane(workload.name, state, worst.cause)
+        if combined is None:
+            combined = Lane(workload.name, state, worst.cause)
         else:
-            whole.at(now, state, worst.cause)
-    return whole.until(horizon) if whole else []
+            combined.at(now, state, worst.cause)
+    return combined.until(horizon) if combined else []
 
 
 def _replica(
@@ -122,47 +124,48 @@ def _replica(
     role = workload.role
     lane = Lane(workload.name)
     outages = _outages(workload, machine, parameters, faults, control, streams)
-    for index, (start, end, cause, way) in enumerate(outages):
+    for index, (start, end, cause, recovery) in enumerate(outages):
         if start >= horizon:
             break
         lane.at(start, State.DOWN, cause)
         if end == FOREVER:
             break
         rng = streams.of(f"{workload.name}/{machine}")
-        following = outages[index + 1][0] if index + 1 < len(outages) else FOREVER
-        if way == "empty":
-            took = float(parameters.distribution(f"{role}.resync").sample(rng))
+        next_outage = outages[index + 1][0] if index + 1 < len(outages) else FOREVER
+        if recovery == "empty":
+            sync_s = float(parameters.distribution(f"{role}.resync").sample(rng))
             text = f"{workload.name} syncs from an empty disk"
         else:
-            warm = float(parameters.distribution(f"{role}.warm-restart").sample(rng))
-            if way == "resume":
-                warm = 0.0
-            back = sum(by for at, by in faults.rewound.get(workload.name, ()) if start <= at <= end)
-            lag = end - start + warm + back
+            warm_up_s = float(parameters.distribution(f"{role}.warm-restart").sample(rng))
+            if recovery == "resume":
+                warm_up_s = 0.0
+            rewind_s = sum(
+                seconds for at, seconds in faults.rewound.get(workload.name, ()) if start <= at <= end
+            )
+            lag = end - start + warm_up_s + rewind_s
             rate = float(parameters.distribution(f"{role}.catch-up").sample(rng))
             halted = faults.halted_of(workload.name)
             if halted.constant:
-                catch = _catch_up(role, lag, parameters, rate)
+                catch_up_s = _catch_up(role, lag, parameters, rate)
             else:
-                behind = made(start, end + warm, role, parameters, halted) + made(0.0, back, role, parameters)
-                catch = caught_up(behind, end + warm, role, parameters, rate, halted)
-            fresh = float(parameters.distribution(f"{role}.resync").sample(rng))
-            took = warm + min(catch, fresh)
+                lag_blocks = made(start, end + warm_up_s, role, parameters, halted) + made(
+                    0.0, rewind_s, role, parameters
+                )
+                catch_up_s = caught_up(lag_blocks, end + warm_up_s, role, parameters, rate, halted)
+            resync_s = float(parameters.distribution(f"{role}.resync").sample(rng))
+            sync_s = warm_up_s + min(catch_up_s, resync_s)
             text = f"{workload.name} restarts {duration(lag)} behind the chain" + (
-                ", restoring a snapshot to catch up faster" if fresh < catch else ""
+                ", restoring a snapshot to catch up faster" if resync_s < catch_up_s else ""
             )
-        if end < following:
+        if end < next_outage:
             lane.at(end, State.SYNCING, text)
-        if end + took < following:
-            lane.at(end + took, State.UP, f"{workload.name} has caught up and is healthy")
+        if end + sync_s < next_outage:
+            lane.at(end + sync_s, State.UP, f"{workload.name} has caught up and is healthy")
     return lane
 
 
 def _catch_up(role: str, lag: float, parameters: Parameters, rate: float) -> float:
-    """Gives the seconds until a node `lag` seconds behind is within its health limit (parameters.md H).
-
-    Blocks come at 1/t per second and are processed at `rate`: the lag falls by rate - 1/t blocks per second.
-    """
+    """Return the seconds until a node that is `lag` seconds behind a running chain is within its health limit."""
     return caught_up(lag / parameters.value(f"{role}.block-time"), 0.0, role, parameters, rate)
 
 
@@ -180,34 +183,34 @@ def _outages(
             if end < FOREVER and faults.power_of(machine).at(end) is State.UP:
                 end = control.pods_known(machine, end)
             spans.append((start, end, cause, "warm"))
-    waits = either(paused(workload.name, machine, faults), faults.stalled_of(machine))
-    for start, end, value, cause in waits.spans(FOREVER):
+    blocked = either(paused(workload.name, machine, faults), faults.stalled_of(machine))
+    for start, end, value, cause in blocked.spans(FOREVER):
         if value:
             spans.append((start, end, cause, "resume"))
     for start, end, value, cause in faults.broken_of(workload.name).spans(FOREVER):
         if value:
-            anew = faults.with_kubelet(machine, next_attempt(start, end, parameters))
-            spans.append((start, anew, cause, "warm"))
+            restarted_at = faults.with_kubelet(machine, next_attempt(start, end, parameters))
+            spans.append((start, restarted_at, cause, "warm"))
     for start, end, cause in faults.ended_of(workload.name, machine):
-        anew = faults.with_kubelet(machine, next_attempt(start, end, parameters))
-        spans.append((start, anew, cause, "warm"))
+        restarted_at = faults.with_kubelet(machine, next_attempt(start, end, parameters))
+        spans.append((start, restarted_at, cause, "warm"))
     stream = f"{workload.name}/disk"
     if workload.volume == "local":
         spans += [(*window, "empty") for window in faults.no_disk.get(machine, ())]
-    for _, heard in control.evictions.get(machine, ()):
-        if heard < FOREVER and faults.power_of(machine).at(heard) is State.UP:
+    for _, evicted_at in control.evictions.get(machine, ()):
+        if evicted_at < FOREVER and faults.power_of(machine).at(evicted_at) is State.UP:
             restart = float(parameters.distribution("pod.restart").sample(streams.of(stream)))
-            why = f"the kubelet on {machine} stopped the evicted pod, which restarts on its local volume"
-            without, because = control.without_pod(machine, heard)
-            if without:
-                why = f"the pod on {machine} was deleted and cannot be recreated: {because}"
-            if without or not any(s <= heard < e for s, e, *_ in spans):
-                spans.append((heard, heard + without + restart, why, "restart"))
-    found: list[Outage] = []
+            reason = f"the kubelet on {machine} stopped the evicted pod, which restarts on its local volume"
+            replacement_delay, blocker = control.without_pod(machine, evicted_at)
+            if replacement_delay:
+                reason = f"the pod on {machine} was deleted and cannot be recreated: {blocker}"
+            if replacement_delay or not any(s <= evicted_at < e for s, e, *_ in spans):
+                spans.append((evicted_at, evicted_at + replacement_delay + restart, reason, "restart"))
+    outages: list[Outage] = []
     for start, end, cause in merged([(s, e, c) for s, e, c, _ in spans]):
-        ways = [way for s, e, _, way in spans if start <= s and e <= end]
-        found.append((start, end, cause, min(ways, key=_HARDEST.index)))
-    return found
+        recoveries = [recovery for s, e, _, recovery in spans if start <= s and e <= end]
+        outages.append((start, end, cause, min(recoveries, key=_HARDEST.index)))
+    return outages
 
 
 _HARDEST = ("empty", "warm", "restart", "resume")

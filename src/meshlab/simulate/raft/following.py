@@ -1,4 +1,4 @@
-"""What a member does that does not lead: it follows a leader, or stands for election."""
+"""Message handling for Raft followers, candidates and pre-candidates."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _FROM_LEADER = frozenset({Kind.APP, Kind.HEARTBEAT, Kind.SNAP})
 
 
 def step(member: MemberState, message: Message) -> None:
-    """Takes a message as follower."""
+    """Handle a message as a follower."""
     kind = message.kind
     if kind in _FROM_LEADER:
         member.election_elapsed = 0
@@ -41,16 +41,16 @@ def step(member: MemberState, message: Message) -> None:
 
 
 def step_candidate(member: MemberState, message: Message) -> None:
-    """Takes a message as candidate or pre-candidate; answers to what it no longer asks are passed over."""
+    """Handle a message as a candidate or pre-candidate. Responses from the other voting phase are ignored."""
     kind = message.kind
-    asking = member.role is Role.PRE_CANDIDATE
+    is_pre_vote = member.role is Role.PRE_CANDIDATE
     if kind in _FROM_LEADER:
         member.become_follower(message.term, message.sender)
         _obey(member, message)
-    elif kind is (Kind.PRE_VOTE_RESP if asking else Kind.VOTE_RESP):
+    elif kind is (Kind.PRE_VOTE_RESP if is_pre_vote else Kind.VOTE_RESP):
         verdict = member.count(message)
         if verdict is Verdict.WON:
-            if asking:
+            if is_pre_vote:
                 member.campaign(Campaign.ELECTION)
             else:
                 member.become_leader()
@@ -100,7 +100,7 @@ def _obey(member: MemberState, message: Message) -> None:
 
 
 def _append(member: MemberState, message: Message) -> None:
-    """Appends if the entry before matches; otherwise says up to where the logs may match."""
+    """Append the entries if the preceding one matches; otherwise reject them with a hint."""
     log = member.log
     leader = message.sender
     if message.index < log.committed:
@@ -123,17 +123,17 @@ def _append(member: MemberState, message: Message) -> None:
 
 def _take_snapshot(member: MemberState, message: Message) -> None:
     snapshot = message.snapshot or Snapshot()
-    taken = _restore(member, snapshot)
+    restored = _restore(member, snapshot)
     member.say(
-        f"{member.id:x} [commit: {member.log.committed}] {'restored' if taken else 'ignored'} snapshot "
+        f"{member.id:x} [commit: {member.log.committed}] {'restored' if restored else 'ignored'} snapshot "
         f"[index: {snapshot.index}, term: {snapshot.term}]"
     )
-    index = member.log.last_index if taken else member.log.committed
+    index = member.log.last_index if restored else member.log.committed
     member.send(Message(Kind.APP_RESP, to=message.sender, index=index))
 
 
 def _restore(member: MemberState, snapshot: Snapshot) -> bool:
-    """Puts a snapshot in place of the log, unless it is old or only tells what the log already has."""
+    """Replace the log with a snapshot. Return False if the snapshot is stale or already covered by the log."""
     log = member.log
     members = snapshot.members
     if snapshot.index <= log.committed:

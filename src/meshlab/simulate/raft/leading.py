@@ -1,4 +1,4 @@
-"""What a leader does: it replicates, commits, checks its quorum, confirms reads and hands over."""
+"""Message handling for a Raft leader: replication, commits, quorum checks, reads and leadership transfer."""
 
 from __future__ import annotations
 
@@ -30,22 +30,22 @@ CHANGE_TEXT = {
 
 
 def step(leader: MemberState, message: Message) -> None:
-    """Takes a message as leader."""
-    alone = _ALONE.get(message.kind)
-    if alone is not None:
-        alone(leader, message)
+    """Handle a message as the leader."""
+    general_handler = _ALONE.get(message.kind)
+    if general_handler is not None:
+        general_handler(leader, message)
         return
     progress = leader.followers.get(message.sender)
     if progress is None:
         leader.say(f"{leader.id:x} no progress available for {message.sender:x}", "DEBUG")
         return
-    about = _ABOUT_A_FOLLOWER.get(message.kind)
-    if about is not None:
-        about(leader, message, progress)
+    follower_handler = _ABOUT_A_FOLLOWER.get(message.kind)
+    if follower_handler is not None:
+        follower_handler(leader, message, progress)
 
 
 def reconfigured(leader: MemberState) -> None:
-    """Replicates to the members of a new configuration, in which more may be committed."""
+    """Recompute the commit index under a new configuration and replicate to its members."""
     if leader.try_commit():
         broadcast(leader)
     else:
@@ -55,17 +55,17 @@ def reconfigured(leader: MemberState) -> None:
         leader.transferee = NOBODY
 
 
-# --- replicating
+# --- replication
 
 
 def broadcast(leader: MemberState) -> None:
-    """Sends every follower what it lacks, and the commit index."""
+    """Send every follower its missing entries and the commit index."""
     for member in leader.others:
         try_append(leader, member)
 
 
 def heartbeat(leader: MemberState) -> None:
-    """Tells every follower who leads, and to commit what it surely has."""
+    """Send every follower a heartbeat, capping the commit index at its match index."""
     context = leader.reads.context
     for member in leader.others:
         progress = leader.followers[member]
@@ -75,17 +75,17 @@ def heartbeat(leader: MemberState) -> None:
 
 
 def try_append(leader: MemberState, to: int, *, empty: bool = True) -> bool:
-    """Sends one follower the next entries, or a snapshot if they are gone; whether anything was sent.
+    """Send a follower its next entries, or a snapshot if they are compacted. Return whether a message was sent.
 
-    `empty` allows a message without entries, which only tells the commit index.
+    `empty` allows a message that carries only the commit index.
     """
     progress = leader.followers[to]
     if progress.held:
         return False
     log = leader.log
-    before = progress.next - 1
+    prev_index = progress.next - 1
     try:
-        term = log.term(before)
+        term = log.term(prev_index)
     except (Compacted, Unavailable):
         return _send_snapshot(leader, to, progress)
     entries: tuple[Entry, ...] = ()
@@ -96,7 +96,9 @@ def try_append(leader: MemberState, to: int, *, empty: bool = True) -> bool:
             return empty and _send_snapshot(leader, to, progress)
     if not entries and not empty:
         return False
-    leader.send(Message(Kind.APP, to=to, index=before, log_term=term, entries=entries, commit=log.committed))
+    leader.send(
+        Message(Kind.APP, to=to, index=prev_index, log_term=term, entries=entries, commit=log.committed)
+    )
     progress.sent(len(entries), payload(entries))
     progress.sent_commit = log.committed
     return True
@@ -120,7 +122,7 @@ def _send_snapshot(leader: MemberState, to: int, progress: Progress) -> bool:
     return True
 
 
-# --- messages that are not about a follower
+# --- handlers that need no follower progress
 
 
 def _beat(leader: MemberState, _: Message) -> None:
@@ -128,7 +130,7 @@ def _beat(leader: MemberState, _: Message) -> None:
 
 
 def _check_quorum(leader: MemberState, _: Message) -> None:
-    """Steps down unless a quorum has answered since the last look."""
+    """Step down unless a quorum has responded since the last check."""
     active = {member: p.active for member, p in leader.followers.items() if not p.learner}
     if leader.configuration.voters.verdict(active) is not Verdict.WON:
         leader.say(f"{leader.id:x} stepped down to follower since quorum is not active", "WARN")
@@ -138,7 +140,7 @@ def _check_quorum(leader: MemberState, _: Message) -> None:
 
 
 def _propose(leader: MemberState, message: Message) -> None:
-    if leader.id not in leader.followers:  # removed, and still leading
+    if leader.id not in leader.followers:  # removed from the group but still leader
         raise ProposalDropped
     if leader.transferee:
         leader.say(
@@ -148,25 +150,25 @@ def _propose(leader: MemberState, message: Message) -> None:
         )
         raise ProposalDropped
     entries = list(message.entries)
-    for place, entry in enumerate(entries):
+    for offset, entry in enumerate(entries):
         if entry.change is None:
             continue
-        objection = _objection(leader, entry.change)
-        if objection and leader.settings.checks_changes:
+        problem = _objection(leader, entry.change)
+        if problem and leader.settings.checks_changes:
             leader.say(
                 f"{leader.id:x} ignoring conf change {_described(entry.change)} at config "
-                f"{leader.configuration}: {objection}"
+                f"{leader.configuration}: {problem}"
             )
-            entries[place] = Entry(0, 0)
+            entries[offset] = Entry(0, 0)
         else:
-            leader.pending_change = leader.log.last_index + place + 1
+            leader.pending_change = leader.log.last_index + offset + 1
     if not leader.append(tuple(entries)):
         raise ProposalDropped
     broadcast(leader)
 
 
 def _objection(leader: MemberState, change: ConfChange) -> str:
-    """Gives why a change cannot be made now: one at a time, and joint configurations are left first."""
+    """Return why a configuration change is not allowed now, or an empty string."""
     if leader.pending_change > leader.log.applied:
         return (
             f"possible unapplied conf change at index {leader.pending_change} "
@@ -188,12 +190,12 @@ def _described(change: ConfChange) -> str:
 
 
 def _read(leader: MemberState, message: Message) -> None:
-    """Answers a read once it is sure to lead: at once when alone, by lease, or after a round of heartbeats."""
+    """Serve a read once leadership is certain: as the only voter, by lease, or after a round of heartbeats."""
     voters = leader.configuration.voters
     if len(voters.incoming) == 1 and not voters.outgoing:
         answer_read(leader, message, leader.log.committed)
     elif leader.log.term_or_zero(leader.log.committed) != leader.term:
-        leader.early_reads.append(message)  # it does not know yet what is committed
+        leader.early_reads.append(message)  # wait for the first commit of this term
     else:
         _confirm_read(leader, message)
 
@@ -208,7 +210,7 @@ def _confirm_read(leader: MemberState, message: Message) -> None:
 
 
 def answer_read(leader: MemberState, request: Message, index: int) -> None:
-    """Tells who asked that a read may be served once `index` is applied."""
+    """Notify the requester that its read can be served once `index` is applied."""
     if request.sender in (NOBODY, leader.id):
         leader.read_states.append(ReadState(index, request.entries[0].data))
     else:
@@ -228,7 +230,7 @@ _ALONE: dict[Kind, Callable[[MemberState, Message], None]] = {
 }
 
 
-# --- messages about a follower
+# --- handlers that use a follower's progress
 
 
 def _append_answered(leader: MemberState, message: Message, progress: Progress) -> None:
@@ -253,13 +255,13 @@ def _append_answered(leader: MemberState, message: Message, progress: Progress) 
         )
         progress.probe()
         progress.replicate()
-    own = message.sender == leader.id
+    from_self = message.sender == leader.id
     if leader.try_commit():
         _release_early_reads(leader)
         broadcast(leader)
-    elif not own and progress.lacks_commit(log.committed):
+    elif not from_self and progress.lacks_commit(log.committed):
         try_append(leader, message.sender)
-    if not own:
+    if not from_self:
         while try_append(leader, message.sender, empty=False):
             pass
     if message.sender == leader.transferee and progress.match == log.last_index:
@@ -268,7 +270,7 @@ def _append_answered(leader: MemberState, message: Message, progress: Progress) 
 
 
 def _append_refused(leader: MemberState, message: Message, progress: Progress) -> None:
-    """Goes back to where the two logs may match: at most one try for each term (raft thesis 5.3)."""
+    """Move back to where the logs may match, with at most one probe per term (Raft thesis 5.3)."""
     leader.say(
         f"{leader.id:x} received MsgAppResp(rejected, hint: (index {message.hint}, term {message.log_term})) "
         f"from {message.sender:x} for index {message.index}",
@@ -302,15 +304,15 @@ def _heartbeat_answered(leader: MemberState, message: Message, progress: Progres
 
 
 def _snapshot_reported(leader: MemberState, message: Message, progress: Progress) -> None:
-    """Takes the news that a snapshot was sent, or was not; what is to follow waits for the next answer."""
+    """Handle the result of a snapshot transfer. Replication stays paused until the follower's next response."""
     if progress.flow is not Flow.SNAPSHOT:
         return
     if message.reject:
         progress.pending_snapshot = 0
     progress.probe()
-    how = "failed" if message.reject else "succeeded"
+    outcome = "failed" if message.reject else "succeeded"
     leader.say(
-        f"{leader.id:x} snapshot {how}, resumed sending replication messages to {message.sender:x} [{progress}]",
+        f"{leader.id:x} snapshot {outcome}, resumed sending replication messages to {message.sender:x} [{progress}]",
         "DEBUG",
     )
     progress.paused = True
@@ -326,33 +328,33 @@ def _unreachable(leader: MemberState, message: Message, progress: Progress) -> N
 
 
 def _transfer(leader: MemberState, message: Message, progress: Progress) -> None:
-    """Hands over: at once to a follower that has everything, otherwise as soon as it has."""
-    heir = message.sender
-    head = f"{leader.id:x} [term {leader.term}]"
+    """Transfer leadership to the sender as soon as its log is up to date."""
+    target = message.sender
+    prefix = f"{leader.id:x} [term {leader.term}]"
     if progress.learner:
         leader.say(f"{leader.id:x} is learner. Ignored transferring leadership", "DEBUG")
         return
-    if leader.transferee == heir:
+    if leader.transferee == target:
         leader.say(
-            f"{head} transfer leadership to {heir:x} is in progress, ignores request to same node {heir:x}"
+            f"{prefix} transfer leadership to {target:x} is in progress, ignores request to same node {target:x}"
         )
         return
     if leader.transferee:
-        leader.say(f"{head} abort previous transferring leadership to {leader.transferee:x}")
+        leader.say(f"{prefix} abort previous transferring leadership to {leader.transferee:x}")
         leader.transferee = NOBODY
-    if heir == leader.id:
+    if target == leader.id:
         leader.say(f"{leader.id:x} is already leader. Ignored transferring leadership to self", "DEBUG")
         return
-    leader.say(f"{head} starts to transfer leadership to {heir:x}")
+    leader.say(f"{prefix} starts to transfer leadership to {target:x}")
     leader.election_elapsed = 0
-    leader.transferee = heir
+    leader.transferee = target
     if progress.match == leader.log.last_index:
-        leader.send(Message(Kind.TIMEOUT_NOW, to=heir))
+        leader.send(Message(Kind.TIMEOUT_NOW, to=target))
         leader.say(
-            f"{leader.id:x} sends MsgTimeoutNow to {heir:x} immediately as {heir:x} already has up-to-date log"
+            f"{leader.id:x} sends MsgTimeoutNow to {target:x} immediately as {target:x} already has up-to-date log"
         )
     else:
-        try_append(leader, heir)
+        try_append(leader, target)
 
 
 _ABOUT_A_FOLLOWER: dict[Kind, Callable[[MemberState, Message, Progress], None]] = {

@@ -1,4 +1,4 @@
-"""A member's log: entries on disk, then entries (or a snapshot) that are not yet; committed, applying, applied."""
+"""A member's Raft log: persisted entries, an unpersisted tail, and the commit and apply indices."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from meshlab.simulate.raft.messages import INFINITE_BYTES, Entry, Snapshot, enco
 from meshlab.simulate.raft.storage import Compacted, Storage, Unavailable
 
 Tell = Callable[[str, str], None]
-"""Takes a log line: its level (DEBUG, INFO, WARN, ERROR) and its text."""
+"""A callback that receives a level (DEBUG, INFO, WARN or ERROR) and a message."""
 
 
 class Unstable:
-    """The end of a log that is in memory only; from `offset` on, up to `in_progress` being written."""
+    """The unpersisted tail of a log. It starts at `offset`, and entries before `in_progress` are being written."""
 
-    __slots__ = ("entries", "in_progress", "offset", "snapshot", "snapshot_in_progress", "tell")
+    __slots__ = ("entries", "in_progress", "logger", "offset", "snapshot", "snapshot_in_progress")
 
     def __init__(self, offset: int, tell: Tell | None) -> None:
         self.snapshot: Snapshot | None = None
@@ -22,13 +22,13 @@ class Unstable:
         self.offset = offset
         self.snapshot_in_progress = False
         self.in_progress = offset
-        self.tell = tell
+        self.logger = tell
 
     def term(self, index: int) -> int | None:
         if index < self.offset:
             return self.snapshot.term if self.snapshot and self.snapshot.index == index else None
-        at = index - self.offset
-        return self.entries[at].term if at < len(self.entries) else None
+        position = index - self.offset
+        return self.entries[position].term if position < len(self.entries) else None
 
     def next_entries(self) -> tuple[Entry, ...]:
         return self.entries[self.in_progress - self.offset :]
@@ -37,23 +37,23 @@ class Unstable:
         return None if self.snapshot_in_progress else self.snapshot
 
     def accept(self) -> None:
-        """Notes that all of it is being written."""
+        """Mark all entries and the snapshot as being written."""
         if self.entries:
             self.in_progress = self.entries[-1].index + 1
         if self.snapshot is not None:
             self.snapshot_in_progress = True
 
     def stable_to(self, term: int, index: int) -> None:
-        """Lets go of entries that are written, unless they have been replaced meanwhile."""
-        held = self.term(index)
-        if held is None:
+        """Drop the entries that have been persisted, unless they were overwritten in the meantime."""
+        stored_term = self.term(index)
+        if stored_term is None:
             self._say(f"entry at index {index} missing from unstable log; ignoring")
         elif index < self.offset:
             self._say(f"entry at index {index} matched unstable snapshot; ignoring")
-        elif held != term:
+        elif stored_term != term:
             self._say(
                 f"entry at (index,term)=({index},{term}) mismatched with "
-                f"entry at ({index},{held}) in unstable log; ignoring"
+                f"entry at ({index},{stored_term}) in unstable log; ignoring"
             )
         else:
             self.entries = self.entries[index + 1 - self.offset :]
@@ -72,7 +72,7 @@ class Unstable:
         self.snapshot_in_progress = False
 
     def append(self, entries: tuple[Entry, ...]) -> None:
-        """Adds entries; what is there from their first index on gives way."""
+        """Append entries, replacing any existing ones from their first index onwards."""
         first = entries[0].index
         if first == self.offset + len(self.entries):
             self.entries += entries
@@ -89,18 +89,12 @@ class Unstable:
         return self.entries[low - self.offset : high - self.offset]
 
     def _say(self, text: str) -> None:
-        if self.tell:
-            self.tell("INFO", text)
+        if self.logger:
+            self.logger("INFO", text)
 
 
 class Log:
-    """The whole log of a member.
-
-    Parameters
-    ----------
-    limit
-        Encoded bytes of entries that may be being applied at once.
-    """
+    """A member's complete log. `limit` caps the encoded bytes of entries that are being applied at once."""
 
     def __init__(self, storage: Storage, tell: Tell | None = None, limit: int = INFINITE_BYTES) -> None:
         self.storage = storage
@@ -121,10 +115,9 @@ class Log:
 
     @property
     def limited(self) -> bool:
-        """Whether only so many bytes of entries may be being applied at once."""
         return self.limit < INFINITE_BYTES
 
-    # --- ends and terms
+    # --- indices and terms
 
     @property
     def first_index(self) -> int:
@@ -133,21 +126,21 @@ class Log:
 
     @property
     def last_index(self) -> int:
-        unstable = self.unstable  # it begins where the storage ends, or where its snapshot does
+        unstable = self.unstable  # it starts after the storage or its own snapshot
         return unstable.offset + len(unstable.entries) - 1
 
     def last(self) -> tuple[int, int]:
-        """Gives (term, index) of the last entry."""
+        """Return (term, index) of the last entry."""
         index = self.last_index
         return self.term(index), index
 
     def term(self, index: int) -> int:
-        """Gives an entry's term. Raises Compacted or Unavailable."""
+        """Return an entry's term. Raises CompactedError or EntryUnavailableError."""
         unstable = self.unstable
         if index >= unstable.offset or unstable.snapshot is not None:
-            found = unstable.term(index)
-            if found is not None:
-                return found
+            unstable_term = unstable.term(index)
+            if unstable_term is not None:
+                return unstable_term
             if index + 1 < self.first_index:
                 raise Compacted
             if index > self.last_index:
@@ -167,7 +160,7 @@ class Log:
             return False
 
     def up_to_date(self, term: int, index: int) -> bool:
-        """Whether a log that ends so is at least as long as this one (raft paper 5.4.1)."""
+        """Return whether a log ending at (term, index) is at least as recent as this one (Raft paper 5.4.1)."""
         return (term, index) >= self.last()
 
     # --- appending
@@ -175,7 +168,7 @@ class Log:
     def try_append(
         self, prev_term: int, prev_index: int, entries: tuple[Entry, ...], committed: int
     ) -> int | None:
-        """Appends a leader's entries if the one before them matches; gives the last new index, or None."""
+        """Append a leader's entries and return the last new index, or None if the preceding entry differs."""
         if not self.matches(prev_term, prev_index):
             return None
         last = prev_index + len(entries)
@@ -188,7 +181,7 @@ class Log:
         return last
 
     def append(self, entries: tuple[Entry, ...]) -> int:
-        """Appends entries of one's own; gives the last index."""
+        """Append entries without a consistency check and return the last index."""
         if entries:
             if entries[0].index - 1 < self.committed:
                 raise AssertionError(f"entry {entries[0].index} would replace a committed one")
@@ -208,17 +201,17 @@ class Log:
         return 0
 
     def conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
-        """Gives the greatest (index, its term) up to `index` at which a log of `term` there could match.
+        """Return the last (index, term) up to `index` that could match a log with `term` at that index.
 
-        Terms never fall along a log, so whatever has a greater term than `term` cannot (raft thesis 5.3).
+        Terms never decrease along a log, so entries with a higher term cannot match (Raft thesis 5.3).
         """
         while index > 0:
             try:
-                ours = self.term(index)
+                our_term = self.term(index)
             except (Compacted, Unavailable):
                 return index, 0
-            if ours <= term:
-                return index, ours
+            if our_term <= term:
+                return index, our_term
             index -= 1
         return 0, 0
 
@@ -240,7 +233,7 @@ class Log:
             self.committed = index
 
     def try_commit(self, term: int, index: int) -> bool:
-        """Commits up to an index if its entry is of the leader's term (raft paper 5.4.2); whether it did."""
+        """Commit up to `index` if that entry is from `term`, and return whether it did (Raft paper 5.4.2)."""
         if term and index > self.committed and self.matches(term, index):
             self.commit_to(index)
             return True
@@ -250,13 +243,13 @@ class Log:
         return self.committed if unstable else min(self.committed, self.unstable.offset - 1)
 
     def next_committed(self, unstable: bool) -> tuple[Entry, ...]:
-        """Gives entries to apply next; those not yet written only if `unstable` allows it."""
+        """Return the next entries to apply. Unpersisted entries are included only if `unstable` is true."""
         if not self.has_committed(unstable):
             return ()
-        room = self.limit - self._applying_size
-        if room <= 0:
+        budget_bytes = self.limit - self._applying_size
+        if budget_bytes <= 0:
             raise AssertionError(f"no room to apply entries: {self._applying_size} of {self.limit} bytes")
-        return self.slice(self.applying + 1, self._appliable(unstable) + 1, room)
+        return self.slice(self.applying + 1, self._appliable(unstable) + 1, budget_bytes)
 
     def has_committed(self, unstable: bool) -> bool:
         if self._paused or self.unstable.snapshot is not None:
@@ -264,7 +257,7 @@ class Log:
         return self.applying < self._appliable(unstable)
 
     def accept_applying(self, index: int, size: int, unstable: bool) -> None:
-        """Notes that entries up to `index` are being applied; holds back more when they fill the limit."""
+        """Mark entries up to `index` as being applied, and pause further ones if the limit is reached."""
         self.applying = index
         self._applying_size += size
         self._paused = self._applying_size >= self.limit or index < self._appliable(unstable)
@@ -283,12 +276,12 @@ class Log:
         return self.unstable.snapshot or self.storage.snapshot()
 
     def entries_from(self, index: int, limit: int) -> tuple[Entry, ...]:
-        """Gives the entries from an index to the end, as many as fit the limit. Raises Compacted."""
+        """Return the entries from `index` onwards, up to `limit` bytes. Raises CompactedError."""
         last = self.last_index
         return () if index > last else self.slice(index, last + 1, limit)
 
     def slice(self, low: int, high: int, limit: int = INFINITE_BYTES) -> tuple[Entry, ...]:
-        """Gives the entries from `low` to before `high`, as many as fit the limit. Raises Compacted."""
+        """Return the entries in [low, high), up to `limit` bytes. Raises CompactedError."""
         if low < self.first_index:
             raise Compacted
         if high > self.last_index + 1:
@@ -298,9 +291,9 @@ class Log:
         offset = self.unstable.offset
         if low >= offset:
             return limited(self.unstable.slice(low, high), limit)
-        cut = min(high, offset)
-        stable = self.storage.entries(low, cut, limit)
-        if high <= offset or len(stable) < cut - low:
+        stable_end = min(high, offset)
+        stable = self.storage.entries(low, stable_end, limit)
+        if high <= offset or len(stable) < stable_end - low:
             return stable
         size = encoded(stable) if limit < INFINITE_BYTES else 0
         if size >= limit:

@@ -1,8 +1,7 @@
-"""The state machine of one member: what it does with a message and with the passing of time.
+"""The Raft state machine: dispatch of ticks and messages.
 
-The rules are those of etcd-io/raft (raft.go, in 2026) step by step, because its published traces are held
-against it, text for text. What a member is stands in `state`, what a leader does in `leading`, what the others
-do in `following`.
+It follows etcd-io/raft (raft.go, 2026) exactly, because tests compare its output with the published traces.
+`state` holds the member's data; `leader_rules` and `follower_rules` handle the role-specific messages.
 """
 
 from __future__ import annotations
@@ -26,12 +25,12 @@ _FROM_LEADER = frozenset({Kind.APP, Kind.HEARTBEAT, Kind.SNAP})
 
 
 class Member(MemberState):
-    """One member; `step` takes a message, `tick` the passing of time, `ready.Node` takes out what follows."""
+    """One Raft member. `step` and `tick` provide its input, and `ready.RawNode` collects its output."""
 
     # --- time
 
     def tick(self) -> None:
-        """Lets one tick of its clock pass."""
+        """Advance the member's clock by one tick."""
         self.election_elapsed += 1
         if self.role is not Role.LEADER:
             if self.promotable and self.election_elapsed >= self.timeout:
@@ -44,7 +43,7 @@ class Member(MemberState):
             if self.settings.check_quorum:
                 self.step(Message(Kind.CHECK_QUORUM, sender=self.id))
             if self.role is Role.LEADER:
-                self.transferee = NOBODY  # a hand-over has as long as an election
+                self.transferee = NOBODY  # abort a transfer after one election timeout
         if self.role is Role.LEADER and self.heartbeat_elapsed >= self.settings.heartbeat:
             self.heartbeat_elapsed = 0
             self.step(Message(Kind.BEAT, sender=self.id))
@@ -52,7 +51,7 @@ class Member(MemberState):
     # --- messages
 
     def step(self, message: Message) -> None:
-        """Takes a message. Raises ProposalDropped where it is a proposal that nobody takes."""
+        """Handle a message. Raises ProposalDropped if a proposal cannot be accepted."""
         term = message.term
         if (term > self.term and not self._greater_term(message)) or (
             0 < term < self.term and not self._lesser_term(message)
@@ -81,17 +80,17 @@ class Member(MemberState):
             following.step_candidate(self, message)
 
     def _greater_term(self, message: Message) -> bool:
-        """Takes note of a greater term; whether the message counts."""
+        """Handle a message from a higher term and return whether to continue processing it."""
         kind = message.kind
-        asks = kind in ANSWER and not message.transfer
-        if asks and self.settings.refuses_while_led and self.lead not in (NOBODY, message.sender):
+        is_vote_request = kind in ANSWER and not message.transfer
+        if is_vote_request and self.settings.refuses_while_led and self.lead not in (NOBODY, message.sender):
             self.send(Message(ANSWER[kind], to=message.sender, term=self.term, reject=True))
             return False
-        if asks and self.in_lease:
+        if is_vote_request and self.in_lease:
             if self.tell:
-                left = self.settings.election - self.election_elapsed
+                ticks_left = self.settings.election - self.election_elapsed
                 self.say(
-                    f"{self._vote_text('ignored', message)}: lease is not expired (remaining ticks: {left})"
+                    f"{self._vote_text('ignored', message)}: lease is not expired (remaining ticks: {ticks_left})"
                 )
             return False
         if kind is Kind.PRE_VOTE or (kind is Kind.PRE_VOTE_RESP and not message.reject):
@@ -105,18 +104,18 @@ class Member(MemberState):
         return True
 
     def _lesser_term(self, message: Message) -> bool:
-        """Answers a message of an older term where silence would leave somebody stuck; it never counts."""
+        """Respond to a stale message if its sender would otherwise be stuck. Always return False."""
         kind = message.kind
         settings = self.settings
-        answers = settings.check_quorum or settings.prevote or settings.answers_stale
-        if answers and kind in (Kind.HEARTBEAT, Kind.APP):
+        responds = settings.check_quorum or settings.prevote or settings.answers_stale
+        if responds and kind in (Kind.HEARTBEAT, Kind.APP):
             self.send(Message(Kind.APP_RESP, to=message.sender))
         elif kind is Kind.PRE_VOTE:
             if self.tell:
                 self.say(self._vote_text("rejected", message))
             self.send(Message(Kind.PRE_VOTE_RESP, to=message.sender, term=self.term, reject=True))
         elif kind is Kind.STORAGE_APPEND_RESP:
-            if message.index:  # they may have been replaced in memory since; so they are not called stable
+            if message.index:  # the entries may have been overwritten, so do not mark them stable
                 self.say(
                     f"{self.id:x} [term: {self.term}] ignored entry appends from a {TEXT[kind]} message with "
                     f"lower term [term: {message.term}]"
@@ -131,25 +130,25 @@ class Member(MemberState):
         return False
 
     def _answer_vote(self, message: Message) -> None:
-        """Grants or refuses a (pre-)vote. Learners grant too: they may have been promoted without knowing it."""
+        """Grant or reject a vote or pre-vote. Learners also vote, because they may not know of their promotion."""
         kind = message.kind
-        asker = message.sender
-        free = (
-            self.vote == asker
+        candidate = message.sender
+        can_vote = (
+            self.vote == candidate
             or (self.vote == NOBODY and self.lead == NOBODY)
             or (kind is Kind.PRE_VOTE and message.term > self.term)
         )
-        if free and self.log.up_to_date(message.log_term, message.index):
+        if can_vote and self.log.up_to_date(message.log_term, message.index):
             if self.tell:
                 self.say(self._vote_text("cast", message))
-            self.send(Message(ANSWER[kind], to=asker, term=message.term))
+            self.send(Message(ANSWER[kind], to=candidate, term=message.term))
             if kind is Kind.VOTE:
                 self.election_elapsed = 0
-                self.vote = asker
+                self.vote = candidate
         else:
             if self.tell:
                 self.say(self._vote_text("rejected", message))
-            self.send(Message(ANSWER[kind], to=asker, term=self.term, reject=True))
+            self.send(Message(ANSWER[kind], to=candidate, term=self.term, reject=True))
 
     def _vote_text(self, verb: str, message: Message) -> str:
         term, index = self.log.last()
@@ -163,7 +162,7 @@ class Member(MemberState):
     # --- applying
 
     def applied_to(self, index: int, size: int) -> None:
-        """Notes what the state machine has applied; leaves a joint configuration that should be left by itself."""
+        """Record the applied index, and propose leaving a joint configuration that has `auto_leave` set."""
         index = max(index, self.log.applied)
         self.log.applied_to(index, size)
         if not (self.configuration.auto_leave and index >= self.pending_change and self.role is Role.LEADER):
@@ -185,7 +184,7 @@ class Member(MemberState):
         self.applied_to(snapshot.index, 0)
 
     def apply_change(self, change: ConfChange) -> Membership:
-        """Switches to the configuration that a committed change leads to."""
+        """Apply a committed configuration change and return the new membership."""
         state = self.switch(*self.changer().apply(change))
         if self.role is Role.LEADER and self.id in self.followers and not self.learner and state.voters:
             leading.reconfigured(self)

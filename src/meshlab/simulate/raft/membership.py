@@ -1,4 +1,4 @@
-"""Changes of a group's membership: one voter at a time, or through a joint configuration."""
+"""Raft membership changes, either one voter at a time or through joint consensus."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ NO_ONE: frozenset[int] = frozenset()
 
 
 class MembershipError(Exception):
-    """A change that would break the group's rules; the text says which."""
+    """A membership change or configuration is invalid."""
 
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """Who votes and who only learns; `learners_next` are voters of the old half that will be learners."""
+    """Voters and learners. `learners_next` are outgoing voters that become learners after the joint phase."""
 
     voters: Joint = Joint()
     learners: frozenset[int] = NO_ONE
@@ -26,7 +26,7 @@ class Configuration:
     auto_leave: bool = False
 
     def state(self) -> Membership:
-        """Gives it in the form that snapshots carry."""
+        """Return the configuration in the form stored in snapshots."""
         sets = (self.voters.incoming, self.voters.outgoing, self.learners, self.learners_next)
         incoming, outgoing, learners, learners_next = (tuple(sorted(ids)) for ids in sets)
         return Membership(incoming, outgoing, learners, learners_next, self.auto_leave)
@@ -51,9 +51,9 @@ Followers = dict[int, Progress]
 
 @dataclass(frozen=True, slots=True)
 class Changer:
-    """Applies changes to a configuration and its members' progress; gives new ones, leaves these as they are.
+    """Computes a new configuration and progress map without modifying the current ones.
 
-    `last_index` is the end of the log, from which new members are probed.
+    New members are probed from `last_index`, the end of the log.
     """
 
     configuration: Configuration
@@ -63,7 +63,7 @@ class Changer:
     max_inflight_bytes: int = 0
 
     def apply(self, change: ConfChange) -> tuple[Configuration, Followers]:
-        """Gives what a committed change leads to. Raises MembershipError where it breaks a rule."""
+        """Return the result of a committed change. Raises MembershipError if it is invalid."""
         if change.leaves_joint:
             return self.leave_joint()
         if change.enters_joint:
@@ -71,7 +71,7 @@ class Changer:
         return self.simple(*change.changes)
 
     def simple(self, *changes: Change) -> tuple[Configuration, Followers]:
-        """Changes at most one voter, and any number of learners."""
+        """Change at most one voter and any number of learners."""
         draft = self._draft()
         if draft.outgoing:
             raise MembershipError("can't apply simple config change in joint config")
@@ -81,7 +81,7 @@ class Changer:
         return draft.checked()
 
     def enter_joint(self, auto_leave: bool, *changes: Change) -> tuple[Configuration, Followers]:
-        """Makes any changes; until the joint configuration is left, old and new majority both have to agree."""
+        """Apply arbitrary changes. Decisions then need both the old and the new majority until `leave_joint`."""
         draft = self._draft()
         if draft.outgoing:
             raise MembershipError("config is already joint")
@@ -93,7 +93,7 @@ class Changer:
         return draft.checked()
 
     def leave_joint(self) -> tuple[Configuration, Followers]:
-        """Drops the old half; those it was waiting for become learners, those in neither half are forgotten."""
+        """Drop the outgoing voters, keeping those in `learners_next` as learners."""
         draft = self._draft()
         if not draft.outgoing:
             raise MembershipError("can't leave a non-joint config")
@@ -108,9 +108,9 @@ class Changer:
         return draft.checked()
 
     def newcomer(self, *, learner: bool) -> Progress:
-        """Gives what is known of a member that is new.
+        """Return the initial progress of a new member.
 
-        It counts as active, or the quorum check could depose a leader that it had no time to answer.
+        It starts as active. Otherwise the quorum check could depose the leader before the member can respond.
         """
         inflights = Inflights(self.max_inflight, self.max_inflight_bytes)
         return Progress(0, max(self.last_index, 1), inflights, learner=learner, active=True)
@@ -122,7 +122,7 @@ class Changer:
 
 
 class _Draft:
-    """A configuration under change."""
+    """A mutable copy of a configuration."""
 
     def __init__(self, changer: Changer) -> None:
         old = changer.configuration
@@ -167,7 +167,7 @@ class _Draft:
             return
         self._remove(member)
         self.followers[member] = progress
-        if member in self.outgoing:  # still a voter of the old half: a learner only when that is left
+        if member in self.outgoing:  # still an outgoing voter: demote it after the joint phase
             self.learners_next.add(member)
         else:
             progress.learner = True
@@ -203,25 +203,25 @@ class _Draft:
 
     def checked(self) -> tuple[Configuration, Followers]:
         self.check()
-        made = Configuration(
+        configuration = Configuration(
             Joint(frozenset(self.incoming), frozenset(self.outgoing)),
             frozenset(self.learners),
             frozenset(self.learners_next),
             self.auto_leave,
         )
-        return made, self.followers
+        return configuration, self.followers
 
 
 def restore(changer: Changer, state: Membership) -> tuple[Configuration, Followers]:
-    """Gives the configuration that a snapshot describes; nothing is known of its members' logs."""
-    made = Configuration(
+    """Return the configuration that a snapshot describes, with fresh progress for each member."""
+    configuration = Configuration(
         Joint(frozenset(state.voters), frozenset(state.outgoing)),
         frozenset(state.learners),
         frozenset(state.learners_next),
         state.auto_leave,
     )
     followers = {
-        member: changer.newcomer(learner=member in made.learners)
-        for member in sorted(made.voters.everyone | made.learners)
+        member: changer.newcomer(learner=member in configuration.learners)
+        for member in sorted(configuration.voters.everyone | configuration.learners)
     }
-    return made, followers
+    return configuration, followers

@@ -1,4 +1,4 @@
-"""What members say to each other and write down: messages, log entries, snapshots, changes of membership."""
+"""Raft's wire and storage types: messages, log entries, snapshots and membership changes."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from enum import Enum, IntEnum
 from typing import NamedTuple
 
 NOBODY = 0
-"""The id of no member: no leader, no vote."""
+"""The member id that means no leader or no vote."""
 APPEND_THREAD = 2**64 - 1
-"""Target of what has to be written to the log when a member writes asynchronously."""
+"""The recipient of log writes when storage is asynchronous."""
 APPLY_THREAD = 2**64 - 2
-"""Target of what has to be applied when a member writes asynchronously."""
+"""The recipient of entries to apply when storage is asynchronous."""
 
 
 class Kind(IntEnum):
-    """Kinds of messages; those of the first group never leave the member."""
+    """Raft message types. Those up to STORAGE_APPLY_RESP are local to a member."""
 
     HUP = 0
     BEAT = 1
@@ -44,7 +44,7 @@ class Kind(IntEnum):
 
     @property
     def text(self) -> str:
-        """Gives etcd-io/raft's name, as in ``MsgAppResp``."""
+        """The name in etcd-io/raft, such as ``MsgAppResp``."""
         return "Msg" + "".join(part.capitalize() for part in self.name.split("_"))
 
 
@@ -65,7 +65,7 @@ RESPONSES = frozenset(
 
 
 class ChangeKind(Enum):
-    """What is done to one member; the letter is the one of the traces."""
+    """The type of a membership change. The values are the letters used in etcd-io/raft's traces."""
 
     ADD = "v"
     REMOVE = "r"
@@ -74,7 +74,7 @@ class ChangeKind(Enum):
 
 
 class Transition(Enum):
-    """How a configuration is left: by itself if that is safe, by itself, or when somebody asks for it."""
+    """Use of joint consensus: only if needed, always with an automatic exit, or always with an explicit exit."""
 
     AUTO = "ConfChangeTransitionAuto"
     IMPLICIT = "ConfChangeTransitionJointImplicit"
@@ -87,7 +87,7 @@ class Change(NamedTuple):
 
 
 class ConfChange(NamedTuple):
-    """A change of membership. `simple` is the old form, of one change at a time. Without changes: leave joint."""
+    """A membership change; an empty one leaves the joint configuration. `simple` marks the legacy V1 format."""
 
     changes: tuple[Change, ...] = ()
     transition: Transition = Transition.AUTO
@@ -107,7 +107,7 @@ class ConfChange(NamedTuple):
 
     @property
     def size(self) -> int:
-        """Gives its encoded bytes (protobuf, raftpb.ConfChange and ConfChangeV2)."""
+        """The protobuf size in bytes (raftpb.ConfChange or ConfChangeV2)."""
         parts = [3 + _varint(change.member) for change in self.changes]
         if self.simple:
             return sum(parts)
@@ -116,7 +116,7 @@ class ConfChange(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One log entry; `change` says that it changes the membership."""
+    """One log entry. `change` is set if it changes the membership."""
 
     term: int
     index: int
@@ -125,12 +125,11 @@ class Entry:
 
     @property
     def payload(self) -> int:
-        """Gives the bytes of its data."""
         return len(self.data) if self.change is None else self.change.size
 
     @property
     def size(self) -> int:
-        """Gives its encoded bytes (protobuf, raftpb.Entry)."""
+        """The protobuf size in bytes (raftpb.Entry)."""
         payload = self.payload
         size = 2 + _varint(self.term) + _varint(self.index)
         if self.change is not None:
@@ -161,7 +160,7 @@ class Snapshot:
 
 
 class HardState(NamedTuple):
-    """What a member must remember: term, vote, commit index."""
+    """The state that a member must persist."""
 
     term: int = 0
     vote: int = NOBODY
@@ -193,13 +192,13 @@ class Message:
 
     @property
     def stays(self) -> bool:
-        """Whether it goes to the member itself or to or from one of its threads."""
+        """Whether the message stays within the member and its storage threads."""
         threads = (APPEND_THREAD, APPLY_THREAD)
         return self.sender == self.to or self.sender in threads or self.to in threads
 
 
 def limited(entries: tuple[Entry, ...], limit: int) -> tuple[Entry, ...]:
-    """Gives the first entries whose encoded bytes keep within the limit, always at least one."""
+    """Return the longest prefix that fits in `limit` encoded bytes, but at least one entry."""
     if limit >= INFINITE_BYTES or len(entries) < 2:
         return entries
     size = entries[0].size
@@ -214,10 +213,8 @@ INFINITE_BYTES = 2**64 - 1
 
 
 def encoded(entries: tuple[Entry, ...]) -> int:
-    """Gives the encoded bytes of entries together."""
     return sum(entry.size for entry in entries)
 
 
 def payload(entries: tuple[Entry, ...]) -> int:
-    """Gives the bytes of the entries' data together."""
     return sum(entry.payload for entry in entries)

@@ -1,4 +1,4 @@
-"""What a leader knows of each follower: how far its log matches, and how it may be sent more."""
+"""The leader's replication progress and flow control for each follower."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from enum import Enum
 
 
 class Flow(Enum):
-    """How a follower is replicated to: one message at a time, a pipeline, or nothing until a snapshot is there."""
+    """PROBE sends one append at a time, REPLICATE pipelines appends, and SNAPSHOT waits for a snapshot."""
 
     PROBE = "StateProbe"
     REPLICATE = "StateReplicate"
@@ -15,7 +15,7 @@ class Flow(Enum):
 
 
 class Inflights:
-    """Append messages under way to one follower, limited in number and in bytes (0: not limited)."""
+    """The unacknowledged appends to one follower, limited by count and by bytes (0 means no byte limit)."""
 
     __slots__ = ("_bytes", "_sent", "limit", "limit_bytes")
 
@@ -33,14 +33,14 @@ class Inflights:
         return len(self._sent) == self.limit or 0 < self.limit_bytes <= self._bytes
 
     def add(self, last: int, size: int) -> None:
-        """Notes a message whose last entry has index `last`."""
+        """Record a message whose last entry has index `last`."""
         if self.full:
             raise AssertionError("too many Raft messages in flight")
         self._sent.append((last, size))
         self._bytes += size
 
     def free_to(self, index: int) -> None:
-        """Forgets the messages that are acknowledged with `index`."""
+        """Release the messages acknowledged up to `index`."""
         while self._sent and self._sent[0][0] <= index:
             self._bytes -= self._sent.popleft()[1]
 
@@ -50,7 +50,7 @@ class Inflights:
 
 
 class Progress:
-    """A follower in the leader's eyes; `match` and `next` are log indexes, `match` < `next` always."""
+    """The leader's view of a follower. `match` and `next` are log indices, with `match` < `next`."""
 
     __slots__ = (
         "active",
@@ -78,11 +78,11 @@ class Progress:
         self.learner = learner
 
     def copy(self) -> Progress:
-        """Gives a copy that shares the messages in flight."""
-        twin = Progress(self.match, self.next, self.inflights, learner=self.learner, active=self.active)
-        twin.sent_commit, twin.flow = self.sent_commit, self.flow
-        twin.pending_snapshot, twin.paused = self.pending_snapshot, self.paused
-        return twin
+        """Return a copy that shares `inflights`."""
+        clone = Progress(self.match, self.next, self.inflights, learner=self.learner, active=self.active)
+        clone.sent_commit, clone.flow = self.sent_commit, self.flow
+        clone.pending_snapshot, clone.paused = self.pending_snapshot, self.paused
+        return clone
 
     def _become(self, flow: Flow) -> None:
         self.paused = False
@@ -91,7 +91,7 @@ class Progress:
         self.inflights.clear()
 
     def probe(self) -> None:
-        """From now on one append at a time; after a snapshot, from where that ends."""
+        """Switch to one append at a time, starting after the pending snapshot if there is one."""
         start = self.match + 1
         if self.flow is Flow.SNAPSHOT:
             start = max(start, self.pending_snapshot + 1)
@@ -111,11 +111,11 @@ class Progress:
 
     @property
     def held(self) -> bool:
-        """Whether nothing may be sent to it now."""
+        """Whether appends to this follower are suspended."""
         return self.paused or self.flow is Flow.SNAPSHOT
 
     def sent(self, entries: int, size: int) -> None:
-        """Notes an append message with so many entries of so many bytes."""
+        """Record an append of `entries` entries totalling `size` bytes."""
         if self.flow is Flow.REPLICATE:
             if entries:
                 self.next += entries
@@ -128,11 +128,11 @@ class Progress:
             raise AssertionError(f"cannot send an append to a follower in {self.flow.value}")
 
     def lacks_commit(self, index: int) -> bool:
-        """Whether a message would tell it of a commit index that it can use and has not been told."""
+        """Return whether sending `index` could advance the follower's commit index."""
         return index > self.sent_commit and self.sent_commit < self.next - 1
 
     def acknowledged(self, index: int) -> bool:
-        """Takes an acknowledgement; whether it was news."""
+        """Record an acknowledgement. Return False if it is stale."""
         if index <= self.match:
             return False
         self.match = index
@@ -141,7 +141,7 @@ class Progress:
         return True
 
     def refused(self, index: int, hint: int) -> bool:
-        """Takes a refusal of the append after `index`; whether it was news rather than an old message."""
+        """Record the rejection of the append after `index`. Return False if it is stale."""
         if self.flow is Flow.REPLICATE:
             if index <= self.match:
                 return False

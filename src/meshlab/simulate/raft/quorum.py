@@ -1,4 +1,4 @@
-"""Quorum arithmetic: what a majority, or two majorities at once (joint consensus), has agreed on."""
+"""Commit indices and vote results for majority and joint-consensus quorums."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from enum import Enum
 from typing import NamedTuple
 
 INFINITE = 2**64 - 1
-"""The committed index of no voters at all: every index is agreed on."""
+"""The commit index of an empty voter set, which agrees to everything."""
 
 
 class Verdict(Enum):
-    """What the votes so far amount to."""
+    """The result of the votes received so far."""
 
     PENDING = "VotePending"
     LOST = "VoteLost"
@@ -19,7 +19,7 @@ class Verdict(Enum):
 
 
 def committed_index(voters: Collection[int], acknowledged: Mapping[int, int]) -> int:
-    """Gives the greatest index that a majority of the voters has acknowledged; 0 counts for silence.
+    """Return the highest index that a majority has acknowledged. Missing voters count as 0.
 
     Examples
     --------
@@ -33,10 +33,10 @@ def committed_index(voters: Collection[int], acknowledged: Mapping[int, int]) ->
 
 
 def verdict(voters: Collection[int], votes: Mapping[int, bool]) -> Verdict:
-    """Gives the outcome of a vote among one set of voters; no voters at all have always agreed."""
+    """Return the result of a vote among one set of voters. An empty set always agrees."""
     if not voters:
         return Verdict.WON
-    need = len(voters) // 2 + 1
+    majority = len(voters) // 2 + 1
     granted = missing = 0
     for voter in voters:
         vote = votes.get(voter)
@@ -44,13 +44,13 @@ def verdict(voters: Collection[int], votes: Mapping[int, bool]) -> Verdict:
             missing += 1
         elif vote:
             granted += 1
-    if granted >= need:
+    if granted >= majority:
         return Verdict.WON
-    return Verdict.PENDING if granted + missing >= need else Verdict.LOST
+    return Verdict.PENDING if granted + missing >= majority else Verdict.LOST
 
 
 class Joint(NamedTuple):
-    """Voters of a configuration; while it changes, those of the old one (`outgoing`) have to agree as well."""
+    """The voters of a configuration. During a change, a majority of the `outgoing` voters must also agree."""
 
     incoming: frozenset[int] = frozenset()
     outgoing: frozenset[int] = frozenset()
@@ -64,12 +64,12 @@ class Joint(NamedTuple):
         return bool(self.outgoing)
 
     def committed(self, acknowledged: Mapping[int, int]) -> int:
-        """Gives the index that both majorities have acknowledged."""
+        """Return the highest index that both majorities have acknowledged."""
         first = committed_index(self.incoming, acknowledged)
         return min(first, committed_index(self.outgoing, acknowledged)) if self.outgoing else first
 
     def verdict(self, votes: Mapping[int, bool]) -> Verdict:
-        """Gives the outcome: won if both majorities grant, lost as soon as one refuses."""
+        """Return WON if both majorities agree, and LOST as soon as either rejects."""
         first = verdict(self.incoming, votes)
         if not self.outgoing:
             return first

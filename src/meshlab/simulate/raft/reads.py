@@ -1,4 +1,4 @@
-"""Linearizable reads through the leader: a read waits until a quorum has confirmed who leads (raft thesis 6.4)."""
+"""Linearizable reads, which wait until a quorum confirms the leader (Raft thesis 6.4)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from meshlab.simulate.raft.quorum import Joint
 
 
 class ReadRule(Enum):
-    """What a leader trusts when it answers a read: a round of heartbeats, or its lease (and the clocks)."""
+    """How a leader confirms a read: with a round of heartbeats, or with its lease, which relies on clocks."""
 
     SAFE = "safe"
     LEASE = "lease-based"
@@ -25,7 +25,7 @@ class ReadState:
 
 
 class PendingReads:
-    """Reads that wait for their round of heartbeats; each heartbeat says how many reads it confirms."""
+    """Reads that await a round of heartbeats. Each heartbeat carries the number of reads that it confirms."""
 
     __slots__ = ("_acks", "_confirmed", "_waiting")
 
@@ -39,7 +39,7 @@ class PendingReads:
 
     @property
     def context(self) -> int:
-        """Gives what a heartbeat carries to confirm all that wait now; 0 if nothing waits."""
+        """The heartbeat context that confirms all pending reads, or 0 if there are none."""
         return self._confirmed + len(self._waiting) if self._waiting else 0
 
     def acknowledged(self, member: int, context: int) -> None:
@@ -47,7 +47,7 @@ class PendingReads:
             self._acks[member] = max(self._acks.get(member, 0), context)
 
     def release(self, voters: Joint) -> list[tuple[Message, int]]:
-        """Gives the reads (and the commit index each saw) that a quorum has confirmed by now."""
+        """Remove and return the reads that a quorum has confirmed, each with its commit index."""
         confirmed = voters.committed(self._acks)
         count = confirmed - self._confirmed
         if count <= 0:

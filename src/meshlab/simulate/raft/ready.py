@@ -1,4 +1,4 @@
-"""What a member wants done: write this, send that, apply these entries; then tell it that it is done."""
+"""A member's output in batches of entries to persist, messages to send and entries to apply."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from meshlab.simulate.raft.state import Role
 
 
 class SoftState(NamedTuple):
-    """What is not written down: who leads, and what the member is."""
+    """The state that is not persisted."""
 
     lead: int
     role: Role
@@ -31,7 +31,7 @@ class SoftState(NamedTuple):
 
 @dataclass(slots=True)
 class Ready:
-    """One batch of effects. `must_sync`: the write has to be durable before the answers among the messages go."""
+    """One batch of work. If `must_sync` is set, the write must be durable before responses are sent."""
 
     soft: SoftState | None
     hard: HardState | None
@@ -44,14 +44,15 @@ class Ready:
 
 
 class UnknownPeer(Exception):
-    """A message from, or meant for, what is not a member."""
+    """A message came from a non-member, or a local message arrived over the network."""
 
 
 class Node:
-    """Takes batches of effects out of a member.
+    """Collects `Ready` batches from a member.
 
-    Written synchronously (`ready`, do it, `advance`), or with `Settings.asynchronous` by messages to and from an
-    append thread and an apply thread, several writes under way at once.
+    For synchronous storage, call `ready`, process the batch and call `advance`. With
+    `RaftSettings.asynchronous`, storage work is exchanged as messages with an append thread and an apply
+    thread, and writes may overlap.
     """
 
     def __init__(self, member: Member) -> None:
@@ -65,7 +66,7 @@ class Node:
         return SoftState(self.member.lead, self.member.role)
 
     def step(self, message: Message) -> None:
-        """Takes a message from the network or a thread. Raises UnknownPeer, ProposalDropped."""
+        """Handle a message from the network or a storage thread. Raises UnknownPeer or ProposalDropped."""
         if message.sender not in (APPEND_THREAD, APPLY_THREAD):
             if message.kind in LOCAL:
                 raise UnknownPeer("raft: cannot step raft local message")
@@ -94,7 +95,7 @@ class Node:
         )
 
     def ready(self) -> Ready:
-        """Gives the next batch, which has then to be carried out."""
+        """Return the next batch, which the caller must process."""
         member = self.member
         log = self.member.log
         entries = log.unstable.next_entries()
@@ -103,27 +104,27 @@ class Node:
         hard = member.hard_state
         snapshot = log.unstable.next_snapshot()
         must_sync = bool(entries) or hard[:2] != self._hard[:2]
-        news = hard if hard not in (self._hard, HardState()) else None
+        changed_hard = hard if hard not in (self._hard, HardState()) else None
         messages = list(member.outbox)
-        answers = member.outbox_after_write
-        written = self._written(snapshot)
+        responses = member.outbox_after_write
+        append_ack = self._written(snapshot)
         if self._asynchronous:
-            if entries or news or snapshot or answers:
-                messages.append(self._append_message(entries, news, snapshot, written))
+            if entries or changed_hard or snapshot or responses:
+                messages.append(self._append_message(entries, changed_hard, snapshot, append_ack))
             if committed:
                 messages.append(self._apply_message(committed))
         else:
             if self._on_advance:
                 raise AssertionError("the previous Raft Ready batch has not been acknowledged")
-            messages += [answer for answer in answers if answer.to != member.id]
-            self._on_advance = [answer for answer in answers if answer.to == member.id]
-            if written is not None:
-                self._on_advance.append(written)
+            messages += [response for response in responses if response.to != member.id]
+            self._on_advance = [response for response in responses if response.to == member.id]
+            if append_ack is not None:
+                self._on_advance.append(append_ack)
             if committed:
                 self._on_advance.append(self._applied(committed))
         batch = Ready(
             soft if soft != self._soft else None,
-            news,
+            changed_hard,
             tuple(member.read_states),
             entries,
             snapshot,
@@ -149,21 +150,21 @@ class Node:
             member.log.accept_applying(last, size, not self._asynchronous)
 
     def resume(self) -> None:
-        """Takes the member's state as told and written: it came about outside of batches."""
+        """Treat the member's current state as reported and persisted, after it was changed outside a batch."""
         self._soft, self._hard = self._soft_now(), self.member.hard_state
 
     def advance(self) -> None:
-        """Tells the member that the last batch is written, and applied."""
+        """Acknowledge that the last batch has been persisted and applied."""
         steps, self._on_advance = self._on_advance, []
         for message in steps:
             self.member.step(message)
 
     def _written(self, snapshot: Snapshot | None) -> Message | None:
-        """Gives the news that everything not yet on disk is there: of this write and of those under way."""
+        """Return the acknowledgement for all unstable entries, including those of earlier pending writes."""
         log = self.member.log
         if not log.unstable.entries and snapshot is None:
             return None
-        news = Message(
+        ack = Message(
             Kind.STORAGE_APPEND_RESP,
             to=self.member.id,
             sender=APPEND_THREAD,
@@ -171,8 +172,8 @@ class Node:
             snapshot=snapshot,
         )
         if log.unstable.entries:
-            news.log_term, news.index = log.last()
-        return news
+            ack.log_term, ack.index = log.last()
+        return ack
 
     def _applied(self, entries: tuple[Entry, ...]) -> Message:
         return Message(Kind.STORAGE_APPLY_RESP, to=self.member.id, sender=APPLY_THREAD, entries=entries)
@@ -184,14 +185,14 @@ class Node:
         snapshot: Snapshot | None,
         written: Message | None,
     ) -> Message:
-        answers = tuple(self.member.outbox_after_write)
+        responses = tuple(self.member.outbox_after_write)
         message = Message(
             Kind.STORAGE_APPEND,
             to=APPEND_THREAD,
             sender=self.member.id,
             entries=entries,
             snapshot=snapshot,
-            responses=answers if written is None else (*answers, written),
+            responses=responses if written is None else (*responses, written),
         )
         return (
             message if hard is None else replace(message, term=hard.term, vote=hard.vote, commit=hard.commit)

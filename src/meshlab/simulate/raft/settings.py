@@ -1,4 +1,4 @@
-"""A member's settings, of etcd and of hashicorp/raft alike."""
+"""Settings of a Raft member, covering the behaviour of both etcd-io/raft and hashicorp/raft."""
 
 from __future__ import annotations
 
@@ -10,25 +10,27 @@ from meshlab.simulate.raft.reads import ReadRule
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """How a member behaves; times are in ticks, sizes in bytes.
+    """A member's settings. Times are in ticks and sizes in bytes.
 
     Parameters
     ----------
     election, heartbeat
-        Ticks without a leader after which a member may stand at the earliest; ticks between heartbeats.
-    prevote, check_quorum
-        Raft thesis 9.6 and 6.2: ask before standing; a leader that no quorum answers steps down, and a voter that
-        hears a leader grants nobody else.
+        The minimum election timeout and the heartbeat interval.
+    prevote
+        Hold a pre-vote before each election (Raft thesis 9.6).
+    check_quorum
+        A leader without an active quorum steps down, and voters ignore candidates while they have an active leader
+        (Raft thesis 6.2).
     answers_stale
-        Whether a leader of an older term is told of the newer one (raft paper 5.1). etcd-io/raft leaves that to its
-        votes, but with `prevote` or `check_quorum`, where votes may be ignored, it always answers.
+        Reply to a stale leader with the current term (Raft paper 5.1). etcd-io/raft does this only with `prevote` or
+        `check_quorum`, and otherwise relies on vote requests to spread the term.
     refuses_while_led
-        Whether a voter that knows a leader refuses everyone else aloud, however long it has not heard it
-        (hashicorp/raft), instead of by `check_quorum`'s lease.
+        Explicitly reject candidates while a leader is known, however old the last contact, as hashicorp/raft does.
+        This replaces the lease of `check_quorum`.
     step_down_on_removal
-        Whether a leader that is removed, or made a learner, gives up at once.
+        A leader steps down immediately when it is removed or demoted to learner.
     max_committed
-        Bytes of entries handed out to be applied at once; `max_message` when 0.
+        The maximum size of entries being applied at once; 0 means `max_message`.
     """
 
     election: int = 10

@@ -1,4 +1,4 @@
-"""What a member is: who it follows or leads, its term and vote, how it stands for election, and what it has to say."""
+"""A Raft member's state, role transitions, campaigns and outgoing messages."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Role(Enum):
 
 
 class Campaign(Enum):
-    """Why a member stands: to ask first, for good, or because the leader hands over."""
+    """A pre-vote, a normal election, or an election requested by a leadership transfer."""
 
     PRE_ELECTION = "pre-election"
     ELECTION = "election"
@@ -40,14 +40,14 @@ class Campaign(Enum):
 
 
 class ProposalDropped(Exception):
-    """Nobody takes the proposal now: there is no leader, or it is handing over, or too much is waiting."""
+    """A proposal was dropped: there is no leader, a transfer is in progress, or too much is uncommitted."""
 
     def __str__(self) -> str:
         return "raft proposal dropped"
 
 
 Draw = Callable[[], int]
-"""Gives an election time-out in ticks, each time a new one."""
+"""Returns a new random election timeout in ticks."""
 
 _PERSISTED_FIRST = frozenset({Kind.APP_RESP, Kind.VOTE_RESP, Kind.PRE_VOTE_RESP})
 _VOTING = frozenset({Kind.VOTE, Kind.VOTE_RESP, Kind.PRE_VOTE, Kind.PRE_VOTE_RESP})
@@ -55,18 +55,18 @@ ANSWER = {Kind.VOTE: Kind.VOTE_RESP, Kind.PRE_VOTE: Kind.PRE_VOTE_RESP}
 
 
 class MemberState:
-    """All of one member but its step: what it knows, what it may become, what it sends.
+    """A member's state and transitions. `member.RaftMember` adds message dispatch.
 
     Parameters
     ----------
     storage
-        What it finds on disk: a restart is a new Member on the same storage.
-    draw
-        Draws its election time-outs, in ticks.
-    tell
-        Takes its log lines, in etcd-io/raft's words; none are made when None.
+        Persistent state. A restart creates a new member on the same storage.
+    draw_timeout
+        Draws election timeouts in ticks.
+    logger
+        Receives log lines in etcd-io/raft's wording. None disables logging.
     applied
-        The last index that its state machine has applied before a restart.
+        The last index applied before a restart.
     """
 
     def __init__(
@@ -121,7 +121,7 @@ class MemberState:
                 f"applied: {self.log.applied}, lastindex: {index}, lastterm: {term}]"
             )
 
-    # --- looking
+    # --- queries
 
     @property
     def hard_state(self) -> HardState:
@@ -129,18 +129,18 @@ class MemberState:
 
     @property
     def promotable(self) -> bool:
-        """Whether it could lead: it is a voter and not just receiving a snapshot."""
-        own = self.followers.get(self.id)
-        return own is not None and not own.learner and self.log.unstable.snapshot is None
+        """Whether the member can become leader: it is a voter and has no pending snapshot."""
+        progress = self.followers.get(self.id)
+        return progress is not None and not progress.learner and self.log.unstable.snapshot is None
 
     @property
     def others(self) -> list[int]:
-        """Gives the other members, in order."""
+        """The sorted ids of the other members."""
         return [member for member in sorted(self.followers) if member != self.id]
 
     @property
     def in_lease(self) -> bool:
-        """Whether it has heard a leader so lately that it grants nobody else a vote."""
+        """Whether the last leader contact is recent enough for vote requests to be ignored."""
         return (
             self.settings.check_quorum
             and self.lead != NOBODY
@@ -148,13 +148,14 @@ class MemberState:
         )
 
     def say(self, text: str, level: str = "INFO") -> None:
+        """Write a line to the logger, if there is one."""
         if self.tell:
             self.tell(level, text)
 
     # --- sending
 
     def send(self, message: Message) -> None:
-        """Queues a message; answers that promise something wait until that is on disk."""
+        """Queue a message. Append and vote responses wait until the state they promise is persisted."""
         if not message.sender:
             message.sender = self.id
         kind = message.kind
@@ -162,7 +163,7 @@ class MemberState:
             message.term = self.term
         (self.outbox_after_write if kind in _PERSISTED_FIRST else self.outbox).append(message)
 
-    # --- becoming
+    # --- role transitions
 
     def _reset(self, term: int) -> None:
         if self.term != term:
@@ -192,7 +193,7 @@ class MemberState:
             self.say(f"{self.id:x} became candidate at term {self.term}")
 
     def become_pre_candidate(self) -> None:
-        """Asks, without a new term and without a vote."""
+        """Enter the pre-vote phase, keeping the current term and vote."""
         self.votes = {}
         self.lead = NOBODY
         self.role = Role.PRE_CANDIDATE
@@ -200,7 +201,7 @@ class MemberState:
             self.say(f"{self.id:x} became pre-candidate at term {self.term}")
 
     def become_leader(self) -> None:
-        """Leads, and begins its term with an empty entry."""
+        """Become leader and append an empty entry for the new term."""
         self._reset(self.term)
         self.lead = self.id
         self.role = Role.LEADER
@@ -210,19 +211,20 @@ class MemberState:
             self.followers[member] = Progress(
                 last if member == self.id else 0, last + 1, inflights, learner=old.learner
             )
-        own = self.followers[self.id]
-        own.replicate()
-        own.active = True
-        self.pending_change = self.log.last_index  # there may be a change among the entries not yet applied
+        progress = self.followers[self.id]
+        progress.replicate()
+        progress.active = True
+        self.pending_change = self.log.last_index  # an unapplied entry may be a conf change
         self.append((Entry(0, 0),))
         if self.tell:
             self.say(f"{self.id:x} became leader at term {self.term}")
 
     def append(self, entries: tuple[Entry, ...]) -> bool:
-        """Appends a leader's own entries; False when too much waits to be committed."""
+        """Append entries as the leader. Return False if they would exceed the uncommitted size limit."""
         last = self.log.last_index
         numbered = tuple(
-            Entry(self.term, last + place, entry.data, entry.change) for place, entry in enumerate(entries, 1)
+            Entry(self.term, last + offset, entry.data, entry.change)
+            for offset, entry in enumerate(entries, 1)
         )
         size = payload(numbered)
         if self.uncommitted > 0 and size > 0 and self.uncommitted + size > self.settings.max_uncommitted:
@@ -237,11 +239,11 @@ class MemberState:
         return True
 
     def try_commit(self) -> bool:
-        """Commits what a quorum has; whether that is more than before."""
+        """Commit the entries that a quorum has, and return whether the commit index advanced."""
         matches = {member: progress.match for member, progress in self.followers.items()}
         return self.log.try_commit(self.term, self.configuration.voters.committed(matches))
 
-    # --- standing
+    # --- elections
 
     def stand(self, why: Campaign) -> None:
         if self.role is Role.LEADER:
@@ -262,11 +264,11 @@ class MemberState:
     def _unapplied_change(self) -> bool:
         if self.log.applied >= self.log.committed:
             return False
-        waiting = self.log.slice(self.log.applied + 1, self.log.committed + 1)
-        return any(entry.change is not None for entry in waiting)
+        unapplied = self.log.slice(self.log.applied + 1, self.log.committed + 1)
+        return any(entry.change is not None for entry in unapplied)
 
     def campaign(self, why: Campaign) -> None:
-        """Asks everyone for a vote; its own is counted once it is on disk."""
+        """Request votes from all voters. The member's own vote counts once it is persisted."""
         if why is Campaign.PRE_ELECTION:
             self.become_pre_candidate()
             kind = Kind.PRE_VOTE
@@ -293,11 +295,11 @@ class MemberState:
             )  # fmt: skip
 
     def hand_over_received(self) -> None:
-        """Stands at once because the leader hands over: nobody needs to be asked first."""
+        """Start the election for a leadership transfer, skipping the pre-vote."""
         self.stand(Campaign.TRANSFER)
 
     def count(self, message: Message) -> Verdict:
-        """Counts a vote; gives the outcome so far."""
+        """Record a vote and return the result so far."""
         granted = not message.reject
         if self.tell:
             refusal = "" if granted else " rejection"
@@ -306,28 +308,28 @@ class MemberState:
             )
         self.votes.setdefault(message.sender, granted)
         if self.tell:
-            counted = [
+            ballots = [
                 self.votes[member]
                 for member, progress in self.followers.items()
                 if member in self.votes and not progress.learner
             ]
             self.say(
-                f"{self.id:x} has received {sum(counted)} {TEXT[message.kind]} votes and "
-                f"{len(counted) - sum(counted)} vote rejections"
+                f"{self.id:x} has received {sum(ballots)} {TEXT[message.kind]} votes and "
+                f"{len(ballots) - sum(ballots)} vote rejections"
             )
         return self.configuration.voters.verdict(self.votes)
 
     # --- membership
 
     def restore_members(self, members: Membership) -> None:
-        """Takes the configuration of a snapshot, in place of its own."""
+        """Replace the configuration with that of a snapshot."""
         self.configuration = Configuration()
         self.followers = {}
         self.votes = {}
         self.switch(*restore(self.changer(), members))
 
     def changer(self) -> Changer:
-        """Gives what applies changes to the present configuration; it leaves the member as it is."""
+        """Return a changer for the current configuration. Using it does not modify the member."""
         settings = self.settings
         return Changer(
             self.configuration,
@@ -343,9 +345,9 @@ class MemberState:
         if self.tell:
             self.say(f"{self.id:x} switched to configuration {configuration}")
         state = configuration.state()
-        own = followers.get(self.id)
-        self.learner = own is not None and own.learner
-        removed = (own is None or self.learner) and self.role is Role.LEADER
+        progress = followers.get(self.id)
+        self.learner = progress is not None and progress.learner
+        removed = (progress is None or self.learner) and self.role is Role.LEADER
         if removed and self.settings.step_down_on_removal:
             self.become_follower(self.term, NOBODY)
         return state

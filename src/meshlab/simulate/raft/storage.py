@@ -1,4 +1,4 @@
-"""A member's stable storage: the part of its log, and the snapshot, that a restart finds again."""
+"""A Raft member's simulated stable storage, which survives restarts."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from meshlab.simulate.raft.messages import Entry, HardState, Snapshot, limited
 
 
 class Compacted(Exception):
-    """The entry asked for has given way to a snapshot."""
+    """The requested entry was removed by compaction."""
 
 
 class Unavailable(Exception):
-    """The entry asked for is not (yet) in the log."""
+    """The requested entry is beyond the end of the log."""
 
 
 class SnapshotOutOfDate(Exception):
-    """The snapshot is older than the one that is there."""
+    """The snapshot is no newer than the stored one."""
 
 
 class Storage:
@@ -35,20 +35,20 @@ class Storage:
         return self._base[1] + len(self._entries)
 
     def snapshot(self) -> Snapshot:
-        """Gives the snapshot that a follower without these entries would be sent."""
+        """Return the snapshot to send to followers that need compacted entries."""
         return self._snapshot
 
     def term(self, index: int) -> int:
-        """Gives an entry's term. Raises Compacted or Unavailable."""
-        at = index - self._base[1]
-        if at < 0:
+        """Return an entry's term. Raises CompactedError or EntryUnavailableError."""
+        offset = index - self._base[1]
+        if offset < 0:
             raise Compacted
-        if at > len(self._entries):
+        if offset > len(self._entries):
             raise Unavailable
-        return self._entries[at - 1].term if at else self._base[0]
+        return self._entries[offset - 1].term if offset else self._base[0]
 
     def entries(self, low: int, high: int, limit: int) -> tuple[Entry, ...]:
-        """Gives the entries from `low` to before `high`, as many as fit the limit in bytes."""
+        """Return the entries in [low, high), up to `limit` bytes."""
         if low <= self._base[1]:
             raise Compacted
         if high > self.last_index + 1:
@@ -57,24 +57,24 @@ class Storage:
         return limited(tuple(self._entries[low - first : high - first]), limit)
 
     def append(self, entries: tuple[Entry, ...]) -> None:
-        """Writes entries; what was there from their first index on is replaced."""
+        """Store entries, replacing any existing ones from their first index onwards."""
         if not entries:
             return
         first = self.first_index
-        kept = (
+        new_entries = (
             entries
             if entries[0].index >= first
             else tuple(entry for entry in entries if entry.index >= first)
         )
-        if not kept:
+        if not new_entries:
             return
-        at = kept[0].index - first
-        if at > len(self._entries):
-            raise AssertionError(f"missing entries between {self.last_index} and {kept[0].index}")
-        self._entries[at:] = kept
+        offset = new_entries[0].index - first
+        if offset > len(self._entries):
+            raise AssertionError(f"missing entries between {self.last_index} and {new_entries[0].index}")
+        self._entries[offset:] = new_entries
 
     def apply_snapshot(self, snapshot: Snapshot) -> None:
-        """Replaces everything by a snapshot. Raises SnapshotOutOfDate for an older one."""
+        """Replace the log with a snapshot. Raises SnapshotOutOfDate unless it is newer than the stored one."""
         if self._snapshot.index and self._snapshot.index >= snapshot.index:
             raise SnapshotOutOfDate
         self._snapshot = snapshot
@@ -82,7 +82,7 @@ class Storage:
         self._entries = []
 
     def compact(self, index: int) -> None:
-        """Drops the entries up to an index. Raises Compacted where they are gone already."""
+        """Discard entries up to `index`. Raises CompactedError if they are already gone."""
         if index <= self._base[1]:
             raise Compacted
         if index > self.last_index:
@@ -92,5 +92,5 @@ class Storage:
         self._base = base
 
     def keep(self, snapshot: Snapshot) -> None:
-        """Notes the snapshot that laggards are sent, without dropping entries."""
+        """Store the snapshot for lagging followers without discarding entries."""
         self._snapshot = snapshot

@@ -1,1 +1,4 @@
-"""Raft groups as the layers see them: etcd, Vault, their failovers and commit latency."""
+"""Raft models of specific products.
+
+The simulation layers use `etcd` and `hashicorp`. `failovers` and `commit_latency` sample timing distributions.
+"""

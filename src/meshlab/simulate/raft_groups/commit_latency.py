@@ -1,12 +1,12 @@
-"""How long a put takes: closed-loop clients, the leader's batches, synchronous writes on leader and followers.
+"""A queueing model of etcd put latency with closed-loop clients, batching and synchronous writes.
 
-The commit path of etcd (server/etcdserver/raft.go, raft/node.go): the leader takes everything that has come in since
-its last batch, hands out what is committed, sends the batch to its followers *while* it writes it to its own log, and
-takes the next batch only when that write is done. A follower answers when its own write is done. An entry is committed
-when a quorum has it on disk; its client is answered when the leader begins its next batch, or at once if it is idle.
+It follows etcd's commit path (server/etcdserver/raft.go, raft/node.go). The leader collects all new proposals,
+replies to committed ones, and sends the batch to its followers while writing it locally. The next batch starts
+when that write completes. Followers acknowledge after their own write. An entry commits once a quorum has
+persisted it. Its client gets the reply at the start of the next batch, or immediately if the leader is idle.
 
-Where members and clients share one machine, as in a validation, they also wait for each other's use of its processors
-(:class:`SharedMachine`). What a step takes by itself is in its own cost already; only the waiting is added.
+In validation runs, members and clients share one machine and compete for its CPUs (:class:`SharedMachine`).
+Only the queueing time is added, because each step's cost already includes its own CPU time.
 """
 
 from __future__ import annotations
@@ -27,13 +27,17 @@ Draw = Callable[[], float]
 
 @dataclass(frozen=True)
 class SharedMachine:
-    """One machine for all members, the clients' one program and the relays' one; seconds of processor.
+    """A machine that runs all members, one client process and one relay process.
 
-    ``client``: a put, in the clients' program. ``serve``: a call, in the leader, without its log. ``store``: an entry,
-    in any member: its log and its state. ``message``: one between members, at either end; ``kernel``: on its way.
-    ``relay``: one passed on.
-    ``turn``: for how long a program keeps a processor when others wait. ``choose(n)`` draws whose turn is next.
-    ``pace(time)``: how fast the machine is then; 1 is as usual.
+    Costs are in CPU seconds:
+
+    - ``client``: per put in the client process.
+    - ``serve``: per request in the leader, excluding the log.
+    - ``store``: per entry in each member, to log and apply it.
+    - ``message``, ``kernel``, ``relay``: per peer message at either end, in the kernel and in the relay.
+
+    ``turn`` is the scheduler's time slice, and ``choose(n)`` picks the next of n tasks. ``pace(time)`` is the
+    relative CPU speed, normally 1.
     """
 
     processors: int
@@ -50,10 +54,10 @@ class SharedMachine:
 
 @dataclass(frozen=True)
 class Costs:
-    """What each part of the way takes, drawn anew each time; seconds.
+    """Samplers for the duration of each step, in seconds.
 
-    ``overhead``: a client's round trip to the leader without any disk. ``fsync``: a synchronous write. ``hop``: one way
-    between two members. ``shared``: the machine that all share; None: nobody waits for a processor.
+    ``overhead`` is a client's round trip without disk time, ``fsync`` a synchronous write, and ``hop`` the
+    one-way delay between members. If ``shared`` is None, there is no CPU contention.
     """
 
     overhead: Draw
@@ -64,7 +68,7 @@ class Costs:
 
 @dataclass
 class _Log:
-    """One member's log: what it knows of, what is on its disk, and whether a write is under way."""
+    """The last index that a member has received and persisted, and whether it is writing."""
 
     known: int = 0
     written: int = 0
@@ -72,7 +76,7 @@ class _Log:
 
 
 class CommitPath:
-    """One group and its clients; :meth:`run` gives the latencies of their puts."""
+    """A simulation of one Raft group and its writing clients."""
 
     def __init__(self, members: int, clients: int, costs: Costs, *, pause: float = 0.0) -> None:
         if members < 1 or clients < 1:
@@ -80,11 +84,11 @@ class CommitPath:
         self.quorum = members // 2 + 1
         self.costs = costs
         self.pause = pause
-        self.logs = [_Log() for _ in range(members)]  # the leader is the first
+        self.logs = [_Log() for _ in range(members)]  # index 0 is the leader
         self.match = [0] * members
         self.delivered = 0
         self.sent = 0
-        self.waiting: list[tuple[int, float, float]] = []  # client, when it began, its way back
+        self.waiting: list[tuple[int, float, float]] = []  # (client, start time, return delay)
         self._use = _Use(costs.shared, self._at) if costs.shared is not None else _NoUse()
         self._agenda: list[tuple[float, int, Then]] = []
         self._count = 0
@@ -93,7 +97,7 @@ class CommitPath:
             self._at(client * 1e-5, self._put(client))
 
     def run(self, puts: int) -> NDArray[np.float64]:
-        """Gives the latencies of ``puts`` puts in the order of their answers, in seconds."""
+        """Return the latencies of ``puts`` puts in seconds, in order of completion."""
         import numpy as np
 
         while len(self._latencies) < puts:
@@ -107,17 +111,17 @@ class CommitPath:
 
     def _put(self, client: int) -> Then:
         def begin(now: float) -> None:
-            half = self.costs.overhead() / 2
+            one_way_s = self.costs.overhead() / 2
 
             def propose(time: float) -> None:
-                self.waiting.append((client, now, half))
+                self.waiting.append((client, now, one_way_s))
                 self.logs[0].known += 1
                 self._leader_batch(time)
 
             def arrive(time: float) -> None:
                 self._use.intake(time, propose)
 
-            self._use.client(now, lambda time: self._at(time + half, arrive))
+            self._use.client(now, lambda time: self._at(time + one_way_s, arrive))
 
         return begin
 
@@ -132,21 +136,21 @@ class CommitPath:
         batch = leader.known
         leader.busy = True
 
-        def begun(time: float) -> None:
+        def on_start(time: float) -> None:
             for i in range(1, len(self.logs)):
                 self._send(time, (0, i), self._append(i, batch))
-            self._at(time + self.costs.fsync(), written)
+            self._at(time + self.costs.fsync(), on_written)
 
-        def written(time: float) -> None:
+        def on_written(time: float) -> None:
             leader.busy = False
             leader.written = batch
             self.match[0] = batch
             self._leader_batch(time)
 
-        self._use.log(now, size, len(self.logs) - 1, 0, begun)
+        self._use.log(now, size, len(self.logs) - 1, 0, on_start)
 
     def _send(self, now: float, ends: tuple[int, int], arrive: Then) -> None:
-        """One message to another member."""
+        """Send a message to another member."""
         self._use.relay(now, ends, lambda time: self._at(time + self.costs.hop(), arrive))
 
     def _append(self, i: int, batch: int) -> Then:
@@ -164,50 +168,50 @@ class CommitPath:
         batch = log.known
         log.busy = True
 
-        def written(time: float) -> None:
+        def on_written(time: float) -> None:
             log.busy = False
             log.written = batch
             self._use.state(time, size)
-            self._send(time, (i, 0), answered)
+            self._send(time, (i, 0), on_response)
             self._follower_batch(i, time)
 
-        def answered(time: float) -> None:
+        def on_response(time: float) -> None:
             self._use.message(time, lambda free: self._acknowledged(i, batch, free))
 
-        self._use.log(now, size, 2, size, lambda time: self._at(time + self.costs.fsync(), written))
+        self._use.log(now, size, 2, size, lambda time: self._at(time + self.costs.fsync(), on_written))
 
     def _acknowledged(self, i: int, batch: int, now: float) -> None:
         self.match[i] = max(self.match[i], batch)
         self._leader_batch(now)
 
     def _deliver(self, now: float) -> None:
-        """Answers the clients whose entries a quorum has on disk."""
+        """Reply to the clients whose entries a quorum has persisted."""
         committed = sorted(self.match, reverse=True)[self.quorum - 1]
         while self.delivered < committed:
-            client, began, back = self.waiting[self.delivered - self.sent]
+            client, started_at, return_delay = self.waiting[self.delivered - self.sent]
             self.delivered += 1
-            self._use.answer(now, self._on_its_way(client, began, back))
+            self._use.answer(now, self._on_its_way(client, started_at, return_delay))
         done = self.delivered - self.sent
-        if done > 1000:  # forget what was answered
+        if done > 1000:  # prune completed requests
             del self.waiting[:done]
             self.sent = self.delivered
 
     def _on_its_way(self, client: int, began: float, back: float) -> Then:
-        def leave(now: float) -> None:
+        def send(now: float) -> None:
             self._at(now + back, self._answered(client, began))
 
-        return leave
+        return send
 
     def _answered(self, client: int, began: float) -> Then:
-        def end(now: float) -> None:
+        def complete(now: float) -> None:
             self._latencies.append(now - began)
             self._at(now + self.pause, self._put(client))
 
-        return end
+        return complete
 
 
 class _NoUse:
-    """Processors enough: nobody waits."""
+    """The counterpart of `_SharedCpu` without contention: every step proceeds immediately."""
 
     def client(self, now: float, then: Then) -> None:
         then(now)
@@ -225,10 +229,10 @@ class _NoUse:
 
 
 class _Use:
-    """Who takes how much of the shared machine.
+    """Charges each step of the commit path to the shared CPUs, with one method per step.
 
-    Half of what an entry costs is its log and half its state, in each member; half of a call is taking it in and half
-    answering it.
+    An entry's cost is split evenly between logging and applying. A request's cost is split evenly between
+    receiving and replying.
     """
 
     def __init__(self, shared: SharedMachine, at: Callable[[float, Then], None]) -> None:
@@ -240,53 +244,57 @@ class _Use:
         self._relays = Loop(self._processors, shared.relay)
 
     def client(self, now: float, then: Then) -> None:
-        """A put in the clients' program: an answer taken in, and the next begun."""
+        """Charge the client process for reading a reply and starting the next put."""
         self._clients.take(now, then)
 
     def intake(self, now: float, then: Then) -> None:
-        """A put taken in by the leader."""
+        """Charge the leader for receiving a put."""
         self._intake.take(now, then)
 
     def answer(self, now: float, then: Then) -> None:
-        """An entry put into the leader's state, and its client answered."""
+        """Charge the leader for applying an entry and replying to its client."""
         self._answers.take(now, then)
 
     def relay(self, now: float, ends: tuple[int, int], then: Then) -> None:
-        """A message through the relays."""
+        """Charge the relay for forwarding a message."""
         if self._shared.relay:
             self._relays.take(now, then, ends)
         else:
             then(now)
 
     def message(self, now: float, then: Then) -> None:
-        """An answer taken in by the leader."""
+        """Charge the leader for receiving an acknowledgement."""
         self._processors.take(now, self._shared.message + self._shared.kernel, then)
 
     def log(self, now: float, size: int, messages: int, arrived: int, then: Then) -> None:
-        """A batch in a member's log, and the messages about it that the member takes in or sends.
+        """Charge a member for logging a batch and for the related messages.
 
-        ``arrived``: with so many messages the entries came from the leader, which sends each as it is proposed.
+        ``arrived`` is the number of messages that carried the entries; the leader sends one per proposal.
         """
-        others = (size - 1) * self._shared.store / 2 + arrived * self._shared.kernel
-        own = self._shared.store / 2 + messages * self._shared.message
-        self._processors.take(now, others, nothing, lambda time: self._processors.take(time, own, then))
+        batch_cost = (size - 1) * self._shared.store / 2 + arrived * self._shared.kernel
+        entry_cost = self._shared.store / 2 + messages * self._shared.message
+        self._processors.take(
+            now, batch_cost, nothing, lambda time: self._processors.take(time, entry_cost, then)
+        )
 
     def state(self, now: float, size: int) -> None:
-        """A batch put into a follower's state: nobody waits for it."""
+        """Charge a follower for applying a batch. No request waits for this."""
         self._processors.take(now, size * self._shared.store / 2, nothing)
 
 
 def put_latencies(
     members: int, clients: int, costs: Costs, puts: int, *, pause: float = 0.0
 ) -> NDArray[np.float64]:
-    """Gives the latencies of ``puts`` puts, after a tenth as many to warm up; seconds.
+    """Return the latencies of ``puts`` puts in seconds, after a 10 % warm-up.
 
     Examples
     --------
-    >>> calm = Costs(overhead=lambda: 1e-3, fsync=lambda: 2e-3, hop=lambda: 5e-3)
-    >>> round(float(put_latencies(3, 1, calm, 10).max()), 6)  # 1 ms of overhead, 2 x 5 ms of way, a disk's 2 ms
+    >>> costs = CommitCosts(overhead=lambda: 1e-3, fsync=lambda: 2e-3, hop=lambda: 5e-3)
+    >>> round(float(sample_put_latencies(3, 1, costs, 10).max()), 6)  # overhead + 2 hops + fsync
     0.013
     """
-    warm = max(1, puts // 10)
-    found: NDArray[np.float64] = CommitPath(members, clients, costs, pause=pause).run(puts + warm)[warm:]
-    return found
+    warm_up = max(1, puts // 10)
+    latencies: NDArray[np.float64] = CommitPath(members, clients, costs, pause=pause).run(puts + warm_up)[
+        warm_up:
+    ]
+    return latencies

@@ -1,4 +1,4 @@
-"""An etcd group in time: the raft of `raft/` with etcd's settings."""
+"""A timed Raft group with etcd's settings."""
 
 from __future__ import annotations
 
@@ -14,29 +14,19 @@ if TYPE_CHECKING:
 
 
 def stands_still(paused: Track[bool], stalled: Track[bool]) -> Track[bool]:
-    """Gives when a member of etcd does nothing: while it is paused, and while its disk lets every write wait.
+    """Return when an etcd member is inactive because it is paused or its disk is stalled.
 
-    It waits for its write in the loop that also ticks and sends (server/etcdserver/raft.go), so that a leader whose
-    disk stalls is deposed though its machine lives. Held against real etcd: docs/validation.md, disk-stall.
+    etcd writes in the same loop that ticks and sends (server/etcdserver/raft.go), so a leader with a stalled
+    disk is replaced. This was validated against real etcd (docs/validation.md, disk-stall).
     """
     return either(paused, stalled)
 
 
 class EtcdGroup(TimedGroup):
-    """One group in one replicate; `run` gives the reigns of its leaders and its log of elections.
+    """One etcd cluster in one replicate.
 
-    Parameters
-    ----------
-    world
-        Members, their reachability, delays in seconds.
-    heartbeat, election
-        etcd's settings in seconds; a tick is one heartbeat interval.
-    rng
-        Everything random in this group comes from it.
-    leader
-        Who leads at time 0; drawn among those who can when empty.
-    fast_forward
-        Ticks that a restarted member skips once it has an active peer.
+    `heartbeat` and `election` are etcd's settings in seconds, and a tick is one heartbeat interval. All
+    randomness comes from `rng`. `TimedGroup` describes the other parameters.
     """
 
     def __init__(

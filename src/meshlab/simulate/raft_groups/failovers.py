@@ -1,8 +1,8 @@
-"""Failovers of one etcd-style raft group by the ten thousand, and its commit latencies, message by message.
+"""Sample failover times and commit latencies of an etcd cluster with the compiled kernel (`kernels/raft.py`).
 
-For distributions: the compiled kernel (`kernels/raft.py`) plays the whole protocol for each replicate. A
-replicate's random numbers come from (seed, block, its place in the block), so any number of workers gives the
-same bits. The layers of `simulate` tell one group's history with its causes; this tells how long things take.
+Unlike `simulate`, this produces only durations, without causes, and is fast enough for tens of thousands of
+replicates. Each replicate is seeded from (seed, block, index in the block), so results do not depend on the
+number of workers.
 """
 
 from __future__ import annotations
@@ -22,21 +22,18 @@ if TYPE_CHECKING:
     from meshlab.simulate.kernels.raft_state import Group, Settings
 
 BLOCK = 500
-"""Replicates that share a seed sequence, and that one worker plays in one go."""
+"""The number of replicates that share a seed sequence and run as one task."""
 
 FaultKind = Literal["kill", "pause", "isolate", "nothing-arrives", "nothing-leaves"]
 FAULTS: tuple[FaultKind, ...] = ("kill", "pause", "isolate", "nothing-arrives", "nothing-leaves")
 
-Spread = "Distribution | NDArray[np.float64]"
-"""How a duration varies, in seconds: a distribution, or durations that were observed."""
-
 
 @dataclass(frozen=True)
 class GroupSettings:
-    """An etcd group: its settings, its links, its disks.
+    """The settings, links and disks of an etcd cluster. Times are in seconds.
 
-    Times in seconds. `delay` is what a message takes one way; `delays` says it for what member i sends to
-    member j where that differs (members count from 0). `fsync` and `fsyncs` likewise for a member's disk.
+    `delay` is the one-way message delay, and ``delays[i, j]`` overrides it from member i to member j, counting
+    from 0. `fsync` and `fsyncs` do the same for disks. Each is a distribution or an array of observations.
     """
 
     members: int = 3
@@ -65,9 +62,10 @@ class GroupSettings:
 
 @dataclass(frozen=True)
 class GroupFault:
-    """What happens to the leader, or to a follower, and for how long (seconds; for ever by default).
+    """A fault of the leader or a follower. `lasts` is in seconds and is infinite by default.
 
-    ``isolate`` cuts both directions between it and everybody; ``nothing-arrives`` and ``nothing-leaves`` one.
+    ``isolate`` blocks all its traffic, ``nothing-arrives`` only inbound and ``nothing-leaves`` only outbound
+    traffic.
     """
 
     kind: FaultKind = "kill"
@@ -85,11 +83,13 @@ class GroupFault:
 
 @dataclass(frozen=True)
 class Failovers:
-    """What came of it, an entry for each replicate. Seconds count from the fault.
+    """Failover results, with one array element per replicate.
 
-    `elected`: a member became leader; `serving`: its first entry was committed; infinite where that did not
-    happen in time. `leader` is -1 then. `split_votes`: candidates without a majority; `campaigns`: candidates
-    in all; `terms`: by how much the term rose until then; `messages`: raft messages that went on the way.
+    - `elected`, `serving`: seconds from the fault to a new leader and to its first commit; infinite on timeout.
+    - `leader`: the new leader, or -1.
+    - `terms`: the increase in the term.
+    - `split_votes`, `campaigns`: the number of failed candidacies and of all candidacies.
+    - `messages`: the number of Raft messages sent.
     """
 
     elected: NDArray[np.float64]
@@ -105,7 +105,7 @@ class Failovers:
 
     @property
     def split_share(self) -> float:
-        """The share of replicates with at least one split vote."""
+        """The fraction of replicates with at least one split vote."""
         return float((self.split_votes > 0).mean())
 
 
@@ -119,21 +119,21 @@ def failovers(
     within: float = 60.0,
     progress: Callable[[int, int], None] | None = None,
 ) -> Failovers:
-    """Gives how long a group takes to have a leader again, `n` times; a killed leader when no fault is named.
+    """Simulate `n` failovers. The default fault kills the leader.
 
     Parameters
     ----------
     workers
-        Threads; the kernel runs free of the interpreter's lock. The same bits for any number.
+        The number of threads; the kernel releases the GIL. It does not affect the results.
     within
-        Seconds after the fault at which a replicate ends without a new leader.
+        Seconds after the fault at which a replicate stops waiting for a new leader.
     progress
-        Called with (done, total) as blocks of replicates are finished.
+        Called with (done, total) after each block of replicates.
 
     Examples
     --------
-    >>> found = failovers(GroupSettings(), n=200, seed=1)
-    >>> bool(0.8 < found.elected.min() < found.elected.max() < 10)  # 1 s, less a heartbeat and a tick at most
+    >>> samples = sample_failovers(GroupSettings(), n=200, seed=1)
+    >>> bool(0.8 < samples.elected.min() < samples.elected.max() < 10)  # 1 s minus a heartbeat and a tick
     True
     """
     import numpy as np
@@ -141,17 +141,17 @@ def failovers(
     if n < 1 or workers < 1 or not within > 0:
         raise _wrong(f"n ({n}), workers ({workers}) and within ({within} s) must be positive")
     fault = fault or GroupFault()
-    bound, arrays = _arrays(group)
-    at = 3 * group.election + 4 * bound
+    max_delay, arrays = _arrays(group)
+    at = 3 * group.election + 4 * max_delay
     plan = _plan(fault, group.members, at)
-    settings = _settings(group, bound, horizon=at + within, mark=at, early=True)
+    settings = _settings(group, max_delay, horizon=at + within, mark=at, early=True)
 
-    def fresh(room: int) -> Group:
+    def allocate(room: int) -> Group:
         return _group(arrays, plan, room=room)
 
     times = np.empty((n, 2))
     counts = np.empty((n, 8), np.int64)
-    for start, block_times, block_counts in _blocks(fresh, settings, n, seed, workers):
+    for start, block_times, block_counts in _blocks(allocate, settings, n, seed, workers):
         times[start : start + len(block_times)] = block_times
         counts[start : start + len(block_times)] = block_counts
         if progress:
@@ -169,27 +169,27 @@ def commit_latencies(
     way: Distribution | NDArray[np.float64] = Distribution.constant(0.00005),
     apply: float = 0.0,
 ) -> NDArray[np.float64]:
-    """Gives the latencies in seconds of writes by closed-loop clients at the leader: each waits for its answer.
+    """Return the write latencies, in seconds, of closed-loop clients connected to the leader.
 
-    `way` is what a request takes to the leader and an answer back, each; `apply` what the leader needs from
-    commit to answer. The first second is left out.
+    `client_delay` is the one-way delay between client and leader, and `apply` is the time from commit to reply.
+    The first second is discarded.
     """
     if not 1 <= clients <= 1000 or not seconds > 0:
         raise _wrong(f"clients ({clients}) are 1 to 1000, seconds ({seconds}) positive")
-    bound, arrays = _arrays(group, way)
-    settings = _settings(group, bound, horizon=seconds + 1.0, mark=math.inf, early=False, apply=apply)
+    max_delay, arrays = _arrays(group, way)
+    settings = _settings(group, max_delay, horizon=seconds + 1.0, mark=math.inf, early=False, apply=apply)
     samples = 100_000
     while True:
         state = _group(arrays, [], clients=clients, samples=samples, room=4)
-        _, counts = _play(lambda room, state=state: state, settings, _keys(seed, 0, 1))  # type: ignore[misc]
-        found = int(counts[0, 7])
-        if found <= samples:
-            return state.samples[:found].copy()
-        samples = found
+        _, counts = _play(lambda capacity_factor, state=state: state, settings, _keys(seed, 0, 1))  # type: ignore[misc]
+        count = int(counts[0, 7])
+        if count <= samples:
+            return state.samples[:count].copy()
+        samples = count
 
 
 def prepare() -> float:
-    """Compiles the kernel, or loads it from disk; gives how many seconds that took."""
+    """Compile or load the kernel and return the elapsed seconds."""
     from meshlab.simulate.kernels.compiling import seconds_to
 
     return seconds_to(lambda: failovers(GroupSettings(), n=1))
@@ -208,59 +208,59 @@ Arrays = tuple["NDArray[np.int64]", "NDArray[np.int64]", "NDArray[np.float64]"]
 def _arrays(
     group: GroupSettings, way: Distribution | NDArray[np.float64] = Distribution.constant(0.0)
 ) -> tuple[float, Arrays]:
-    """Gives the longest delay, and (table of each direction, table of each disk, tables); clients come last."""
+    """Return the longest message delay and (link table indices, disk table indices, tables). Clients use the last."""
     import numpy as np
 
     n = group.members
     tables = [_table(group.delay), _table(group.fsync)]
     delay_of = np.zeros((n, n), np.int64)
     fsync_of = np.ones(n, np.int64)
-    for pair, spread in group.delays.items():
+    for pair, durations in group.delays.items():
         delay_of[pair] = len(tables)
-        tables.append(_table(spread))
-    for member, spread in group.fsyncs.items():
+        tables.append(_table(durations))
+    for member, durations in group.fsyncs.items():
         fsync_of[member] = len(tables)
-        tables.append(_table(spread))
-    bound = max(float(tables[t].max()) for t in delay_of.flat)
+        tables.append(_table(durations))
+    max_delay = max(float(tables[t].max()) for t in delay_of.flat)
     tables.append(_table(way))
-    return bound, (delay_of, fsync_of, np.array(tables))
+    return max_delay, (delay_of, fsync_of, np.array(tables))
 
 
 def _table(spread: Distribution | NDArray[np.float64]) -> NDArray[np.float64]:
-    """Gives quantiles at even steps, and finer ones within the last step; both ends are cut at 1 in 2 million."""
+    """Return evenly spaced quantiles and a finer row for the last step. Both tails are clipped at 1 in 2 million."""
     import numpy as np
 
     from meshlab.simulate.kernels.raft_state import CELLS
 
     u = np.arange(CELLS + 1) / CELLS
-    least = 1 / (8 * CELLS * CELLS)
-    levels = np.clip(np.array([u, (CELLS - 1 + u) / CELLS]), least, 1 - least)
+    min_level = 1 / (8 * CELLS * CELLS)
+    levels = np.clip(np.array([u, (CELLS - 1 + u) / CELLS]), min_level, 1 - min_level)
     if isinstance(spread, Distribution):
-        found = np.array([[spread.quantile(float(p)) for p in row] for row in levels])
+        table = np.array([[spread.quantile(float(p)) for p in row] for row in levels])
     else:
         observed = np.asarray(spread, dtype=float)
         if observed.ndim != 1 or not len(observed) or not np.isfinite(observed).all() or observed.min() < 0:
             raise _wrong("observed durations must be a list of finite, non-negative seconds")
-        found = np.quantile(observed, levels)
-    found[0, -1] = found[1, -1]
-    return found
+        table = np.quantile(observed, levels)
+    table[0, -1] = table[1, -1]
+    return table
 
 
 def _plan(fault: GroupFault, members: int, at: float) -> list[tuple[float, int, int, int]]:
-    """Gives the fault as the kernel's rows (time, what, member, other); -1 is the leader, -2 the next member."""
+    """Return rows of (time, action, member, peer). Member -1 is the leader and -2 the next member."""
     from meshlab.simulate.kernels import raft_state as x
 
-    who = -1 if fault.target == "leader" or members == 1 else -2
-    others = [-1 - k for k in range(members) if -1 - k != who]
+    target = -1 if fault.target == "leader" or members == 1 else -2
+    others = [-1 - k for k in range(members) if -1 - k != target]
     end = at + fault.lasts
     match fault.kind:
         case "kill":
-            rows = [(at, x.KILL, who, 0), (end, x.RESTART, who, 0)]
+            rows = [(at, x.KILL, target, 0), (end, x.RESTART, target, 0)]
         case "pause":
-            rows = [(at, x.PAUSE, who, 0), (end, x.RESUME, who, 0)]
+            rows = [(at, x.PAUSE, target, 0), (end, x.RESUME, target, 0)]
         case _:
-            pairs = [(who, other) for other in others if fault.kind != "nothing-arrives"]
-            pairs += [(other, who) for other in others if fault.kind != "nothing-leaves"]
+            pairs = [(target, other) for other in others if fault.kind != "nothing-arrives"]
+            pairs += [(other, target) for other in others if fault.kind != "nothing-leaves"]
             rows = [(at, x.CUT, *pair) for pair in pairs] + [(end, x.HEAL, *pair) for pair in pairs]
     return [row for row in rows if row[0] < math.inf]
 
@@ -292,7 +292,7 @@ def _settings(
     )  # fmt: skip
 
 
-# --- playing
+# --- execution
 
 
 def _keys(seed: int, block: int, count: int) -> NDArray[np.uint64]:
@@ -307,27 +307,27 @@ Block = tuple[int, "NDArray[np.float64]", "NDArray[np.int64]"]
 def _blocks(
     fresh: Callable[[int], Group], settings: Settings, n: int, seed: int, workers: int
 ) -> Iterator[Block]:
-    """Gives the blocks in order. An interrupt lets the running blocks end (milliseconds) and starts no more."""
+    """Yield block results in order. On an interrupt, running blocks finish within milliseconds and no more start."""
     from collections import deque
     from concurrent.futures import Future, ThreadPoolExecutor
 
-    def play(start: int) -> Block:
+    def run_block(start: int) -> Block:
         keys = _keys(seed, start // BLOCK, min(BLOCK, n - start))
         return (start, *_play(fresh, settings, keys))
 
     if workers == 1:
         for start in range(0, n, BLOCK):
-            yield play(start)
+            yield run_block(start)
         return
-    waiting: deque[Future[Block]] = deque()
+    pending: deque[Future[Block]] = deque()
     pool = ThreadPoolExecutor(workers)
     try:
         for start in range(0, n, BLOCK):
-            waiting.append(pool.submit(play, start))
-            if len(waiting) > 2 * workers:
-                yield waiting.popleft().result()
-        while waiting:
-            yield waiting.popleft().result()
+            pending.append(pool.submit(run_block, start))
+            if len(pending) > 2 * workers:
+                yield pending.popleft().result()
+        while pending:
+            yield pending.popleft().result()
     finally:
         pool.shutdown(wait=True, cancel_futures=True)
 
@@ -335,7 +335,7 @@ def _blocks(
 def _play(
     fresh: Callable[[int], Group], settings: Settings, keys: NDArray[np.uint64]
 ) -> tuple[NDArray[np.float64], NDArray[np.int64]]:
-    """Plays a replicate for each key; one that needs more room than usual is played again with more."""
+    """Run one replicate per key, retrying with larger arrays after an overflow."""
     import numpy as np
 
     from meshlab.simulate.kernels.raft import replicates
@@ -343,14 +343,14 @@ def _play(
     times = np.empty((len(keys), 2))
     counts = np.empty((len(keys), 8), np.int64)
     done = 0
-    room = 1
+    capacity_factor = 1
     while done < len(keys):
-        stuck = replicates(fresh(room), settings, keys[done:], times[done:], counts[done:])
-        if not stuck:
+        overflow_at = replicates(fresh(capacity_factor), settings, keys[done:], times[done:], counts[done:])
+        if not overflow_at:
             break
-        done += stuck - 1
-        room *= 4
-        if room > 4**4:
+        done += overflow_at - 1
+        capacity_factor *= 4
+        if capacity_factor > 4**4:
             raise _wrong(
                 "the Raft group is overloaded: messages arrive faster than its disks and links handle them"
             )

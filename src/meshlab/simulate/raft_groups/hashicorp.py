@@ -1,19 +1,19 @@
-"""Elections of a hashicorp/raft group (Vault, OpenBao) at message level: timers, lease, pre-vote, votes.
+"""Message-level simulation of hashicorp/raft elections, as used by Vault and OpenBao.
 
-The rules (hashicorp/raft 1.7 raft.go; parameters.md C). They are not etcd's, and they are slower than the
-time-outs suggest:
+The rules follow raft.go in hashicorp/raft 1.7. They differ from etcd's, and failover is slower than the
+timeouts suggest. With heartbeat timeout H:
 
-- A follower's timer is a renewal process: it runs U(H, 2H), is *not* put back by a contact, and when it ends
-  the follower only looks whether the last contact is older than H. So a lost leader is noticed H plus the
-  rest of a running timer later, not U(H, 2H) later.
-- A voter that still believes in a leader refuses every vote and pre-vote. So of two survivors the first to
-  notice cannot win: it waits for its next round, or for the second to notice. The second usually wins.
-- A leader that has not heard a quorum for its lease (2.5 s) steps down.
-- A started member multiplies its time-outs by three until it follows or leads for the first time; the timer
-  that it set at its start (15-30 s) runs on. A leader lost soon after a restart is noticed that much later.
+- A follower's timer repeatedly runs for U(H, 2H) and is *not* reset by leader contact. On expiry, the follower
+checks
+  whether the last contact is older than H. Detecting a lost leader thus takes H plus the rest of a running timer.
+- A voter that still knows a leader rejects all votes and pre-votes. Of two survivors, the first to detect the loss
+  cannot win until the second does too, so the second usually wins.
+- A leader steps down after its lease (2.5 s) passes without contact with a quorum.
+- A starting member triples its timeouts until it first follows or leads. Its initial timer (15-30 s) keeps running,
+  which delays detection if the leader is lost soon after a restart.
 
-Seen so in the logs of three OpenBao 2.x processes whose active one was killed: the first to notice is refused
-("we have a leader"), waits for its election time-out, and votes for the second as soon as that one notices.
+The logs of three OpenBao 2.x processes confirm this. After the active one was killed, the first candidate was
+rejected ("we have a leader"), and it then voted for the second.
 """
 
 from __future__ import annotations
@@ -37,7 +37,11 @@ Acknowledge = Callable[[str, float], None]
 
 @dataclass
 class Member:
-    """One member's state; `log` orders logs as in the etcd group."""
+    """One member's state.
+
+    `log` is (term, time of the last entry), which orders logs by recency. `asleep` means that it has suspended
+    campaigning because it cannot win. `timer` and `round` are counters that invalidate pending events.
+    """
 
     name: str
     role: Role = "follower"
@@ -58,22 +62,22 @@ class Member:
 
 
 class HashicorpGroup:
-    """One group in one replicate; `run` gives the reigns of its leaders and its log of elections.
+    """One hashicorp/raft group in one replicate.
 
     Parameters
     ----------
-    world
-        Members, their reachability, delays in seconds.
+    environment
+        The members, their connectivity and their delays.
     heartbeat, election, lease
-        The effective time-outs in seconds (base times performance multiplier).
+        The effective timeouts in seconds, after applying the performance multiplier.
     rng
-        Everything random in this group comes from it.
+        The source of all randomness.
     leader
-        Who leads at time 0; drawn among those who can when empty.
+        The leader at time 0. If empty, a random electable member.
     startup
-        Factor on the time-outs of a member that has just started.
+        The timeout multiplier for a member that has just started.
     reconnect
-        How long a leader waits before it tries a lost follower again, in seconds.
+        The leader's backoff in seconds before it retries a lost follower.
     """
 
     def __init__(
@@ -107,21 +111,21 @@ class HashicorpGroup:
         self._start(leader)
 
     def run(self, horizon: float) -> tuple[list[Reign], list[Election]]:
-        """Gives what happens up to the horizon in seconds."""
+        """Simulate `horizon` seconds and return the leaderships and election events."""
         self.agenda.run(horizon, self._settle)
         for member in self.members.values():
             if member.role == "leader":
                 self._end_reign(member, math.inf)
         return self.reigns, self.log
 
-    # --- set-up and changes from below
+    # --- initialisation and environment changes
 
     def _start(self, leader: str) -> None:
-        able = [v for v in self.world.voters(0.0) if self.world.acts(v, 0.0)]
-        best = [v for v in able if len(self.world.around(v, 0.0)) >= self.world.quorum(0.0)]
-        chosen = leader if leader in best else ""
-        if best and not chosen:
-            chosen = best[int(self.rng.integers(len(best)))]
+        active = [v for v in self.world.voters(0.0) if self.world.acts(v, 0.0)]
+        electable = [v for v in active if len(self.world.around(v, 0.0)) >= self.world.quorum(0.0)]
+        chosen = leader if leader in electable else ""
+        if electable and not chosen:
+            chosen = electable[int(self.rng.integers(len(electable)))]
         for member in self.members.values():
             member.alive = self.world.running[member.name].at(0.0)
             if chosen and member.alive:
@@ -137,11 +141,14 @@ class HashicorpGroup:
 
     def _changed(self, now: float) -> None:
         for member in self.members.values():
-            runs = self.world.running[member.name].at(now)
-            if member.alive and not runs:
+            running = self.world.running[member.name].at(now)
+            if member.alive and not running:
                 self._stop(member, now)
-            elif runs and not member.alive:
-                member.alive, member.fresh, member.lead, member.contact = True, True, "", -math.inf
+            elif running and not member.alive:
+                member.alive = True
+                member.fresh = True
+                member.lead = ""
+                member.contact = -math.inf
                 self._set_timer(member, now)
         for leader in self.members.values():
             if leader.role == "leader" and leader.alive:
@@ -162,22 +169,22 @@ class HashicorpGroup:
         member.asleep = False
 
     def _hand_over(self, member: Member, now: float) -> None:
-        """An active node that stops cleanly transfers the leadership when it gives up its lock."""
-        heirs = [m for m in self.members.values() if m.heard and m.lead == member.name and m.alive]
-        heirs = [m for m in heirs if self.world.voting[m.name].at(now)]
-        if heirs:
-            heir = heirs[0]
+        """Transfer leadership, as an active node does when it releases its lock on a graceful shutdown."""
+        successors = [m for m in self.members.values() if m.heard and m.lead == member.name and m.alive]
+        successors = [m for m in successors if self.world.voting[m.name].at(now)]
+        if successors:
+            successor = successors[0]
             term = member.term
-            self._say(now, member, "transfer", f"{member.name} transfers leadership to {heir.name}")
+            self._say(now, member, "transfer", f"{member.name} transfers leadership to {successor.name}")
 
-            def stand(time: float) -> None:
-                if heir.alive and heir.term == term and self.world.acts(heir.name, time):
-                    heir.role = "candidate"
-                    heir.lead = ""
-                    heir.heard = False
-                    self._elect(heir, time, force=True)
+            def campaign(time: float) -> None:
+                if successor.alive and successor.term == term and self.world.acts(successor.name, time):
+                    successor.role = "candidate"
+                    successor.lead = ""
+                    successor.heard = False
+                    self._elect(successor, time, force=True)
 
-            self.agenda.add(now + self.world.delay(member.name, heir.name, now), stand)
+            self.agenda.add(now + self.world.delay(member.name, successor.name, now), campaign)
 
     def _settle(self, now: float) -> None:
         for member in self.members.values():
@@ -186,10 +193,10 @@ class HashicorpGroup:
                 if not self._hears(member, lead, now):
                     member.heard = False
                     member.log = (member.term, now)
-                    since = float(self.rng.random()) * (
+                    contact_age = float(self.rng.random()) * (
                         float(self.commit_interval.sample(self.rng)) if self.commit_interval else 0.0
                     )
-                    member.contact = now - since
+                    member.contact = now - contact_age
                     self._set_timer(member, now, running=True)
         for member in self.members.values():
             if member.role == "leader" and member.alive:
@@ -200,12 +207,12 @@ class HashicorpGroup:
                 self.agenda.add(now + wait, self._round_of(member))
 
     def _has_a_chance(self, member: Member, now: float) -> bool:
-        """Whether a quorum could grant a candidate its vote: hears it, and believes in no leader."""
+        """Return whether a quorum is reachable and, with pre-vote, knows no leader."""
         if not self.prevote:
             return self.world.has_quorum(now)
-        around = self.world.around(member.name, now)
-        open_to = [v for v in around if v == member.name or not self.members[v].lead]
-        return len(open_to) >= self.world.quorum(now)
+        connected = self.world.around(member.name, now)
+        supporters = [v for v in connected if v == member.name or not self.members[v].lead]
+        return len(supporters) >= self.world.quorum(now)
 
     def _hears(self, member: Member, lead: Member, now: float) -> bool:
         return (
@@ -218,7 +225,7 @@ class HashicorpGroup:
         )
 
     def _seek(self, leader: Member, now: float) -> None:
-        """A leader tries followers that it can reach again, after its back-off."""
+        """Schedule an append, after the backoff, to each follower that has become reachable."""
         for member in self.members.values():
             if member is leader or not member.alive or (member.heard and member.lead == leader.name):
                 continue
@@ -232,15 +239,15 @@ class HashicorpGroup:
         return timeout * (self.startup if member.fresh else 1.0)
 
     def _set_timer(self, member: Member, now: float, *, running: bool = False) -> None:
-        """Starts the follower's timer, or, for one that has long been running, draws what is left of it."""
+        """Start a follower's timer or, if `running`, draw the remainder of a timer that is already running."""
         member.timer += 1
         timer = member.timer
         base = self._scaled(member, self.heartbeat)
-        if running and member.due > now:  # the long timer of its start still runs
+        if running and member.due > now:  # the long startup timer is still running
             due = member.due
-        elif running:  # stationary renewal process of U(T, 2T): a length-biased life, cut at a uniform place
-            life = base * math.sqrt(1 + 3 * float(self.rng.random()))
-            due = now + life * float(self.rng.random())
+        elif running:  # residual life of a stationary U(T, 2T) renewal process
+            period = base * math.sqrt(1 + 3 * float(self.rng.random()))
+            due = now + period * float(self.rng.random())
         else:
             due = now + base * (1 + float(self.rng.random()))
         member.due = due
@@ -296,11 +303,11 @@ class HashicorpGroup:
         round_ = member.round
         wait = self._scaled(member, self.election) * (1 + float(self.rng.random()))
 
-        def again(time: float) -> None:
+        def retry(time: float) -> None:
             if member.round == round_ and member.role == "candidate":
                 self._round(member, time)
 
-        self.agenda.add(now + wait, again)
+        self.agenda.add(now + wait, retry)
 
     def _elect(self, member: Member, now: float, *, force: bool = False) -> None:
         member.round += 1
@@ -332,11 +339,12 @@ class HashicorpGroup:
         def receive(now: float) -> None:
             if not voter.alive or not self.world.acts(voter.name, now):
                 return
-            grants, replied = self._answer(asker, voter, term, log, now, pre, force)
-            if self.world.arrives(voter.name, asker.name, replied):
-                back = replied + self.world.delay(voter.name, asker.name, replied)
+            granted, replied_at = self._answer(asker, voter, term, log, now, pre, force)
+            if self.world.arrives(voter.name, asker.name, replied_at):
+                arrival = replied_at + self.world.delay(voter.name, asker.name, replied_at)
                 self.agenda.add(
-                    back, lambda time: self._count(asker, voter.name, voter.term, grants, round_, pre, time)
+                    arrival,
+                    lambda time: self._count(asker, voter.name, voter.term, granted, round_, pre, time),
                 )
 
         self.agenda.add(sent + self.world.delay(asker.name, voter.name, sent), receive)
@@ -351,6 +359,7 @@ class HashicorpGroup:
         pre: bool,
         force: bool,
     ) -> tuple[bool, float]:
+        """Return whether the vote is granted, and when the response is sent."""
         if term < voter.term or (not force and voter.lead and voter.lead != asker.name):
             return False, now
         if log < (voter.log if not voter.heard else (voter.term, math.inf)):
@@ -410,7 +419,10 @@ class HashicorpGroup:
     # --- leading
 
     def _become_leader(self, member: Member, now: float) -> None:
-        member.role, member.lead, member.heard, member.fresh = "leader", member.name, False, False
+        member.role = "leader"
+        member.lead = member.name
+        member.heard = False
+        member.fresh = False
         member.lease_watch = False
         member.timer += 1
         member.round += 1
@@ -419,16 +431,16 @@ class HashicorpGroup:
         acks: set[str] = set()
         term = member.term
 
-        def acknowledged(voter: str, time: float) -> None:
+        def on_ack(voter: str, time: float) -> None:
             if member.role == "leader" and member.term == term and member.alive:
                 acks.add(voter)
                 if sum(name in acks for name in self.world.voters(time)) >= self.world.quorum(time):
                     self._committed(member, time)
 
-        self.agenda.add(now + self.world.fsync(member.name), lambda time: acknowledged(member.name, time))
+        self.agenda.add(now + self.world.fsync(member.name), lambda time: on_ack(member.name, time))
         for other in self.members.values():
             if other is not member:
-                self._append_to(member, other, term, acknowledged)(now)
+                self._append_to(member, other, term, on_ack)(now)
 
     def _committed(self, member: Member, now: float) -> None:
         term, elected, serving = self._open[member.name]
@@ -440,9 +452,9 @@ class HashicorpGroup:
         self, leader: Member, member: Member, term: int, acknowledged: Acknowledge | None = None
     ) -> Action:
         def send(now: float) -> None:
-            still = leader.alive and leader.role == "leader" and leader.term == term
+            still_leader = leader.alive and leader.role == "leader" and leader.term == term
             if (
-                still
+                still_leader
                 and self.world.acts(leader.name, now)
                 and self.world.arrives(leader.name, member.name, now)
             ):
@@ -453,7 +465,7 @@ class HashicorpGroup:
                 return
             if term < member.term:
                 if self.world.arrives(member.name, leader.name, now):
-                    self.agenda.add(now + self.world.delay(member.name, leader.name, now), refused)
+                    self.agenda.add(now + self.world.delay(member.name, leader.name, now), on_rejection)
                 return
             if member.role == "leader" and term == member.term:
                 return
@@ -461,10 +473,10 @@ class HashicorpGroup:
             member.contact = now
             if acknowledged is not None and self.world.arrives(member.name, leader.name, now):
                 done = now + self.world.fsync(member.name)
-                back = done + self.world.delay(member.name, leader.name, done)
-                self.agenda.add(back, lambda time: acknowledged(member.name, time))
+                arrival = done + self.world.delay(member.name, leader.name, done)
+                self.agenda.add(arrival, lambda time: acknowledged(member.name, time))
 
-        def refused(now: float) -> None:
+        def on_rejection(now: float) -> None:
             if leader.alive and leader.role == "leader" and member.term > leader.term:
                 self._say(now, leader, "step-down", f"{leader.name} stepped down for term {member.term}")
                 self._follow(leader, member.term, now)
@@ -472,21 +484,21 @@ class HashicorpGroup:
         return send
 
     def _watch_lease(self, leader: Member, now: float) -> None:
-        """A leader without a quorum's contact gives up when its lease has run out."""
-        missing = len(self.world.around(leader.name, now)) < self.world.quorum(now)
-        if not missing:
+        """Schedule a step-down at lease expiry if the leader has lost contact with its quorum."""
+        lacks_quorum = len(self.world.around(leader.name, now)) < self.world.quorum(now)
+        if not lacks_quorum:
             leader.lease_watch = False
         elif not leader.lease_watch and self.world.acts(leader.name, now):
             leader.lease_watch = True
             term = leader.term
 
-            def expired(time: float) -> None:
+            def on_expiry(time: float) -> None:
                 if leader.lease_watch and leader.role == "leader" and leader.term == term and leader.alive:
                     leader.lease_watch = False
                     self._say(time, leader, "step-down", f"{leader.name} stepped down: leader lease expired")
                     self._follow(leader, term, time)
 
-            self.agenda.add(now + self.lease, expired)
+            self.agenda.add(now + self.lease, on_expiry)
 
     def _end_reign(self, member: Member, now: float) -> None:
         if member.name in self._open:

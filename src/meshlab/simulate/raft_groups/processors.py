@@ -1,8 +1,7 @@
-"""Processors that several programs share: who waits for whom.
+"""A model of CPU contention between processes.
 
-An operating system lets each program run until it waits for something or its turn is over; one that was just woken
-goes before those that have had a turn (Linux: EEVDF, sched-eevdf.rst). Among equals it is fair, not orderly: whose turn
-comes next is drawn.
+A task runs until it blocks or its time slice ends. Newly woken tasks run before preempted ones, as in Linux's
+EEVDF scheduler (sched-eevdf.rst). Within each class, the next task is chosen at random.
 """
 
 from __future__ import annotations
@@ -22,23 +21,23 @@ class _Work:
 
 
 class Processors:
-    """A number of equal processors.
+    """A set of identical CPUs.
 
     Parameters
     ----------
-    turn
-        For how long a piece of work keeps a processor before another has its turn, seconds.
-    at
-        ``at(time, then)`` puts a call on the simulation's agenda.
+    time_slice
+        Seconds that a task may run before it is preempted.
+    schedule
+        ``schedule(time, callback)`` adds an event to the simulation.
     choose
-        ``choose(n)`` draws one of n, from 0.
+        ``choose(n)`` draws an index in [0, n).
     pace
-        ``pace(time)`` is how fast they are then; 1 is as usual.
+        ``pace(time)`` is the relative CPU speed, normally 1.
 
     Raises
     ------
     ValueError
-        There is no processor, or a turn takes no time.
+        `count` or `time_slice` is not positive.
     """
 
     def __init__(
@@ -55,41 +54,41 @@ class Processors:
         self._had_a_turn: list[_Work] = []
 
     def take(self, now: float, seconds: float, begun: Then, done: Then | None = None) -> None:
-        """Asks for so much of a processor; ``begun`` is called when the first turn begins, ``done`` after the last."""
+        """Request CPU time. `on_start` is called before the first time slice and `on_done` after the last."""
         self._woken.append(_Work(seconds, begun, done))
         if self._idle:
             self._idle -= 1
             self._next(now)
 
     def _next(self, now: float) -> None:
-        """A processor is free: it goes to one of those that wait."""
+        """Assign a free CPU to a waiting task."""
         waiting = self._woken or self._had_a_turn
         if not waiting:
             self._idle += 1
             return
         i = self._choose(len(waiting)) if len(waiting) > 1 else 0
         waiting[i], waiting[-1] = waiting[-1], waiting[i]
-        work = waiting.pop()
-        turn = min(work.left, self._turn)
-        work.left -= turn
+        task = waiting.pop()
+        time_slice = min(task.left, self._turn)
+        task.left -= time_slice
 
-        def over(time: float) -> None:
-            if work.left > 0:
-                self._had_a_turn.append(work)
-            elif work.done is not None:
-                work.done(time)
+        def end_slice(time: float) -> None:
+            if task.left > 0:
+                self._had_a_turn.append(task)
+            elif task.done is not None:
+                task.done(time)
             self._next(time)
 
-        self._at(now + turn / self._pace(now), over)
-        if work.begun is not None:
-            begun, work.begun = work.begun, None
-            begun(now)
+        self._at(now + time_slice / self._pace(now), end_slice)
+        if task.begun is not None:
+            on_start, task.begun = task.begun, None
+            on_start(now)
 
 
 class Loop:
-    """A program that takes in all that waits, works on it, and gives it all out together, as event loops do.
+    """An event loop that processes all queued items as one batch and releases them together.
 
-    What one alone takes is not waited for here (it is in the cost of the step itself); it only keeps a processor busy.
+    One item's cost occupies a CPU without delaying the batch, because the caller's step cost already includes it.
     """
 
     def __init__(self, processors: Processors, each: float) -> None:
@@ -99,30 +98,30 @@ class Loop:
         self._busy = False
 
     def take(self, now: float, then: Then, key: object = None) -> None:
-        """Queues one; ``then`` is called when it is given out. Those of one ``key`` that wait cost as much as one."""
+        """Queue an item and call `callback` on its release. Queued items with the same `key` cost as much as one."""
         self._waiting.append((key or object(), then))
         if not self._busy:
             self._next(now)
 
     def _next(self, now: float) -> None:
-        taken, self._waiting = self._waiting, []
-        self._busy = bool(taken)
-        if not taken:
+        batch, self._waiting = self._waiting, []
+        self._busy = bool(batch)
+        if not batch:
             return
 
-        def give(time: float) -> None:
-            for _, then in taken:
-                then(time)
+        def release(time: float) -> None:
+            for _, callback in batch:
+                callback(time)
 
-        def given(time: float) -> None:
-            self._processors.take(time, self._each, give, self._next)
+        def finish_batch(time: float) -> None:
+            self._processors.take(time, self._each, release, self._next)
 
-        others = len({key for key, _ in taken}) - 1
-        if others:
-            self._processors.take(now, others * self._each, nothing, given)
+        extra_items = len({key for key, _ in batch}) - 1
+        if extra_items:
+            self._processors.take(now, extra_items * self._each, nothing, finish_batch)
         else:
-            given(now)
+            finish_batch(now)
 
 
 def nothing(_: float) -> None:
-    """Nobody waits for it."""
+    """Serve as the callback for work that has no waiter."""

@@ -1,1 +1,1 @@
-"""Many replicates of a scenario, over processes or a cluster, folded into a prediction."""
+"""Run a scenario's replicates, locally or on Dask, and aggregate them. Start with `run.simulate`."""

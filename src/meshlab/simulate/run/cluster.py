@@ -1,4 +1,4 @@
-"""Jobs spread over the workers of a Dask cluster, their results in order: for campaigns larger than one machine."""
+"""Run jobs on a Dask cluster, for simulations that are too large for one machine."""
 
 from __future__ import annotations
 
@@ -13,34 +13,34 @@ from meshlab.model.extras import require
 J = TypeVar("J")
 R = TypeVar("R")
 _PATIENCE = 10.0
-_AHEAD = 4  # jobs that wait for each thread of the cluster
+_AHEAD = 4
 
 
 def spread(work: Callable[[J], R], jobs: Iterable[J], address: str) -> Iterator[R]:
-    """Gives ``work(job)`` for each job, in the order of the jobs; a job is begun before its turn, not counted.
+    """Yield ``work(job)`` for each job in order, submitting a bounded number of jobs ahead.
 
-    The workers must have this version of meshlab. Leaving the loop gives up what was begun.
+    The workers must have the same meshlab version. Closing the iterator cancels pending jobs.
 
     Parameters
     ----------
     address
-        Of the scheduler, as it prints it: ``tcp://10.0.0.5:8786``.
+        The scheduler's address, such as ``tcp://10.0.0.5:8786``.
 
     Raises
     ------
     InputError
-        The package is not there, nobody answers at the address, it has no workers, or they cannot do the work.
+        Dask is not installed, the scheduler is unreachable or has no workers, or the workers cannot run the jobs.
     """
     client = _client(address)
     try:
-        room = _AHEAD * sum(_threads(client, address))
-        waiting: deque[Any] = deque()
+        max_pending = _AHEAD * sum(_threads(client, address))
+        pending: deque[Any] = deque()
         for job in jobs:
-            waiting.append(client.submit(work, job, pure=False))
-            if len(waiting) >= room:
-                yield _result(waiting.popleft(), address)
-        while waiting:
-            yield _result(waiting.popleft(), address)
+            pending.append(client.submit(work, job, pure=False))
+            if len(pending) >= max_pending:
+                yield _result(pending.popleft(), address)
+        while pending:
+            yield _result(pending.popleft(), address)
     finally:
         client.close()
 
@@ -59,6 +59,7 @@ def _client(address: str) -> Any:
 
 
 def _threads(client: Any, address: str) -> list[int]:
+    """Verify that the workers run this meshlab version, and return their thread counts."""
     from meshlab.version import __version__
 
     try:
@@ -69,9 +70,7 @@ def _threads(client: Any, address: str) -> list[int]:
         ) from None
     try:
         versions = client.run(_version)
-    except (
-        Exception
-    ) as error:  # what a worker raises before it has our code is plain and has no class of its own
+    except Exception as error:  # a worker without meshlab raises no specific exception type
         raise InputError.single(
             "--scheduler",
             f"the Dask workers at {address} cannot run meshlab ({error})",
@@ -88,7 +87,6 @@ def _threads(client: Any, address: str) -> list[int]:
 
 
 def _version() -> str:
-    """Runs on a worker."""
     from meshlab.version import __version__
 
     return __version__

@@ -1,6 +1,6 @@
-"""The parts of a cluster that can be asked one by one: members, servers, kubelets, tunnels; and their histories.
+"""State histories of the individually observable parts of a cluster, such as members, kubelets and tunnels.
 
-A service's lane says whether clients were served. These say who it was that did not.
+A service's history shows whether clients were served. These histories show which part was at fault.
 """
 
 from __future__ import annotations
@@ -27,19 +27,18 @@ if TYPE_CHECKING:
     from meshlab.simulate.layers.seals import Pods
 
 Sort = Literal["etcd", "member", "vault", "api", "kubelet", "node", "boot", "disk", "way", "width", "tunnel"]
-"""What a part is, and what its states mean where it is not ``up``.
+"""The kinds of part, and their states other than ``up``.
 
-- ``etcd``: a member's process; ``down``, ``unreachable`` (it hangs), ``no-leader`` (it knows none), ``degraded`` (its
-  log stands still).
-- ``member``: its place in etcd's list; ``down`` (it has none), ``syncing`` (it is a learner).
-- ``vault``: a pod; ``down``, ``unreachable``, ``sealed``.
-- ``api``: an API server; ``down``, ``degraded`` (it runs, and is not ready).
+- ``etcd``: a member's process; ``down``, ``unreachable`` (hung), ``no-leader`` or ``degraded`` (its log is stalled).
+- ``member``: an entry in etcd's member list; ``down`` (missing) or ``syncing`` (a learner).
+- ``vault``: a pod; ``down``, ``unreachable`` or ``sealed``.
+- ``api``: an API server; ``down`` or ``degraded`` (running but not ready).
 - ``kubelet``, ``node``: a machine's kubelet and its Node object; ``down``.
-- ``boot``: ``booting`` ever since a machine has booted anew.
-- ``disk``: the data disks of a machine; ``down`` (one is gone).
-- ``way``: from the API servers to a machine; ``down``, ``degraded`` (slow, or it loses packets).
-- ``width``: the same way for large packets; ``down`` (they are lost, and small ones are not).
-- ``tunnel``: what Talos says of a pair; ``down``.
+- ``boot``: ``booting`` from a machine's first reboot onwards.
+- ``disk``: a machine's data disks; ``down`` if one is missing.
+- ``way``: the network path from the API servers to a machine; ``down`` or ``degraded`` (slow or lossy).
+- ``width``: the same path; ``down`` if it drops only large packets.
+- ``tunnel``: the KubeSpan peer state that Talos reports; ``down``.
 """
 _NAMES: dict[Sort, str] = {
     "etcd": process_name("etcd", "{}"),
@@ -55,11 +54,11 @@ _NAMES: dict[Sort, str] = {
     "tunnel": "{}--{}",
 }
 SLOW_S, LOSSY = 0.04, 0.1
-"""From so much more latency (one way), or such a share of lost packets, a way is ``degraded``."""
+"""The added one-way latency and the packet loss at which a path counts as ``degraded``."""
 
 
 class Part(NamedTuple):
-    """One part: its sort, and the machine that it is of (both ends of a tunnel, sorted)."""
+    """An observable part. `machines` holds its machine, or the sorted ends of a tunnel."""
 
     sort: Sort
     machines: tuple[str, ...]
@@ -70,21 +69,21 @@ class Part(NamedTuple):
 
     @property
     def name(self) -> str:
-        """What its lane in `Timeline.parts` is called."""
+        """The part's name in `Timeline.parts`."""
         return _NAMES[self.sort].format(*self.machines)
 
 
 def parts_of(topology: Topology) -> dict[str, Part]:
-    """Gives all parts that a cluster can have, by name: any machine may be asked for anything."""
+    """Return every possible part by name. Each kind is included for each machine, whatever its role."""
     names = [machine.name for machine in topology.machines]
-    found = [Part.of(sort, name) for sort in _NAMES if sort != "tunnel" for name in names]
-    found += [Part.of("tunnel", a, b) for a, b in combinations(names, 2)]
-    return {part.name: part for part in found}
+    parts = [Part.of(kind, name) for kind in _NAMES if kind != "tunnel" for name in names]
+    parts += [Part.of("tunnel", a, b) for a, b in combinations(names, 2)]
+    return {part.name: part for part in parts}
 
 
 @dataclass(frozen=True)
 class Layers:
-    """What the layers of one replicate have come to; `etcd` and `vault` are None where the cluster has none."""
+    """The output of the layers for one replicate. `etcd` and `vault` are None if the cluster lacks them."""
 
     topology: Topology
     faults: Faults
@@ -96,24 +95,24 @@ class Layers:
 
 
 def part_lanes(layers: Layers) -> list[Interval]:
-    """Gives the histories of the parts that are ever anything but up."""
-    found: list[Interval] = []
+    """Return the histories of the parts that are not always up."""
+    histories: list[Interval] = []
     for part, times, state_at in (*_members(layers), *_machines(layers), *_tunnels(layers)):
         lane = Lane(part.name)
         for time in times:
             if time < layers.horizon:
                 lane.at(time, state_at(time))
         intervals = lane.until(layers.horizon)
-        found += intervals if any(one.state is not State.UP for one in intervals) else ()
-    return found
+        histories += intervals if any(interval.state is not State.UP for interval in intervals) else ()
+    return histories
 
 
 _Told = Iterator[tuple[Part, Sequence[float], Callable[[float], State]]]
-"""A part, when its state may change, and its state at an instant."""
+"""Tuples of a part, its possible change times and a function from time to state."""
 
 
 def _first(*cases: tuple[Track[Any], object, State]) -> tuple[list[float], Callable[[float], State]]:
-    """Gives a history by cases: the state of the first track that has its value, else up."""
+    """Build a history from (track, value, state) cases. The first matching case applies; the default is up."""
 
     def state_at(time: float) -> State:
         return next((state for track, value, state in cases if track.at(time) == value), State.UP)
@@ -127,8 +126,8 @@ def _members(layers: Layers) -> _Told:
     if etcd is not None:
         times = etcd.times()
         for name in etcd.spec.voters:
-            own = moments([faults.stalled_of(name), faults.held_of(etcd.spec.name, name)])
-            yield Part.of("etcd", name), sorted({*times, *own}), partial(_etcd_at, etcd, faults, name)
+            fault_times = moments([faults.stalled_of(name), faults.held_of(etcd.spec.name, name)])
+            yield Part.of("etcd", name), sorted({*times, *fault_times}), partial(_etcd_at, etcd, faults, name)
             yield Part.of("member", name), *_first((etcd.world.voting[name], False, State.DOWN))
     if layers.vault is not None:
         group, pods = layers.vault
@@ -136,9 +135,9 @@ def _members(layers: Layers) -> _Told:
             hangs = (faults.held_of(group, name), True, State.UNREACHABLE)
             sealed = (pods.sealed[name], True, State.SEALED)
             yield Part.of("vault", name), *_first(hangs, sealed, (unsealed, False, State.DOWN))
-    for name, answers in layers.control.servers.items():
-        ended = (layers.control.runs[name], False, State.DOWN)
-        yield Part.of("api", name), *_first(ended, (answers, False, State.DEGRADED))
+    for name, serving in layers.control.servers.items():
+        stopped = (layers.control.runs[name], False, State.DOWN)
+        yield Part.of("api", name), *_first(stopped, (serving, False, State.DEGRADED))
 
 
 def _etcd_at(etcd: Group, faults: Faults, name: str, time: float) -> State:
@@ -148,9 +147,9 @@ def _etcd_at(etcd: Group, faults: Faults, name: str, time: float) -> State:
         return State.UNREACHABLE
     if faults.stalled_of(name).at(time):
         return State.DEGRADED
-    reign = etcd.leader_at(time)
-    hears = reign is not None and etcd.world.arrives(reign.leader, name, time)
-    return State.UP if hears else State.NO_LEADER
+    leadership = etcd.leader_at(time)
+    has_leader = leadership is not None and etcd.world.arrives(leadership.leader, name, time)
+    return State.UP if has_leader else State.NO_LEADER
 
 
 def _machines(layers: Layers) -> _Told:
@@ -179,15 +178,15 @@ def _machines(layers: Layers) -> _Told:
 
 
 def _way_at(layers: Layers, name: str, flows: Mapping[str, Sequence[Track[bool]]], time: float) -> State:
-    """Gives the best way to a machine from an API server that answers; up while none does, for nobody can tell."""
-    servers = [server for server, answers in layers.control.servers.items() if answers.at(time)]
+    """Return the state of the best path from a serving API server. Without one, no failure is observable."""
+    servers = [server for server, serving in layers.control.servers.items() if serving.at(time)]
     if not servers or name in servers:
         return State.UP
-    open_ = [server for server in servers if all(flow.at(time) for flow in flows[server])]
-    qualities = (layers.overlay.underlay.quality(server, name, time) for server in open_)
+    reachable = [server for server in servers if all(flow.at(time) for flow in flows[server])]
+    qualities = (layers.overlay.underlay.quality(server, name, time) for server in reachable)
     if any(added < SLOW_S and loss < LOSSY for _, added, loss in qualities):
         return State.UP
-    return State.DEGRADED if open_ else State.DOWN
+    return State.DEGRADED if reachable else State.DOWN
 
 
 def _tunnels(layers: Layers) -> _Told:
@@ -195,4 +194,4 @@ def _tunnels(layers: Layers) -> _Told:
     for a, b in combinations(names, 2) if layers.topology.overlay else ():
         if not layers.overlay.untouched(a, b):
             ends = (peer_state(layers.overlay, *pair) for pair in ((a, b), (b, a)))
-            yield Part.of("tunnel", a, b), *_first(*((said, "down", State.DOWN) for said in ends))
+            yield Part.of("tunnel", a, b), *_first(*((reported, "down", State.DOWN) for reported in ends))

@@ -1,4 +1,4 @@
-"""Prediction: what a simulation gives - a timeline per replicate and every service's outlook."""
+"""The result of a simulation: one timeline per replicate and downtime statistics per service."""
 
 from __future__ import annotations
 
@@ -32,21 +32,22 @@ class Prediction:
             return (NO_SERVICES,)
         notes = []
         down = [
-            f"{name} ({round((1 - one.recovered) * self.replicates)} of {self.replicates} replicates)"
-            for name, one in self.services.items()
-            if one.truncated
+            f"{name} ({round((1 - outlook.recovered) * self.replicates)} of {self.replicates} replicates)"
+            for name, outlook in self.services.items()
+            if outlook.truncated
         ]
         if down:
             notes.append(
                 f"Still down when the simulation ends at {self.horizon:g} s: {listed(down)}. That downtime is a "
                 "lower bound. To see the recovery, use a longer horizon and give every fault a duration."
             )
-        if degraded := [name for name, one in self.services.items() if one.still_degraded]:
+        if degraded := [name for name, outlook in self.services.items() if outlook.still_degraded]:
             notes.append(
                 f"Still degraded at the end of at least one replicate: {listed(degraded)}. "
                 "That time degraded is a lower bound."
             )
-        pending = {e.component: e.text for one in self.timelines for e in one.events if e.kind == "pending"}
+        events = (event for timeline in self.timelines for event in timeline.events)
+        pending = {event.component: event.text for event in events if event.kind == "pending"}
         if pending:
             notes.append(
                 f"Pods of {listed(pending)} could not be rescheduled at once. {next(iter(pending.values()))}."

@@ -1,4 +1,4 @@
-"""One replicate: the stack of layers, each from those below it, to one predicted Timeline."""
+"""Run the simulation layers in order to produce the timeline of one replicate."""
 
 from __future__ import annotations
 
@@ -43,36 +43,36 @@ def replicate(
     number: int,
     parts: bool = False,
 ) -> Timeline:
-    """Gives what happens in one replicate: layer upon layer, none looking up; with `parts` of those too."""
+    """Return the timeline of replicate `number`. If `parts` is true, also fill in `Timeline.parts`."""
     horizon = scenario.horizon
     streams = Streams(seed, number)
     faults = apply_faults(topology, scenario, parameters, streams)
     overlay = build_overlay(topology, parameters, underlay, faults, streams)
     intervals: list[Interval] = []
     events: list[Event] = list(faults.events)
-    seen: list[Group] = []
+    raft_histories: list[Group] = []
 
-    def group(spec: RaftGroup, running: dict[str, Track[bool]], **more: object) -> Group:
-        found = run_group(
+    def simulate_group(spec: RaftGroup, running: dict[str, Track[bool]], **more: object) -> Group:
+        history = run_group(
             spec, topology, parameters, underlay, overlay, faults, streams, horizon,
             running=running, leader=scenario.initial.get(spec.name, ""), **more,  # type: ignore[arg-type]
         )  # fmt: skip
-        intervals.extend(found.intervals)
-        events.extend(found.events)
-        seen.append(found)
-        return found
+        intervals.extend(history.intervals)
+        events.extend(history.events)
+        raft_histories.append(history)
+        return history
 
     running: dict[Process, Track[bool]] = {}
     sealed: dict[Process, Track[bool]] = {}
-    groups: dict[str, Group] = {}
+    etcd_groups: dict[str, Group] = {}
     for spec in topology.raft_groups:
         if spec.engine == "etcd":
             members = _etcd_running(spec, faults, parameters, streams)
             voting = {m: unless_removed(Track(True), spec.name, m, faults) for m in spec.voters}
-            groups[spec.name] = group(spec, members, voting=voting)
+            etcd_groups[spec.name] = simulate_group(spec, members, voting=voting)
             running |= {(spec.name, machine): track for machine, track in members.items()}
     control: ControlPlane = run_control_plane(
-        topology, parameters, faults, overlay, next(iter(groups.values()), None), streams, horizon
+        topology, parameters, faults, overlay, next(iter(etcd_groups.values()), None), streams, horizon
     )
     intervals += control.intervals
     vault = None
@@ -81,51 +81,60 @@ def replicate(
             pods = vault_pods(spec, topology, parameters, faults, control, streams, horizon)
             events += pods.events
             vault = vault or (spec.name, pods)
-            group(spec, pods.unsealed, sealed=pods.sealed, voting=pods.voting)
+            simulate_group(spec, pods.unsealed, sealed=pods.sealed, voting=pods.voting)
             running |= {(spec.name, machine): track for machine, track in pods.unsealed.items()}
             sealed |= {(spec.name, machine): track for machine, track in pods.sealed.items()}
     api = next((service.name for service in topology.services if service.role == "api"), "")
     running |= {(api, machine): track for machine, track in control.servers.items()}
-    running |= {(KUBELET, machine): unless(Track(True), away) for machine, away in faults.kubelets.items()}
+    running |= {
+        (KUBELET, machine): unless(Track(True), kubelet_down)
+        for machine, kubelet_down in faults.kubelets.items()
+    }
     intervals += objectives.process_lanes(faults, running, sealed, horizon)
     intervals += run_chains(topology, parameters, faults, control, streams, horizon)
     intervals += objectives.machine_lanes(topology, faults, overlay, horizon)
-    shown = [part.name for part in (topology.discovery, topology.orchestrator) if part]
-    intervals += objectives.broken_lanes(topology, faults, horizon, shown)
+    always_shown = [part.name for part in (topology.discovery, topology.orchestrator) if part]
+    intervals += objectives.broken_lanes(topology, faults, horizon, always_shown)
     intervals += objectives.link_lanes(topology, underlay, horizon)
     intervals += objectives.service_lanes(topology, faults, horizon)
     for service in topology.services:
         if service.role == "mesh":
             intervals += objectives.mesh_lane(service.name, topology, underlay, faults, overlay, horizon)
         elif service.role == "api" and service.name != api:
-            store = next((one for one in seen if one.spec == datastore(topology, service)), None)
+            store = next(
+                (history for history in raft_histories if history.spec == datastore(topology, service)), None
+            )
             intervals += secondary_api_lane(service, parameters, faults, store, streams, horizon)
-    etcd = next(iter(groups.values()), None)
+    etcd = next(iter(etcd_groups.values()), None)
     for endpoint in topology.of(LoadBalancer):
         if endpoint.targets:
             rng = streams.of(f"{endpoint.name}/endpoint")
             intervals += endpoint_lane(endpoint, topology, parameters, faults, control, etcd, rng, horizon)
-    ordinary = (
+    app_pods = (
         Pods(topology, parameters, faults, control, streams, horizon) if topology.applications else None
     )
-    if ordinary:
+    if app_pods:
         services = set(topology.service_names)
-        intervals += [i for w in topology.applications if w.name in services for i in ordinary.intervals(w)]
-        events += ordinary.events
-    intervals = with_dependencies(intervals, topology, overlay, ordinary.nodes if ordinary else None, horizon)
+        for workload in topology.applications:
+            if workload.name in services:
+                intervals += app_pods.intervals(workload)
+        events += app_pods.events
+    intervals = with_dependencies(intervals, topology, overlay, app_pods.nodes if app_pods else None, horizon)
     events += control.events + overlay.events
-    outages = client_outages(topology, parameters, faults, control, seen, streams, horizon)
-    told = tuple(e for e in events if e.time < horizon)
+    outages = client_outages(topology, parameters, faults, control, raft_histories, streams, horizon)
+    visible_events = tuple(e for e in events if e.time < horizon)
     layers = Layers(topology, faults, overlay, control, etcd, vault, horizon)
-    finer = tuple(part_lanes(layers)) if parts else ()
-    return Timeline("predicted", horizon, tuple(intervals), told, as_series(outages), parts=finer)
+    part_intervals = tuple(part_lanes(layers)) if parts else ()
+    return Timeline(
+        "predicted", horizon, tuple(intervals), visible_events, as_series(outages), parts=part_intervals
+    )
 
 
 def _etcd_running(
     spec: RaftGroup, faults: Faults, parameters: Parameters, streams: Streams
 ) -> dict[str, Track[bool]]:
-    """Gives when each etcd member's process runs: its machine is up, its data is there, nobody stopped it."""
-    found: dict[str, Track[bool]] = {}
+    """Return when each etcd member is running: its machine is up, its data is intact and it is not stopped."""
+    tracks: dict[str, Track[bool]] = {}
     for member in spec.voters:
         windows = [
             (start, end, cause)
@@ -135,9 +144,13 @@ def _etcd_running(
         windows += [(s, e, c) for s, e, broken, c in faults.broken_of(spec.name).spans(FOREVER) if broken]
         for machine, at, lasts in faults.disks:
             if machine == member:
-                spread = parameters.distribution("etcd.member-replace")
-                took = lasts if lasts < FOREVER else float(spread.sample(streams.of(f"{member}/etcd-member")))
-                windows.append((at, at + took, f"{member} lost its disk"))
+                replacement = parameters.distribution("etcd.member-replace")
+                outage_s = (
+                    lasts
+                    if lasts < FOREVER
+                    else float(replacement.sample(streams.of(f"{member}/etcd-member")))
+                )
+                windows.append((at, at + outage_s, f"{member} lost its disk"))
         windows += etcd_away(spec.name, member, faults, parameters, streams)
         windows += ended_by_removal(spec.name, member, faults, parameters)
         track: Track[bool] = Track(True)
@@ -145,5 +158,5 @@ def _etcd_running(
             track.set(start, False, cause)
             if end < FOREVER:
                 track.set(end, True, f"{member} is running again")
-        found[member] = track
-    return found
+        tracks[member] = track
+    return tracks

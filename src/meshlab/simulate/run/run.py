@@ -1,4 +1,4 @@
-"""simulate: a scenario on a topology, over many replicates, on one process or several."""
+"""The `simulate` entry point, and the distribution of replicates over worker processes."""
 
 from __future__ import annotations
 
@@ -85,10 +85,10 @@ def simulate(
     if fail_not_ready:
         scenario = with_not_ready_nodes(scenario, topology)
         assumptions = (*scope.not_ready_notes(), *assumptions)
-    table = (parameters or Parameters.defaults()).joined(topology)
+    merged_parameters = (parameters or Parameters.defaults()).joined(topology)
     timelines: list[Timeline] = []
-    for part in _parts(topology, scenario, table, replicates, seed, workers, scheduler):
-        timelines += part
+    for batch in _parts(topology, scenario, merged_parameters, replicates, seed, workers, scheduler):
+        timelines += batch
         if progress:
             progress(len(timelines), replicates)
     return Prediction(
@@ -105,9 +105,9 @@ def simulate(
 def histories(
     topology: Topology, scenario: Scenario, parameters: Parameters, *, replicates: int, seed: int
 ) -> list[Timeline]:
-    """Gives the replicates that `simulate` draws, each with the lanes of its single parts (`Timeline.parts`).
+    """Return the same replicates as `simulate`, with `Timeline.parts` filled in.
 
-    The scenario is taken as checked, and the parameters as joined with the topology.
+    The scenario must already be validated, and the parameters merged with the topology.
     """
     underlay = build_underlay(topology, scenario)
     return [replicate(topology, scenario, parameters, underlay, seed, n, True) for n in range(replicates)]
@@ -127,18 +127,19 @@ def _parts(
         for number in range(replicates):
             yield [replicate(topology, scenario, table, underlay, seed, number)]
         return
-    size = max(1, min(25, -(-replicates // (4 * (8 if scheduler else workers)))))
-    chunks = [tuple(range(at, min(at + size, replicates))) for at in range(0, replicates, size)]
+    target_chunks = 4 * (8 if scheduler else workers)
+    size = max(1, min(25, -(-replicates // target_chunks)))
+    chunks = [tuple(range(start, min(start + size, replicates))) for start in range(0, replicates, size)]
     jobs = ((topology, scenario, table, seed, chunk) for chunk in chunks)
     yield from spread(_job, jobs, scheduler) if scheduler else _spread(jobs, workers)
 
 
 def _spread(jobs: Iterable[Job], workers: int) -> Iterator[list[Timeline]]:
-    """Gives the jobs' results in order. An interrupt lets the running replicates end, and starts no more.
+    """Yield the jobs' results in order. On an interrupt, running replicates finish and no more start.
 
-    Workers are not killed: one that dies while it writes its result leaves the pool waiting for the rest of it.
-    Ctrl-C goes to the whole foreground group; only this process answers it, and tells its workers to stop. So
-    they are born with the signal blocked: one that still starts up would print a traceback.
+    Workers are never killed, because a partly written result would hang the pool. Ctrl-C reaches the whole
+    foreground process group, but only this process handles it and then stops the workers. They are spawned with
+    SIGINT blocked, since an interrupt during startup would print a traceback.
     """
     from collections import deque
     from concurrent.futures import Future, ProcessPoolExecutor
@@ -147,15 +148,15 @@ def _spread(jobs: Iterable[Job], workers: int) -> Iterator[list[Timeline]]:
     context = get_context("spawn")
     stop = context.Event()
     pool = ProcessPoolExecutor(workers, mp_context=context, initializer=_begin, initargs=(stop,))
-    waiting: deque[Future[list[Timeline]]] = deque()
+    pending: deque[Future[list[Timeline]]] = deque()
     try:
         for job in jobs:
             with _interrupts_held():
-                waiting.append(pool.submit(_job, job))
-            if len(waiting) > 2 * workers:
-                yield waiting.popleft().result()
-        while waiting:
-            yield waiting.popleft().result()
+                pending.append(pool.submit(_job, job))
+            if len(pending) > 2 * workers:
+                yield pending.popleft().result()
+        while pending:
+            yield pending.popleft().result()
     except BaseException:
         stop.set()
         raise
@@ -165,10 +166,10 @@ def _spread(jobs: Iterable[Job], workers: int) -> Iterator[list[Timeline]]:
 
 @contextmanager
 def _interrupts_held() -> Iterator[None]:
-    """Holds SIGINT back, also for processes born meanwhile; it comes after. Nothing outside the main thread.
+    """Defer SIGINT until the block ends, and block it in child processes. This only works in the main thread.
 
-    The mask is what children inherit. It does not hold the signal back here: another thread may take it, and
-    Python then runs the handler in this one. So the handler waits too.
+    Children inherit the signal mask. The mask is not enough for this process: another thread may receive the
+    signal, and Python then runs the handler in the main thread. The handler is therefore deferred as well.
     """
     import signal
     import threading
@@ -176,25 +177,25 @@ def _interrupts_held() -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    held: list[tuple[int, FrameType | None]] = []
-    handler = signal.signal(signal.SIGINT, lambda number, frame: held.append((number, frame)))
-    masks = hasattr(signal, "pthread_sigmask")
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT}) if masks else set()
+    deferred: list[tuple[int, FrameType | None]] = []
+    handler = signal.signal(signal.SIGINT, lambda number, frame: deferred.append((number, frame)))
+    can_mask = hasattr(signal, "pthread_sigmask")
+    original_mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT}) if can_mask else set()
     try:
         yield
     finally:
-        if masks:
-            signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        if can_mask:
+            signal.pthread_sigmask(signal.SIG_SETMASK, original_mask)
         signal.signal(signal.SIGINT, handler)
-    if held and callable(handler):
-        handler(*held[0])
+    if deferred and callable(handler):
+        handler(*deferred[0])
 
 
 _stop: Event | None = None
 
 
 def _begin(stop: Event) -> None:
-    """Sets a worker up: it stops when it is told, not at an interrupt."""
+    """Make a worker ignore SIGINT and stop when `stop` is set."""
     import signal
 
     global _stop
@@ -204,11 +205,11 @@ def _begin(stop: Event) -> None:
 
 
 def _job(job: Job) -> list[Timeline]:
-    topology, scenario, table, seed, numbers = job
+    topology, scenario, parameters, seed, numbers = job
     underlay = build_underlay(topology, scenario)
-    found: list[Timeline] = []
+    timelines: list[Timeline] = []
     for number in numbers:
         if _stop is not None and _stop.is_set():
             break
-        found.append(replicate(topology, scenario, table, underlay, seed, number))
-    return found
+        timelines.append(replicate(topology, scenario, parameters, underlay, seed, number))
+    return timelines

@@ -1,7 +1,7 @@
-"""The steady state: how every service stands once things have settled with some components down.
+"""The steady state of every service after permanent failures.
 
-`model.serving` decides whether a service is available; this module adds whether it is degraded. Fast enough for a
-guard that checks before each step and for a notebook's toggles.
+`model.serving` decides whether a service is available; this module adds whether it is degraded. It is fast
+enough for safety checks before each provisioning step and for interactive notebooks.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ def standing(topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] =
     ----------
     down
         Names of components that have failed permanently: machines, hosts, zones, sites, groups, links, the overlay,
-        discovery, the orchestrator, load balancers, services, workloads, raft groups.
+        discovery, the orchestrator, load balancers, services, workloads, Raft groups.
     links_cut
         Links by name, or pairs of sites, zones or machines that are partitioned in both directions.
 
@@ -89,14 +89,14 @@ def standing(topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] =
     Examples
     --------
     >>> from meshlab.model.spec import reference
-    >>> str(standing(reference(), {"master-1", "master-2"})["etcd"])
+    >>> str(compute_steady_state(reference(), {"master-1", "master-2"})["etcd"])
     'no-quorum'
     """
     return _states(_Failures(topology, down, list(links_cut)))
 
 
 def standing_with_stopped(topology: Topology, down: Collection[str], stopped: Stopped) -> dict[str, State]:
-    """Return `standing` for a cluster in which some services are also stopped on running machines."""
+    """Return the steady state when some services are also stopped on running machines."""
     states = _states(_Failures(topology, down, [], stopped))
     applications = {workload.name for workload in topology.applications}
     for name, machines in stopped.items():
@@ -108,67 +108,69 @@ def standing_with_stopped(topology: Topology, down: Collection[str], stopped: St
 def _states(given: _Failures) -> dict[str, State]:
     topology = given.topology
     available = services_available(given, given.sides_of)
-    found: dict[str, State] = {}
+    states: dict[str, State] = {}
     for group in topology.raft_groups:
-        found[group.name] = _raft_state(given, group) if available[group.name] else State.NO_QUORUM
+        states[group.name] = _raft_state(given, group) if available[group.name] else State.NO_QUORUM
     for service in topology.services:
         if service.name in available:
             degraded = service.role == "mesh" and not _fully_connected(given)
-            found[service.name] = _state(available[service.name], degraded)
+            states[service.name] = _state(available[service.name], degraded)
     for endpoint in topology.of(LoadBalancer):
         if endpoint.name in available:
             stale = endpoint.technology == "dns" and not all(map(given.running, endpoint.targets))
-            found[endpoint.name] = _state(available[endpoint.name], stale)
+            states[endpoint.name] = _state(available[endpoint.name], stale)
     for workload in _workloads(topology):
-        found[workload.name] = _state(available[workload.name], not all(given.ready(workload)))
-    return found
+        states[workload.name] = _state(available[workload.name], not all(given.ready(workload)))
+    return states
 
 
 def raft_standing(topology: Topology, group: RaftGroup, down: Iterable[str]) -> State:
-    """Return the state that `standing` gives one Raft group, without evaluating the other services."""
-    given = _Failures(topology, down, [])
-    return _raft_state(given, group) if raft_available(given, group) else State.NO_QUORUM
+    """Return the steady state of one Raft group, without evaluating the other services."""
+    failures = _Failures(topology, down, [])
+    return _raft_state(failures, group) if raft_available(failures, group) else State.NO_QUORUM
 
 
 def workload_states(
     topology: Topology, down: Iterable[str], stopped: Stopped | None = None
 ) -> tuple[WorkloadState, ...]:
-    """Return the state that `standing` gives each workload, with its pods and the reason.
+    """Return the steady state of each workload, with its pods and the cause.
 
     Examples
     --------
     >>> from meshlab.model.spec import reference
-    >>> [(one.name, one.cause) for one in workload_states(reference(), ["worker-1"]) if one.cause]
+    >>> states = compute_workload_states(reference(), ["worker-1"])
+    >>> [(state.name, state.cause) for state in states if state.cause]
     [('solana', 'local-volume')]
     """
-    given = _Failures(topology, down, [], stopped)
-    available = services_available(given)
+    failures = _Failures(topology, down, [], stopped)
+    available = services_available(failures)
     workloads = _workloads(topology)
-    lapsed = {
-        w.name
-        for w in workloads
-        if sum(
-            given.runs_on(home) and home not in given.unready_pods.get(w.name, ()) for home in given.homes(w)
-        )
-        < required_pods(w, len(given.homes(w)))
-    }
-    found = []
+    interrupted = set()
+    for workload in workloads:
+        homes = failures.homes(workload)
+        unready = failures.unready_pods.get(workload.name, ())
+        surviving = sum(failures.runs_on(home) and home not in unready for home in homes)
+        if surviving < required_pods(workload, len(homes)):
+            interrupted.add(workload.name)
+    states = []
     for workload in workloads:
         name = workload.name
-        ready = given.ready(workload)
+        ready = failures.ready(workload)
         needs = [need for _, need in dependencies(topology, workload)]
-        found.append(
+        states.append(
             WorkloadState(
                 name,
                 _state(available[name], not all(ready)),
                 len(ready),
-                tuple(filter(None, ready)) if given.works(workload) else (),
-                sum(node not in ("", home) for node, home in zip(ready, given.homes(workload), strict=True)),
-                available[name] and not lapsed.isdisjoint([name, *needs]),
-                *_cause(given, workload, available),
+                tuple(filter(None, ready)) if failures.works(workload) else (),
+                sum(
+                    node not in ("", home) for node, home in zip(ready, failures.homes(workload), strict=True)
+                ),
+                available[name] and not interrupted.isdisjoint([name, *needs]),
+                *_cause(failures, workload, available),
             )
         )
-    return tuple(found)
+    return tuple(states)
 
 
 def unknown_services(
@@ -182,16 +184,17 @@ def unknown_services(
         return tuple(name for name, state in states.items() if state.serving)
     if not scope.missing:
         return ()
-    # A pod that has yet to be scheduled needs room that the unread pods may occupy.
+    # Pods that were not imported may occupy the capacity that an unscheduled pod needs.
     return tuple(
-        one.name
-        for one in workloads
-        if one.state.serving and (one.interrupted or not topology.workload(one.name).machines)
+        workload.name
+        for workload in workloads
+        if workload.state.serving and (workload.interrupted or not topology.workload(workload.name).machines)
     )
 
 
 def _workloads(topology: Topology) -> list[Workload]:
-    return [one for name in topology.service_names if isinstance(one := topology[name], Workload)]
+    components = (topology[name] for name in topology.service_names)
+    return [component for component in components if isinstance(component, Workload)]
 
 
 def _cause(given: _Failures, workload: Workload, available: dict[str, bool]) -> tuple[str, str]:
@@ -263,7 +266,7 @@ class _Failures(BooleanConditions):
 
     @cached_property
     def pending(self) -> dict[str, str]:
-        return {one.workload: one.reason for one in self.placement.pending}
+        return {pod.workload: pod.reason for pod in self.placement.pending}
 
     def runs_on(self, node: str) -> bool:
         return bool(node) and self.running(node)
@@ -304,7 +307,9 @@ class _Failures(BooleanConditions):
 
 
 def _state(available: bool, degraded: bool) -> State:
-    return State.DOWN if not available else State.DEGRADED if degraded else State.UP
+    if not available:
+        return State.DOWN
+    return State.DEGRADED if degraded else State.UP
 
 
 def _raft_state(given: _Failures, group: RaftGroup) -> State:

@@ -1,1 +1,1 @@
-"""What breaks and when: the Scenario, its file, and the checks that it must pass."""
+"""Fault scenarios. Start with `scenario`; `file` parses them, `checks` validates them and `kinds` defines faults."""

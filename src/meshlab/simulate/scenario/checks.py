@@ -1,4 +1,4 @@
-"""Whether a scenario makes sense on a topology: names, kinds, times, contradictions."""
+"""Validate a scenario against a topology: names, fault kinds, times and conflicts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 WHOLE = -1
-"""The index of a finding that concerns the scenario and no one fault."""
+"""The index of an issue that concerns the whole scenario instead of one fault."""
 MOST_FAULTS = 1_000
 LONGEST_DELAY_S = 3_600.0
 LONGEST_S = 100 * 31_557_600.0
@@ -23,7 +23,7 @@ LONGEST_S = 100 * 31_557_600.0
 
 @dataclass(frozen=True)
 class Finding:
-    """One thing wrong with one fault: its index, the key it concerns, what, and what to do."""
+    """A validation error, located by the fault's index and the offending key."""
 
     index: int
     key: str
@@ -32,7 +32,7 @@ class Finding:
 
 
 def check_scenario(scenario: Scenario, topology: Topology) -> None:
-    """Raises an InputError that names everything in a scenario that makes no sense on this topology."""
+    """Raise an InputError that lists every problem with the scenario, if there are any."""
     findings = [*faults_findings(scenario, topology), *initial_findings(scenario, topology)]
     if findings:
         where = f"scenario {scenario.name}"
@@ -40,7 +40,7 @@ def check_scenario(scenario: Scenario, topology: Topology) -> None:
 
 
 def faults_findings(scenario: Scenario, topology: Topology) -> Iterator[Finding]:
-    """Gives what is wrong with the faults, in their order."""
+    """Yield the issues with the horizon and the faults, in order."""
     if scenario.horizon > LONGEST_S:
         yield Finding(
             WHOLE,
@@ -60,7 +60,6 @@ def faults_findings(scenario: Scenario, topology: Topology) -> Iterator[Finding]
 
 
 def initial_findings(scenario: Scenario, topology: Topology) -> Iterator[Finding]:
-    """Gives what is wrong with the leaders known at the start."""
     groups = {group.name: group for group in topology.raft_groups}
     for name, machine in scenario.initial.items():
         if name not in groups:
@@ -80,26 +79,26 @@ def _names(index: int, fault: Fault, topology: Topology) -> Iterator[Finding]:
         yield Finding(index, fault.kind, f"unknown fault {fault.kind!r}", _near(fault.kind, KINDS))
         return
     kind = KINDS[fault.kind]
-    strangers = [name for name in fault.names if name not in topology]
+    unknown = [name for name in fault.names if name not in topology]
     for name in fault.names:
-        if name in strangers:
+        if name in unknown:
             hint = "select a kubelet with machine: MACHINE" if name == KUBELET else _near(name, known)
             yield Finding(index, fault.kind, f"unknown component {name!r}", hint)
-        elif not fault.machine and (objection := kind.objection(topology[name], topology)):
-            yield Finding(index, fault.kind, *objection)
-    if fault.machine and not strangers:
+        elif not fault.machine and (problem := kind.objection(topology[name], topology)):
+            yield Finding(index, fault.kind, *problem)
+    if fault.machine and not unknown:
         yield from _process(index, fault, topology)
-    if not strangers:
-        for clash in kind.clashes(fault, topology):
-            yield Finding(index, fault.kind, *clash)
+    if not unknown:
+        for conflict in kind.clashes(fault, topology):
+            yield Finding(index, fault.kind, *conflict)
 
 
 def _process(index: int, fault: Fault, topology: Topology) -> Iterator[Finding]:
-    """Says where a fault of one process names none that there is."""
+    """Yield an issue if the fault cannot target the process that it names."""
     if "machine" not in KINDS[fault.kind].keys:
         yield Finding(index, "machine", f"fault {fault.kind!r} cannot target a single process")
-    elif objection := no_process(fault.targets[0], fault.machine, topology):
-        yield Finding(index, "machine", *objection)
+    elif problem := no_process(fault.targets[0], fault.machine, topology):
+        yield Finding(index, "machine", *problem)
 
 
 def _times(index: int, fault: Fault, scenario: Scenario) -> Iterator[Finding]:
@@ -129,12 +128,12 @@ def _times(index: int, fault: Fault, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _contradictions(scenario: Scenario) -> Iterator[Finding]:
-    """Two faults of one thing at one time: each is held against the one before it that ends last."""
+    """Find overlapping faults on one target by comparing each with the earlier fault that ends last."""
     last: dict[tuple[object, ...], tuple[int, Fault]] = {}
     for index, fault in sorted(enumerate(scenario.faults), key=lambda pair: (pair[1].at, pair[0])):
-        thing = _thing(fault)
-        if thing in last:
-            earlier_index, earlier = last[thing]
+        key = _thing(fault)
+        if key in last:
+            earlier_index, earlier = last[key]
             if fault.at < max(earlier.until, earlier.at + 1e-9):
                 yield Finding(
                     max(index, earlier_index),
@@ -144,16 +143,16 @@ def _contradictions(scenario: Scenario) -> Iterator[Finding]:
                 )
             if earlier.until > fault.until:
                 continue
-        last[thing] = (index, fault)
+        last[key] = (index, fault)
 
 
 def _thing(fault: Fault) -> tuple[object, ...]:
-    """What two faults may not both have at one time."""
+    """Return a key that is equal for faults that must not overlap."""
     if KINDS[fault.kind].stops:
         return ("power", fault.targets, fault.machine)
     return (fault.kind, fault.targets, fault.groups, fault.machine)
 
 
 def _near(name: str, known: Iterable[str]) -> str:
-    near = near_names(name, known)
-    return f"did you mean {near[0]!r}?" if near else ""
+    suggestions = near_names(name, known)
+    return f"did you mean {suggestions[0]!r}?" if suggestions else ""

@@ -1,4 +1,4 @@
-"""Reading a scenario file: YAML, then its shape, then its sense against a topology; all problems at once."""
+"""Parse and validate scenario files, reporting all problems at once."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _ALL_FAULT_KEYS = sorted({key for keys in _FAULT_KEYS.values() for key in keys})
 
 
 class NotApplicable(InputError):
-    """A scenario selects a role that this cluster does not have; `reason` says what is missing."""
+    """A scenario selects a role that this cluster does not have. `reason` names the missing role."""
 
     def __init__(self, problems: Iterable[Problem], reason: str = "") -> None:
         super().__init__(problems)
@@ -80,7 +80,7 @@ def parse_scenario(text: str, topology: Topology, file: str = "<scenario>") -> S
 
 
 class _Reader:
-    """Reads one document, gathering problems as it goes."""
+    """Parses one document and collects its problems."""
 
     def __init__(self, places: Places, file: str, topology: Topology) -> None:
         self.places = places
@@ -105,13 +105,13 @@ class _Reader:
             )
         faults: list[Fault] = []
         places: list[tuple[str | int, ...]] = []
-        listed = root.get("faults") or []
-        if not isinstance(listed, list):
+        entries = root.get("faults") or []
+        if not isinstance(entries, list):
             self.problem(
                 ("faults",), "'faults' must be a list", "write each fault as - {at: 5m, fail: master-1}"
             )
-            listed = []
-        for index, item in enumerate(listed):
+            entries = []
+        for index, item in enumerate(entries):
             for fault in self._faults(item, ("faults", index)):
                 faults.append(fault)
                 places.append(("faults", index))
@@ -167,13 +167,13 @@ class _Reader:
         if not isinstance(item, dict):
             self.problem(path, "a fault must be a mapping", "for example {at: 5m, fail: master-1, for: 10m}")
             return []
-        before = len(self.problems)
+        problem_count = len(self.problems)
         kinds = [kind for kind in _FAULT_KEYS if kind in item]
         if len(kinds) != 1:
             self._unknown_keys(item, _ALL_FAULT_KEYS, path)
             known = ", ".join(_FAULT_KEYS)
-            said = " and ".join(kinds) if kinds else "none"
-            self.problem(path, f"a fault needs exactly one kind, got {said}", f"one of: {known}")
+            present = " and ".join(kinds) if kinds else "none"
+            self.problem(path, f"a fault needs exactly one kind, got {present}", f"one of: {known}")
             return []
         kind = kinds[0]
         self._unknown_keys(item, _FAULT_KEYS[kind], path)
@@ -181,7 +181,7 @@ class _Reader:
             self.problem(path, "'at' is missing in the fault", "add a start time such as at: 5m")
         at = self.duration(item, "at", path) if "at" in item else 0.0
         lasts = self.duration(item, "for", path) if "for" in item else FOREVER
-        if "for" in item and lasts == 0 and len(self.problems) == before:
+        if "for" in item and lasts == 0 and len(self.problems) == problem_count:
             self.problem((*path, "for"), "the fault's duration is zero", "increase `for` or omit it")
         stagger = self.duration(item, "stagger", path) if "stagger" in item else 0.0
         keys = [key for key in (kind, "machine") if key in item]
@@ -193,8 +193,9 @@ class _Reader:
             )
         faults: list[Fault] = []
         for values in product(*(self._select(item[key], (*path, key)) for key in keys)):
-            fields = KINDS[kind].read(_Item({**item, **dict(zip(keys, values, strict=True))}, path, self))
-            if fields is None or len(self.problems) > before:
+            resolved = {**item, **dict(zip(keys, values, strict=True))}
+            fields = KINDS[kind].read(_Item(resolved, path, self))
+            if fields is None or len(self.problems) > problem_count:
                 return []
             faults.append(Fault(**{"kind": kind, "at": at + len(faults) * stagger, "lasts": lasts, **fields}))
         return faults
@@ -230,8 +231,10 @@ class _Reader:
     def _unknown_keys(self, item: dict[str, Any], known: Any, path: tuple[str | int, ...]) -> None:
         for key in item:
             if key not in known:
-                near = near_names(str(key), known)
-                hint = f"did you mean {near[0]!r}?" if near else f"valid keys: {', '.join(known)}"
+                suggestions = near_names(str(key), known)
+                hint = (
+                    f"did you mean {suggestions[0]!r}?" if suggestions else f"valid keys: {', '.join(known)}"
+                )
                 self.problem((*path, key), f"unknown key {str(key)[:60]!r}", hint)
 
     def problem(self, path: tuple[str | int, ...], message: str, hint: str) -> None:
@@ -244,7 +247,7 @@ class _Reader:
 
 
 class _Item:
-    """One fault of the document, as its kind reads it."""
+    """The `FaultEntry` implementation that the parser passes to `FaultKind.read`."""
 
     def __init__(self, values: dict[str, Any], path: tuple[str | int, ...], reader: _Reader) -> None:
         self.values = values

@@ -1,4 +1,4 @@
-"""Scenario: what breaks, and when."""
+"""The `Scenario` and `Fault` types, which describe the failures to simulate."""
 
 from __future__ import annotations
 
@@ -163,8 +163,8 @@ class Scenario:
 
 
 def effects(faults: Iterable[Fault], topology: Topology) -> Effects:
-    """Gives what faults do to the parts of a cluster, entered in their order."""
-    found = Effects()
+    """Return the combined effects of the faults, applied in the given order."""
+    combined = Effects()
     for fault in faults:
-        KINDS[fault.kind].strike(fault, topology, found)
-    return found
+        KINDS[fault.kind].strike(fault, topology, combined)
+    return combined

@@ -31,7 +31,7 @@ class InvalidSelector(MeshlabError):
 
 
 class NoMatch(MeshlabError):
-    """A valid selector matches nothing in this cluster; the message says what the cluster lacks."""
+    """A valid selector matches nothing in this cluster. The message names the missing component."""
 
 
 class _Role(NamedTuple):
@@ -48,11 +48,11 @@ def _remote_sites(topology: Topology) -> list[Component]:
 
 
 def _wan_links(topology: Topology) -> list[Link]:
-    def site(name: str) -> str:
+    def get_site(name: str) -> str:
         end = topology[name]
         return end.site if isinstance(end, Machine | Zone) else name
 
-    return [link for link in topology.links if site(link.a) != site(link.b)]
+    return [link for link in topology.links if get_site(link.a) != get_site(link.b)]
 
 
 def _raft_group(noun: str, engine: str) -> _Role:
@@ -60,7 +60,10 @@ def _raft_group(noun: str, engine: str) -> _Role:
 
 
 def _workload(role: str) -> _Role:
-    return _Role(f"{role} workload", lambda t: [one for one in t.workloads if one.role == role])
+    return _Role(
+        f"{role} workload",
+        lambda topology: [workload for workload in topology.workloads if workload.role == role],
+    )
 
 
 ROLES = {
@@ -68,7 +71,9 @@ ROLES = {
     "worker": _Role("worker", lambda t: t.workers),
     "etcd": _raft_group("etcd group", "etcd"),
     "vault": _raft_group("Vault group", "hashicorp"),
-    "api": _Role("Kubernetes API service", lambda t: [one for one in t.services if one.role == "api"]),
+    "api": _Role(
+        "Kubernetes API service", lambda t: [service for service in t.services if service.role == "api"]
+    ),
     **{role: _workload(role) for role in CHAINS},
     "remote-site": _Role("second site with machines", _remote_sites),
     "endpoint": _Role("load balancer or virtual IP", lambda t: t.of(LoadBalancer), False),
@@ -138,18 +143,20 @@ def _parse(selector: str) -> tuple[_Role, str, str]:
 
 
 def _match(role: _Role, position: str, location: str, topology: Topology) -> tuple[str, ...]:
-    found = role.find(topology)
-    if not found:
+    components = role.find(topology)
+    if not components:
         raise NoMatch(f"the cluster has no {role.noun}")
     if not position and not location:
-        return (found[0].name,)
-    machines = _machines(found, topology)
+        return (components[0].name,)
+    machines = _machines(components, topology)
     count = len(machines)
     named = {"": 1, "all": 1, "first": 1, "middle": count // 2 + 1, "last": count}
     number = named[position] if position in named else int(position)
     if not 1 <= number <= count:
         owner, noun = (
-            ("the cluster", role.noun) if isinstance(found[0], Machine) else (found[0].name, "machine")
+            ("the cluster", role.noun)
+            if isinstance(components[0], Machine)
+            else (components[0].name, "machine")
         )
         raise NoMatch(f"{owner} has {count} {noun}{'' if count == 1 else 's'}, fewer than {max(number, 1)}")
     picked = machines if position == "all" else [machines[number - 1]]

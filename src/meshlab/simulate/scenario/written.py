@@ -1,4 +1,4 @@
-"""A scenario as the file that says it."""
+"""Serialise a scenario to YAML."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
 
 
 def dump_scenario(scenario: Scenario) -> str:
-    """Gives the YAML of which `parse_scenario` makes the same scenario; times are in seconds, to the microsecond."""
+    """Return YAML that `parse_scenario` reads back as the same scenario, with times rounded to microseconds."""
     import yaml
 
     leaders = {"leaders": dict(scenario.initial)} if scenario.initial else {}
-    said = {"meshlab": "v1", "name": scenario.name, "horizon": _seconds(scenario.horizon), **leaders}
-    faults = [_fault(one) for one in scenario.faults]
+    header = {"meshlab": "v1", "name": scenario.name, "horizon": _seconds(scenario.horizon), **leaders}
+    faults = [_fault(fault) for fault in scenario.faults]
     text: str = yaml.safe_dump(
-        {**said, "faults": faults}, sort_keys=False, default_flow_style=None, allow_unicode=True
+        {**header, "faults": faults}, sort_keys=False, default_flow_style=None, allow_unicode=True
     )
     return text
 
 
 def _fault(fault: Fault) -> dict[str, Any]:
-    on: Any = [list(group) for group in fault.groups] if fault.groups else fault.targets[0]
-    more = {
+    target: Any = [list(group) for group in fault.groups] if fault.groups else fault.targets[0]
+    options = {
         "machine": fault.machine,
         "for": fault.lasts not in (0.0, FOREVER) and _seconds(fault.lasts),
         "direction": fault.direction != "both" and fault.direction,
@@ -30,8 +30,12 @@ def _fault(fault: Fault) -> dict[str, Any]:
         "loss": fault.loss,
         "by": fault.back and _seconds(fault.back),
     }
-    on = [group[0] for group in on] if fault.kind in ("degrade", "narrow") else on
-    return {"at": _seconds(fault.at), fault.kind: on, **{key: value for key, value in more.items() if value}}
+    target = [group[0] for group in target] if fault.kind in ("degrade", "narrow") else target
+    return {
+        "at": _seconds(fault.at),
+        fault.kind: target,
+        **{key: value for key, value in options.items() if value},
+    }
 
 
 def _seconds(seconds: float) -> str:

@@ -1,1 +1,1 @@
-"""Members in time: clocks, disks and links around the pure member, and quiet stretches skipped."""
+"""Discrete-event simulation of Raft members with clocks, disks and links. Start with `timed_group`."""

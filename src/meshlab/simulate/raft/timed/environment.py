@@ -1,4 +1,4 @@
-"""What a raft group stands on: which members run, whose messages arrive, how long they and the disks take."""
+"""Inputs, results and the event queue shared by the timed Raft simulations."""
 
 from __future__ import annotations
 
@@ -11,14 +11,16 @@ from meshlab.simulate.tracks import Track, moments
 
 @dataclass
 class World:
-    """The members' surroundings over time, for one group in one replicate.
+    """The conditions that one Raft group experiences in one replicate.
 
-    ``running[m]`` is whether member m's process runs (and, for Vault, is unsealed), ``frozen[m]`` whether it
-    is paused, ``flows[a, b]`` whether what a sends to b arrives, ``voting[m]`` whether it is a voter,
-    ``leaving[m]`` the instants at which m is stopped cleanly, so that it hands its leadership over. ``stalled[m]`` is
-    whether m's disk lets every write wait, where m speaks on meanwhile: no quorum can be had with it.
-    ``delay(a, b, time)`` draws a one-way delay in seconds, ``fsync(m)`` a synchronous write. Those
-    ``without_machine`` are nobody while they do not vote.
+    - ``running[m]``: member m's process is up and, for Vault, unsealed.
+    - ``frozen[m]``: it is paused.
+    - ``flows[a, b]``: messages from a reach b.
+    - ``delay(a, b, time)``, ``fsync(m)``: draw a one-way delay or a synchronous write time in seconds.
+    - ``voting[m]``: it is a voter.
+    - ``leaving[m]``: the times of its graceful shutdowns, which transfer leadership.
+    - ``stalled[m]``: its disk blocks writes. It still sends messages, but cannot help to commit.
+    - ``without_machine``: members that never run and are relevant only while they are voters.
     """
 
     members: tuple[str, ...]
@@ -39,9 +41,9 @@ class World:
         self._everyone = list(self.members)
 
     def times(self) -> list[float]:
-        """Gives every instant at which something changes for the group."""
+        """Return every time at which the conditions change."""
         tracks = (self.running, self.frozen, self.flows, self.voting, self.stalled)
-        return moments(*(own.values() for own in tracks))
+        return moments(*(by_key.values() for by_key in tracks))
 
     def voters(self, time: float) -> list[str]:
         if self._all_vote:
@@ -58,7 +60,7 @@ class World:
         return a == b or self.flows[a, b].at(time)
 
     def touch(self, a: str, b: str, time: float) -> bool:
-        """Whether two members act and hear each other."""
+        """Return whether both members are active and can reach each other."""
         return (
             self.acts(a, time)
             and self.acts(b, time)
@@ -67,30 +69,29 @@ class World:
         )
 
     def around(self, centre: str, time: float) -> list[str]:
-        """Gives the voters that a member can work with as their leader, itself included."""
+        """Return the voters connected to a prospective leader, including itself."""
         if not self.acts(centre, time):
             return []
         return [voter for voter in self.voters(time) if voter == centre or self.touch(centre, voter, time)]
 
     def writes(self, member: str, time: float) -> bool:
-        """Whether a member's disk takes what it writes."""
         return member not in self.stalled or not self.stalled[member].at(time)
 
     def writers(self, leader: str, time: float) -> list[str]:
-        """Gives the voters that write what a leader tells them, itself included; none where it cannot write itself."""
+        """Return the connected voters whose disks work, or none if the leader's own disk is stalled."""
         if not self.writes(leader, time):
             return []
         return [voter for voter in self.around(leader, time) if self.writes(voter, time)]
 
     def has_quorum(self, time: float) -> bool:
-        """Whether some voter hears, and is heard by, a quorum: one could lead."""
-        need = self.quorum(time)
-        return any(len(self.around(voter, time)) >= need for voter in self.voters(time))
+        """Return whether any voter is connected to a quorum and could therefore lead."""
+        majority = self.quorum(time)
+        return any(len(self.around(voter, time)) >= majority for voter in self.voters(time))
 
 
 @dataclass(frozen=True)
 class Reign:
-    """A leader's time: elected at `elected`, able to serve from `serving`, over at `end`."""
+    """One leader's tenure: the times at which it was elected, began serving and stopped leading."""
 
     leader: str
     term: int
@@ -102,7 +103,7 @@ class Reign:
 
 @dataclass(frozen=True)
 class Election:
-    """Something a raft group's log would say: at what time, of whom, in which term."""
+    """An election-related event, as a member would log it."""
 
     time: float
     member: str
@@ -112,7 +113,7 @@ class Election:
 
 
 class Agenda:
-    """Events in time order; those of equal time in the order in which they were added."""
+    """Scheduled actions in time order. Simultaneous actions run in insertion order."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[float, int, Callable[[float], None]]] = []
@@ -123,7 +124,7 @@ class Agenda:
         heapq.heappush(self._heap, (time, self._count, action))
 
     def run(self, until: float, after: Callable[[float], None]) -> None:
-        """Does everything up to `until`; `after` is called after each action."""
+        """Run all actions scheduled before `until`, calling `after` after each one."""
         while self._heap and self._heap[0][0] < until:
             time, _, action = heapq.heappop(self._heap)
             action(time)

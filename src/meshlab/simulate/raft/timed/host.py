@@ -1,4 +1,4 @@
-"""One member's process in time: its state machine, its disk, and where its clock stands."""
+"""The simulated process around a Raft member: its disk, clock and timers."""
 
 from __future__ import annotations
 
@@ -23,14 +23,18 @@ _WORDS = {
 class Host:
     """A member's process and disk.
 
-    ``phase`` is the instant of one tick of its clock, ``counted`` the number of the tick up to which its member has
-    counted, ``due`` the one for which its alarm is set. ``calm`` is the leader whose heartbeats it has been hearing
-    since ``calm_since``, in ``calm_term``, so that they need not be simulated one by one; ``contact`` is when it
-    last heard one that was. ``answering`` are those who answer it, as a leader, in the same way; ``answered`` says
-    of the others when they last did. ``marks`` are the times and indexes up to which its log was, for compaction.
+    - ``phase``: the time of tick 0 of its clock.
+    - ``last_tick``, ``due_tick``: the last tick that the member has counted, and the tick of its alarm or -1.
+    - ``incarnation``, ``alarm``: counters that invalidate pending events after a stop or an alarm change.
+    - ``asleep``, ``asleep_since``: it has suspended campaigning because it cannot win.
+    - ``steady_leader``, ``steady_since``, ``steady_term``: the leader whose heartbeats it receives implicitly (see
+      `quiescence`). ``contact`` is the time of the last explicit one.
+    - ``responding``, ``last_response``: as leader, who responds implicitly, and when the others last responded.
+    - ``checkpoints``: (time, applied index) pairs used for compaction.
 
-    Of hashicorp/raft only: ``fresh`` until it has found a leader after a start, ``timer_end`` of its follower's timer,
-    ``seeking`` whom a leader tries to reach again, ``lease`` the number of the last time its lease began to run out.
+    For hashicorp/raft only: ``fresh`` is true from startup until a leader is found, ``timer_end`` is the
+    follower timer's expiry, ``seeking`` lists the followers being reconnected, and ``lease`` numbers the lease
+    countdowns.
     """
 
     ident: int
@@ -67,7 +71,7 @@ class Host:
         self.boot(self.node)
 
     def boot(self, node: Node) -> None:
-        """Takes the state machine of a new process."""
+        """Attach the state machine of a newly started process."""
         self.node, self.member = node, node.member
 
     @property
@@ -78,7 +82,7 @@ class Host:
     def leads(self) -> bool:
         return self.up and self.member.role is Role.LEADER
 
-    # --- as the story is told
+    # --- reporting
 
     @property
     def role(self) -> str:
@@ -86,7 +90,7 @@ class Host:
 
     @property
     def lead(self) -> str:
-        """Gives the name of the leader that it hears."""
+        """The name of the leader whose heartbeats it receives, or an empty string."""
         return self.calm.name if self.calm is not None else ""
 
     @property
@@ -94,7 +98,7 @@ class Host:
         return self.member.term
 
     def store(self, hard: HardState | None, snapshot: Snapshot | None, entries: tuple[Entry, ...]) -> None:
-        """Writes one batch."""
+        """Persist one batch."""
         if hard is not None:
             self.storage.hard = hard
         if snapshot is not None:
@@ -104,7 +108,7 @@ class Host:
             self.storage.append(entries)
 
     def apply(self, entries: tuple[Entry, ...]) -> bool:
-        """Applies committed entries; whether the membership has changed."""
+        """Apply committed entries and return whether the membership changed."""
         changed = False
         for entry in entries:
             self.applied = entry.index
@@ -115,7 +119,7 @@ class Host:
         return changed
 
     def write_at_rest(self, entry: Entry) -> None:
-        """Has an entry written, committed and applied, as happens all the time in a group that nothing disturbs."""
+        """Persist, commit and apply an entry without messages, representing a routine write in a healthy group."""
         log = self.member.log
         log.append((entry,))
         log.unstable.accept()
@@ -129,7 +133,7 @@ class Host:
         self.node.resume()
 
     def compact(self, index: int) -> None:
-        """Drops entries up to an index; who lacks them is sent a snapshot."""
+        """Discard entries up to `index`, and save a snapshot for followers that still need them."""
         if self.storage.first_index <= index < self.applied:
             self.storage.compact(index)
             term = self.storage.term(self.applied)

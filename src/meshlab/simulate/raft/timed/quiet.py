@@ -1,8 +1,8 @@
-"""Stretches in which only heartbeats and ordinary writes go on: they are skipped, and drawn when they end.
+"""Skip the periods in which a Raft group exchanges only heartbeats and routine writes.
 
-A follower that hears its leader, and whose log is as far, is *calm*: heartbeats to it are not simulated. When
-that ends, the last of them are: those that had been sent and were still on their way arrive, and the follower's
-clock counts from the last one that had arrived. In the same way a leader knows who has answered it last.
+A follower that receives its leader's heartbeats is *steady*. Once its log is in sync, those heartbeats are not
+simulated. When contact is lost, the last ones are reconstructed: those still in flight are delivered, and the
+election timer counts from the last arrival. The leader's last responses are reconstructed in the same way.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from meshlab.simulate.raft.timed.story import Story
 
 
 class Group(Protocol):
-    """What is asked of the group whose quiet is kept here; `timed.TimedGroup` is one."""
+    """The part of `timed_group.TimedGroup` that this module uses."""
 
     world: World
     settings: Settings
@@ -43,7 +43,7 @@ class Group(Protocol):
 
 
 def crown(leader: Host, hosts: list[Host]) -> None:
-    """Makes a member the leader of a group at rest, in the term that all are in; everyone has its first entry."""
+    """Make a member the leader of the current term without an election, and replicate its first entry."""
     leader.member.become_leader()
     leader.member.outbox_after_write.clear()
     entry = leader.member.log.unstable.entries[0]
@@ -64,7 +64,7 @@ def _write(entry: Entry, leader: Host, hosts: list[Host]) -> None:
 
 
 def hears(group: Group, host: Host, leader: Host) -> bool:
-    """Whether heartbeats of a leader reach a follower of its now."""
+    """Return whether `host` follows `leader` and its heartbeats currently arrive."""
     member = host.member
     return (
         leader.leads
@@ -78,7 +78,7 @@ def hears(group: Group, host: Host, leader: Host) -> bool:
 
 
 def settled(leader: Host, host: Host) -> bool:
-    """Whether a calm follower has everything that its leader has, and both know it."""
+    """Return whether a steady follower has acknowledged the leader's whole log and has its commit index."""
     if host.calm is not leader or host.writing:
         return False
     progress = leader.member.followers.get(host.ident)
@@ -93,7 +93,7 @@ def settled(leader: Host, host: Host) -> bool:
 
 
 def begin(group: Group, host: Host, leader: Host, now: float) -> None:
-    """Notes that a follower has heard its leader."""
+    """Record a message from the leader and mark the follower as steady."""
     host.contact = now
     group.found(host)
     if host.calm is not leader:
@@ -104,7 +104,6 @@ def begin(group: Group, host: Host, leader: Host, now: float) -> None:
 
 
 def heartbeat(leader: Host, host: Host) -> Message:
-    """Gives the heartbeat that a leader sends."""
     member = leader.member
     progress = member.followers.get(host.ident)
     commit = min(progress.match, member.log.committed) if progress else 0
@@ -112,7 +111,7 @@ def heartbeat(leader: Host, host: Host) -> Message:
 
 
 def lose(group: Group, host: Host, now: float) -> None:
-    """Ends a follower's calm: heartbeats still on their way arrive, the clock counts from the last that had."""
+    """End a follower's steady period: reconstruct its last heartbeats and start its election timer."""
     leader = host.calm
     assert leader is not None
     host.calm = None
@@ -121,14 +120,14 @@ def lose(group: Group, host: Host, now: float) -> None:
     contact = host.contact
     message = heartbeat(leader, host)
     message.term = host.calm_term
-    number = group.ticks(leader, now)
-    while (sent := leader.phase + number * group.tick) > host.calm_since:
+    tick = group.ticks(leader, now)
+    while (sent := leader.phase + tick * group.tick) > host.calm_since:
         arrival = sent + group.world.delay(leader.name, host.name, sent)
         if arrival <= now:
             contact = max(contact, arrival)
             break
         group.in_flight(leader, host, message, arrival)
-        number -= 1
+        tick -= 1
     host.contact = contact
     member = host.member
     if member.role is Role.FOLLOWER and member.lead == leader.ident and member.term == host.calm_term:
@@ -138,7 +137,7 @@ def lose(group: Group, host: Host, now: float) -> None:
 
 
 def note_answers(group: Group, leader: Host, now: float) -> None:
-    """Notes who answers a leader, when the others last did, and whether a quorum is missing."""
+    """Update which followers respond to a leader, and whether they form a quorum."""
     for host in group.hosts.values():
         if host is leader:
             continue
@@ -157,70 +156,72 @@ def note_answers(group: Group, leader: Host, now: float) -> None:
 
 
 def watch(group: Group, leader: Host, now: float) -> None:
-    """Notes who answers a leader; sets its alarm for a heartbeat that somebody needs, or a look at its quorum."""
+    """Update a leader's responders, and schedule its next required heartbeat or quorum check."""
     member = leader.member
     note_answers(group, leader, now)
-    needed = False
+    heartbeat_needed = False
     for host in group.hosts.values():
         if host is leader or not host.acts or host.ident not in member.followers:
             continue
         if group.reaches(leader, host):
-            answers = host.ident in leader.answering
-            needed = needed or host.calm is not leader or (answers and not settled(leader, host))
+            responds = host.ident in leader.answering
+            heartbeat_needed = (
+                heartbeat_needed or host.calm is not leader or (responds and not settled(leader, host))
+            )
     group.count(leader, now)
-    left = group.settings.election - member.election_elapsed
+    ticks_left = group.settings.election - member.election_elapsed
     if not leader.acts:
         group.disarm(leader)
-    elif needed:
+    elif heartbeat_needed:
         group.alarm(leader, leader.counted + 1, group.beat)
     elif (leader.missing and group.settings.check_quorum) or member.transferee:
-        group.alarm(leader, leader.counted + left, group.beat)
+        group.alarm(leader, leader.counted + ticks_left, group.beat)
     else:
         group.disarm(leader)
 
 
 def _last_answer(group: Group, leader: Host, host: Host, now: float) -> float:
-    """Draws when a leader received the last answer to a heartbeat that a follower had got before `now`."""
-    number = group.ticks(leader, now)
-    while (sent := leader.phase + number * group.tick) > host.calm_since:
-        heard = sent + group.world.delay(leader.name, host.name, sent)
-        if heard <= now:
-            return heard + group.world.delay(host.name, leader.name, heard)
-        number -= 1
+    """Draw when the leader received the response to the last heartbeat that reached `host` before `now`."""
+    tick = group.ticks(leader, now)
+    while (sent := leader.phase + tick * group.tick) > host.calm_since:
+        arrival = sent + group.world.delay(leader.name, host.name, sent)
+        if arrival <= now:
+            return arrival + group.world.delay(host.name, leader.name, arrival)
+        tick -= 1
     return host.calm_since
 
 
 def mark_active(group: Group, leader: Host, now: float) -> None:
-    """Tells a leader, before it looks at its quorum, who has answered since its last look."""
+    """Before a quorum check, mark the followers that responded within the last election timeout."""
     since = now - group.settings.election * group.tick
-    for ident, progress in leader.member.followers.items():
-        if ident in leader.answering or leader.answered.get(ident, -1.0) > since:
+    for member_id, progress in leader.member.followers.items():
+        if member_id in leader.answering or leader.answered.get(member_id, -1.0) > since:
             progress.active = True
 
 
 def write(group: Group, now: float) -> None:
-    """Lets a group at rest have been written to since the last change: who is out of touch falls behind."""
+    """Commit one entry for the routine writes since the last change, so that disconnected members fall behind."""
     for leader in group.hosts.values():
         if not leader.leads or not leader.acts or leader.missing or leader.writing:
             continue
         log = leader.member.log
         if log.committed != log.last_index or log.applied != log.committed or leader.member.transferee:
             continue
-        calm = [host for host in group.hosts.values() if settled(leader, host)]
+        in_sync = [host for host in group.hosts.values() if settled(leader, host)]
         voters = leader.member.configuration.voters
-        have = {host.ident for host in calm} | {leader.ident}
-        if voters.verdict({m: m in have for m in voters.everyone}) is not Verdict.WON:
+        replicated = {host.ident for host in in_sync} | {leader.ident}
+        if voters.verdict({m: m in replicated for m in voters.everyone}) is not Verdict.WON:
             continue
-        everyone = [leader, *calm]
-        if any(host.node.has_ready for host in everyone):
+        writers = [leader, *in_sync]
+        if any(host.node.has_ready for host in writers):
             continue
-        _write(Entry(leader.member.term, log.last_index + 1), leader, everyone)
-        for host in everyone:
+        _write(Entry(leader.member.term, log.last_index + 1), leader, writers)
+        for host in writers:
             _forget(group, host, now)
 
 
 def _forget(group: Group, host: Host, now: float) -> None:
-    """Drops entries that are kept no longer for those who lag behind."""
+    """Compact the entries that are older than the retention period."""
     if group.kept == float("inf"):
         return
     host.marks.append((now, host.applied))

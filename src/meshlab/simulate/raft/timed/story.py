@@ -1,4 +1,4 @@
-"""What is told of a group: who led from when to when, and what its members' logs would say."""
+"""Record a Raft group's leaders and election events."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from meshlab.simulate.raft.timed.environment import Election, Reign
 from meshlab.simulate.raft.timed.host import Host
 
 Seen = tuple[Role, int, int]
-"""A member's role, term and leader before something happened to it."""
+"""A member's (role, term, leader) before an event."""
 
 
 class Story:
-    """Compares members before and after each event, and tells what has changed.
+    """Derives election events by comparing a member's state before and after each step.
 
-    `alone` is why a leader gives up by itself.
+    `step_down_reason` is reported when a leader steps down without seeing a higher term.
     """
 
     def __init__(self, alone: str = "no response from a quorum") -> None:
@@ -28,7 +28,6 @@ class Story:
         self._open: dict[int, tuple[int, float, float]] = {}
 
     def begins(self, leader: Host) -> None:
-        """Notes who leads at the start, and serves."""
         self._open[leader.ident] = (leader.term, 0.0, 0.0)
 
     def seen(self, host: Host) -> Seen:
@@ -39,7 +38,7 @@ class Story:
         self.log.append(Election(now, host.name, host.term, kind, text))
 
     def compare(self, host: Host, before: Seen, now: float) -> None:
-        """Tells what has become of a member since `before`."""
+        """Record the member's transitions since `before`."""
         role, term, _ = before
         member = host.member
         if member.role is role and member.term == term:
@@ -71,10 +70,10 @@ class Story:
         self.say(now, host, "split-vote", text)
 
     def ends(self, host: Host, now: float) -> None:
-        """Notes that a leader leads no more."""
-        open_reign = self._open.pop(host.ident, None)
-        if open_reign is not None:
-            term, elected, serving = open_reign
+        """Close the member's leadership, if it has one."""
+        current = self._open.pop(host.ident, None)
+        if current is not None:
+            term, elected, serving = current
             self.reigns.append(Reign(host.name, term, elected, min(serving, now), now))
             if not host.missing and now < math.inf:
                 self.silent_since = now
@@ -82,8 +81,8 @@ class Story:
 
     def _stepped_down(self, host: Host, term: int, now: float) -> None:
         self.ends(host, now)
-        why = f" for term {host.term}" if host.term > term else f": {self.alone}"
-        self.say(now, host, "step-down", f"{host.name} stepped down{why}")
+        suffix = f" for term {host.term}" if host.term > term else f": {self.alone}"
+        self.say(now, host, "step-down", f"{host.name} stepped down{suffix}")
 
     def _wins(self, host: Host, now: float) -> None:
         self._open[host.ident] = (host.term, now, math.inf)

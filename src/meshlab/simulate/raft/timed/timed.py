@@ -1,12 +1,12 @@
-"""A raft group in time: processes with clocks and disks of their own, on links with delays.
+"""Discrete-event simulation of a Raft group with independent clocks, disks and link delays.
 
-Each message is one event, and each synchronous write; but only while something changes. A follower that hears its
-leader has no event to come: when it stops hearing it, the last heartbeats are drawn from when they must have been
-sent (`quiet`). A group in which nobody can reach a quorum sleeps. So a quiet year costs nothing.
+Each message and each synchronous write is an event, but only while something is changing. `quiescence` skips
+routine heartbeats, and members sleep while they cannot reach a quorum. An uneventful year therefore costs
+nothing.
 
-The order of work is etcd's (server/etcdserver/raft.go): a leader sends its messages while it writes, the others
-write first; meanwhile messages are taken in, and what they lead to goes into the next batch. Messages of one
-direction keep their order. What reaches a paused process waits for it.
+Work is ordered as in etcd (server/etcdserver/raft.go): a leader sends while it writes, and other members write
+first. Messages received during a write go into the next batch. Messages in one direction stay in order, and a
+paused process receives its messages when it resumes.
 """
 
 from __future__ import annotations
@@ -47,30 +47,30 @@ _EPS = 1e-9
 
 
 class TimedGroup:
-    """One group in one replicate; `run` gives the reigns of its leaders and its log of elections.
+    """One Raft group in one replicate.
 
     Parameters
     ----------
-    world
-        Members, their reachability, delays in seconds.
+    environment
+        The members, their connectivity and their delays.
     settings
-        Of every member, in ticks.
+        The settings of every member, in ticks.
     tick
-        Seconds between two ticks; each member's clock has a phase of its own.
+        Seconds per tick. Each member's clock has its own phase.
     leader
-        Who leads at time 0; drawn among those who can when empty.
+        The leader at time 0. If empty, a random electable member.
     fast_forward
-        Ticks that a restarted member skips once it has an active peer.
-    kept
-        For how long entries are kept for a follower that lags behind, in seconds; after that it needs a snapshot.
+        Ticks that a restarted member skips if it has an active peer.
+    retention_s
+        How long entries are retained for a lagging follower before it needs a snapshot.
     transfer
-        Seconds that a snapshot takes to be sent, beside the delay of a message.
+        Seconds to send a snapshot, in addition to the message delay.
     """
 
     writes_first = False
-    """Whether a leader, too, sends its entries only when it has written them."""
+    """Whether a leader also persists its entries before sending them."""
     timer_runs_on = False
-    """Whether a follower's timer runs on when it learns of a newer term."""
+    """Whether a follower's timer keeps running when it learns of a newer term."""
 
     def __init__(
         self,
@@ -90,57 +90,55 @@ class TimedGroup:
         self.tick = tick
         self.rng = rng
         self.fast_forward = min(fast_forward, settings.election - 1)
-        self.kept = kept
+        self.kept = kept  # log retention in seconds
         self.transfer = transfer
         self.agenda = Agenda()
         self.story = Story()
         self.hosts: dict[int, Host] = {}
         self.members: dict[str, Host] = {}
-        self._ids = {name: ident for ident, name in enumerate(world.members, 1)}
+        self._ids = {name: member_id for member_id, name in enumerate(world.members, 1)}
         self._arrived: dict[tuple[int, int], float] = {}
         self._open: set[tuple[int, int]] = set()
         self._around: dict[int, list[Host]] = {}
-        self.stirred = True
+        self.stirred = True  # whether `_update_hosts` has work to do
         self._found(phases or {})
         self._begin(leader)
 
-    # --- what callers use
-
     def run(self, horizon: float) -> tuple[list[Reign], list[Election]]:
-        """Gives what happens up to the horizon in seconds."""
+        """Simulate `horizon` seconds and return the leaderships and election events."""
         self.agenda.run(horizon, self._settle)
         for host in self.hosts.values():
             self.story.ends(host, math.inf)
         return self.story.reigns, self.story.log
 
-    # --- founding
+    # --- initialisation
 
     def _found(self, phases: dict[str, float]) -> None:
-        """Makes members that have been together for a while: term 1, the same configuration and log."""
+        """Create an established group: all members are in term 1 with the same configuration and log."""
         voters = tuple(self._ids[name] for name in self.world.voters(0.0))
-        others = tuple(ident for ident in self._ids.values() if ident not in voters)
-        first = Snapshot(1, 1, Membership(voters, (), others))
-        for name, ident in self._ids.items():
+        learners = tuple(member_id for member_id in self._ids.values() if member_id not in voters)
+        snapshot = Snapshot(1, 1, Membership(voters, (), learners))
+        for name, member_id in self._ids.items():
             storage = Storage()
-            storage.apply_snapshot(first)
+            storage.apply_snapshot(snapshot)
             storage.hard = HardState(1, NOBODY, 1)
             phase = phases.get(name, float(self.rng.random()) * self.tick)
-            node = Node(Member(ident, self.settings, storage, self._draw, applied=1))
-            host = Host(ident, name, phase, storage, node, applied=1)
+            node = Node(Member(member_id, self.settings, storage, self._draw, applied=1))
+            host = Host(member_id, name, phase, storage, node, applied=1)
             host.up = self.world.running[name].at(0.0)
-            self.hosts[ident] = self.members[name] = host
+            self.hosts[member_id] = self.members[name] = host
 
     def _begin(self, leader: str) -> None:
-        world = self.world
+        environment = self.world
         self._look_around(0.0)
-        able = [v for v in world.voters(0.0) if world.acts(v, 0.0)]
-        best = [v for v in able if len(world.around(v, 0.0)) >= world.quorum(0.0)]
-        chosen = leader if leader in best else ""
-        if best and not chosen:
-            chosen = best[int(self.rng.integers(len(best)))]
+        active = [v for v in environment.voters(0.0) if environment.acts(v, 0.0)]
+        electable = [v for v in active if len(environment.around(v, 0.0)) >= environment.quorum(0.0)]
+        chosen = leader if leader in electable else ""
+        if electable and not chosen:
+            chosen = electable[int(self.rng.integers(len(electable)))]
         for host in self.hosts.values():
             host.counted = self.ticks(host, 0.0)
-            host.frozen = world.frozen[host.name].at(0.0)
+            host.frozen = environment.frozen[host.name].at(0.0)
         if chosen:
             first = self.hosts[self._ids[chosen]]
             quiet.crown(first, list(self.hosts.values()))
@@ -154,39 +152,41 @@ class TimedGroup:
             if host.acts and host.calm is None:
                 self.arm(host, 0.0)
         self._settle(0.0)
-        for time in world.times():
+        for time in environment.times():
             self.agenda.add(time, self._changed)
 
-    # --- the world changes
+    # --- environment changes
 
     def _look_around(self, now: float) -> None:
-        """Notes the ways that are open until the world changes again."""
+        """Cache the open links until the next environment change."""
         self._around.clear()
         flows = self.world.flows.items()
         self._open = {(self._ids[a], self._ids[b]) for (a, b), track in flows if track.at(now)}
 
     def reaches(self, sender: Host, host: Host) -> bool:
-        """Whether what one member sends to another arrives, as things are."""
+        """Return whether messages from `sender` currently reach `host`."""
         return (sender.ident, host.ident) in self._open
 
     def around(self, host: Host) -> list[Host]:
-        """Gives the members with whom one can exchange messages, itself included."""
-        found = self._around.get(host.ident)
-        if found is None:
-            found = [
+        """Return the members with two-way connectivity to `host`, including itself."""
+        connected = self._around.get(host.ident)
+        if connected is None:
+            connected = [
                 other
                 for other in self.hosts.values()
                 if other is host
                 or (other.acts and host.acts and self.reaches(host, other) and self.reaches(other, host))
             ]
-            self._around[host.ident] = found
-        return found
+            self._around[host.ident] = connected
+        return connected
 
     def could_win(self, host: Host, open_to: Collection[Host]) -> bool:
-        """Whether the votes of some members would make one the leader, as far as it knows who votes."""
+        """Return whether `supporters` form a quorum in the configuration that `host` knows."""
         voters = host.member.configuration.voters
         granting = {other.ident for other in open_to}
-        return voters.verdict({ident: ident in granting for ident in voters.everyone}) is Verdict.WON
+        return (
+            voters.verdict({member_id: member_id in granting for member_id in voters.everyone}) is Verdict.WON
+        )
 
     def _changed(self, now: float) -> None:
         if now > 0:
@@ -194,10 +194,10 @@ class TimedGroup:
         self.stirred = True
         self._look_around(now)
         for host in self.hosts.values():
-            runs = self.world.running[host.name].at(now)
-            if host.up and not runs:
+            running = self.world.running[host.name].at(now)
+            if host.up and not running:
                 self._stop(host, now)
-            elif runs and not host.up:
+            elif running and not host.up:
                 self._restart(host, now)
             frozen = self.world.frozen[host.name].at(now)
             if frozen and not host.frozen:
@@ -213,15 +213,17 @@ class TimedGroup:
 
     def _stop(self, host: Host, now: float) -> None:
         self.count(host, now)
-        heir = self._heir(host, now) if now in self.world.leaving.get(host.name, ()) else None
+        successor = self._heir(host, now) if now in self.world.leaving.get(host.name, ()) else None
         self.story.ends(host, now)
-        if heir is not None:
-            self.story.say(now, host, "transfer", f"{host.name} transfers leadership to {heir.name}")
-            host.member.step(Message(Kind.TRANSFER_LEADER, sender=heir.ident))
-            # its last words are under way when its machine goes down
+        if successor is not None:
+            self.story.say(now, host, "transfer", f"{host.name} transfers leadership to {successor.name}")
+            host.member.step(Message(Kind.TRANSFER_LEADER, sender=successor.ident))
+            # MsgTimeoutNow is already in flight when the machine shuts down.
             for message in host.member.outbox:
                 if message.kind is Kind.TIMEOUT_NOW:
-                    self.in_flight(host, heir, message, now + self.world.delay(host.name, heir.name, now))
+                    self.in_flight(
+                        host, successor, message, now + self.world.delay(host.name, successor.name, now)
+                    )
         host.up = False
         host.life += 1
         self.disarm(host)
@@ -230,7 +232,7 @@ class TimedGroup:
         host.calm = None
 
     def _heir(self, host: Host, now: float) -> Host | None:
-        """Gives the follower to whom a leader that stops cleanly hands over: a voter that has everything."""
+        """Return an up-to-date voter to take over from a leader that is shutting down."""
         if not host.leads:
             return None
         last = host.member.log.last_index
@@ -242,7 +244,7 @@ class TimedGroup:
         return None
 
     def _restart(self, host: Host, now: float) -> None:
-        """A new process on the old disk; it skips ticks when it finds a peer (etcd's fast-forward)."""
+        """Start a new process on the existing storage. Like etcd, it fast-forwards its timer if a peer is active."""
         host.up = True
         host.phase = now
         host.boot(Node(Member(host.ident, self.settings, host.storage, self._draw, applied=host.applied)))
@@ -255,12 +257,12 @@ class TimedGroup:
         self.arm(host, now)
 
     def _thaw(self, host: Host, now: float) -> None:
-        """A process goes on: its clock did not run, and what was sent to it is there."""
+        """Resume a paused process. It has counted no ticks, and now receives its queued messages."""
         host.frozen = False
         host.counted = self.ticks(host, now)
         for leader in self.hosts.values():
-            spoke = leader is not host and leader.leads and leader.acts
-            if spoke and self.reaches(leader, host):
+            sent_heartbeats = leader is not host and leader.leads and leader.acts
+            if sent_heartbeats and self.reaches(leader, host):
                 host.backlog.append(self._delivery(leader, host, quiet.heartbeat(leader, host)))
         backlog, host.backlog = host.backlog, []
         for action in backlog:
@@ -268,20 +270,20 @@ class TimedGroup:
         self.arm(host, now)
 
     def _enrol(self, leader: Host, now: float) -> None:
-        """Has a leader promote who should vote by now, and demote who should not; one at a time."""
+        """Propose the next promotion or demotion needed to match the environment's voters."""
         member = leader.member
         if member.pending_change > member.log.applied or member.configuration.voters.joint:
             return
         voters = member.configuration.voters.incoming
         for host in self.hosts.values():
-            should = self.world.voting[host.name].at(now)
-            if should == (host.ident in voters):
+            should_vote = self.world.voting[host.name].at(now)
+            if should_vote == (host.ident in voters):
                 continue
-            kind = ChangeKind.ADD if should else ChangeKind.LEARNER
+            kind = ChangeKind.ADD if should_vote else ChangeKind.LEARNER
             change = ConfChange((Change(kind, host.ident),), simple=True)
             try:
                 member.changer().apply(change)
-            except MembershipError:  # the last voter stays one
+            except MembershipError:  # the last voter cannot be demoted
                 continue
             self.step(
                 leader, Message(Kind.PROP, sender=leader.ident, entries=(Entry(0, 0, change=change),)), now
@@ -291,7 +293,7 @@ class TimedGroup:
     # --- after every event
 
     def _settle(self, now: float) -> None:
-        """Notices who hears its leader no more, whom a leader has to speak to, who may wake."""
+        """Detect lost leader contact, schedule heartbeats and wake members that can now win an election."""
         if not self.stirred:
             return
         self.stirred = False
@@ -308,11 +310,10 @@ class TimedGroup:
                 self._wake(host, now)
 
     def has_a_chance(self, host: Host) -> bool:
-        """Whether a quorum could answer a member's question with yes.
+        """Return whether a campaign by `host` needs to be simulated.
 
-        It cannot while too few voters hear it, or (leases) while they hear a leader. With PreVote a question
-        without a chance changes nothing, so it need not be asked; without, nothing comes of it while no voter
-        whatsoever could win.
+        It cannot win while too few voters are reachable, or while they hold a leader's lease. With PreVote,
+        such a campaign has no effect. Without PreVote, campaigns are skipped only if no voter at all can win.
         """
         if not self.settings.prevote:
             return any(
@@ -322,29 +323,29 @@ class TimedGroup:
         return self.could_win(host, [other for other in around if other is host or self.may_grant(other)])
 
     def may_grant(self, host: Host) -> bool:
-        """Whether a voter would answer a candidate with yes, if the logs allow it."""
+        """Return whether a voter would vote for a candidate whose log is up to date."""
         return not self.settings.check_quorum or (host.calm is None and not host.leads)
 
     def _wake(self, host: Host, now: float) -> None:
-        """Takes a sleeper's timer up where it would be: it asks again every `timeout` ticks."""
+        """Resume a sleeping member's timer as if it had campaigned every `timeout` ticks."""
         host.asleep = False
-        passed = self.ticks(host, now) - self.ticks(host, host.asked)
-        host.member.election_elapsed = passed % host.member.timeout
+        elapsed_ticks = self.ticks(host, now) - self.ticks(host, host.asked)
+        host.member.election_elapsed = elapsed_ticks % host.member.timeout
         host.counted = self.ticks(host, now)
         self.arm(host, now)
 
-    # --- what depends on the kind of clock
+    # --- hooks for other timer models
 
     def lost(self, host: Host, now: float) -> None:
-        """Notes that a follower hears its leader no more."""
+        """Handle a follower's loss of contact with its leader."""
         quiet.lose(self, host, now)
 
     def watch(self, leader: Host, now: float) -> None:
-        """Notes who answers a leader, and what it has to do by itself."""
+        """Update a leader's responders and schedule its next action."""
         quiet.watch(self, leader, now)
 
     def found(self, host: Host) -> None:
-        """Notes that a member follows or leads."""
+        """Handle a member finding a leader or becoming one."""
 
     # --- clocks
 
@@ -352,25 +353,25 @@ class TimedGroup:
         return self.settings.election + int(self.rng.integers(self.settings.election))
 
     def ticks(self, host: Host, time: float) -> int:
-        """Gives the number of the last tick of a host's clock at an instant."""
+        """Return the number of the host's last tick at `time`."""
         return math.floor((time - host.phase) / self.tick + _EPS)
 
     def count(self, host: Host, now: float) -> None:
-        """Lets a member count the ticks that nothing came of."""
-        number = self.ticks(host, now)
-        passed = number - host.counted
-        if passed <= 0:
+        """Account for the uneventful ticks up to `now`."""
+        tick = self.ticks(host, now)
+        elapsed_ticks = tick - host.counted
+        if elapsed_ticks <= 0:
             return
-        host.counted = number
+        host.counted = tick
         member = host.member
-        member.election_elapsed += passed
+        member.election_elapsed += elapsed_ticks
         if member.role is Role.LEADER:
             member.election_elapsed %= self.settings.election
         elif host.calm is not None:
             member.election_elapsed = 0
 
     def arm(self, host: Host, now: float) -> None:
-        """Sets the alarm for the tick on which a member that hears no leader stands."""
+        """Schedule the election timeout of a member that has no leader contact."""
         member = host.member
         if host.calm is not None or not host.acts or member.role is Role.LEADER or not member.promotable:
             self.disarm(host)
@@ -383,14 +384,14 @@ class TimedGroup:
         host.due = -1
 
     def alarm(self, host: Host, number: int, action: Callable[[Host, float], None]) -> None:
-        """Does something on a host's tick of that number, unless the alarm is set anew before."""
+        """Run `action` at the given tick of the host's clock, unless the alarm is replaced first."""
         if host.due == number:
             return
         host.alarm += 1
         host.due = number
         serial = host.alarm
 
-        def ring(now: float) -> None:
+        def fire(now: float) -> None:
             if host.alarm != serial:
                 return
             host.due = -1
@@ -399,7 +400,7 @@ class TimedGroup:
                 host.counted = number
                 action(host, now)
 
-        self.agenda.add(host.phase + number * self.tick, ring)
+        self.agenda.add(host.phase + number * self.tick, fire)
 
     def _time_out(self, host: Host, now: float) -> None:
         member = host.member
@@ -420,7 +421,7 @@ class TimedGroup:
         self._after(host, before, now)
 
     def beat(self, leader: Host, now: float) -> None:
-        """Lets a leader have a tick for real: heartbeats to those who need them, at times a look at its quorum."""
+        """Simulate one leader tick, which sends the required heartbeats and may check the quorum."""
         member = leader.member
         member.heartbeat_elapsed = self.settings.heartbeat
         if member.election_elapsed + 1 >= self.settings.election:
@@ -432,7 +433,7 @@ class TimedGroup:
     # --- messages
 
     def send(self, sender: Host, message: Message, now: float) -> None:
-        """Puts a message on its way, if there is a way."""
+        """Schedule a message's delivery if the recipient is reachable."""
         host = self.hosts.get(message.to)
         if host is None or not host.up or not self.reaches(sender, host):
             return
@@ -446,10 +447,10 @@ class TimedGroup:
         self.agenda.add(arrival, self._delivery(sender, host, message))
 
     def _delivery(self, sender: Host, host: Host, message: Message) -> Callable[[float], None]:
-        life = host.life
+        incarnation = host.life
 
         def deliver(now: float) -> None:
-            if host.life != life:
+            if host.life != incarnation:
                 return
             if host.frozen:
                 host.backlog.append(deliver)
@@ -461,11 +462,11 @@ class TimedGroup:
         return deliver
 
     def in_flight(self, sender: Host, host: Host, message: Message, arrival: float) -> None:
-        """Lets a message arrive that was sent before."""
+        """Deliver a message that is already in flight."""
         self.agenda.add(arrival, self._delivery(sender, host, message))
 
     def step(self, host: Host, message: Message, now: float) -> None:
-        """Has a member take a message, and does what it then wants."""
+        """Pass a message to a member and process its output."""
         self.count(host, now)
         before = self.story.seen(host)
         try:
@@ -475,7 +476,7 @@ class TimedGroup:
         self._after(host, before, now)
 
     def _after(self, host: Host, before: Seen, now: float) -> None:
-        """Tells what has become of a member, does what it wants, sets its alarm."""
+        """Record the member's transitions, process its output and arm its timer."""
         self._note(host, before, now)
         if not host.writing:
             self.work(host, now)
@@ -506,24 +507,24 @@ class TimedGroup:
     # --- writes
 
     def work(self, host: Host, now: float) -> None:
-        """Takes the next batch of effects, unless the last one is still being written."""
+        """Process the member's Ready batches until one needs a disk write."""
         while not host.writing and host.node.has_ready:
             batch = host.node.ready()
-            leads = host.member.role is Role.LEADER and not (self.writes_first and batch.must_sync)
-            if leads:
+            sends_first = host.member.role is Role.LEADER and not (self.writes_first and batch.must_sync)
+            if sends_first:
                 for message in batch.messages:
                     self.send(host, message, now)
             if not batch.must_sync:
-                self._written(host, batch, leads, now)
+                self._written(host, batch, sends_first, now)
                 continue
             host.writing = True
-            self.agenda.add(now + self.world.fsync(host.name), self._completion(host, batch, leads))
+            self.agenda.add(now + self.world.fsync(host.name), self._completion(host, batch, sends_first))
 
     def _completion(self, host: Host, batch: Ready, sent: bool) -> Callable[[float], None]:
-        life = host.life
+        incarnation = host.life
 
         def complete(now: float) -> None:
-            if host.life != life:
+            if host.life != incarnation:
                 return
             if host.frozen:
                 host.backlog.append(complete)

@@ -1,1 +1,1 @@
-"""The kinds of fault: a file for each, listed in `table`; what each must offer is in `interface`."""
+"""Fault kinds, grouped by subject. Start with the base class in `interface`; `table` registers them."""

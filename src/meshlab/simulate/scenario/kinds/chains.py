@@ -11,7 +11,7 @@ from meshlab.simulate.scenario.kinds.interface import Effects, FaultKind, Given,
 
 
 class Halt(FaultKind):
-    """The whole network of a chain stops making blocks; our nodes of it are well."""
+    """A whole blockchain network stops producing blocks. The cluster's own nodes stay healthy."""
 
     name = "halt"
 
@@ -25,18 +25,18 @@ class Halt(FaultKind):
         )
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        why = f"the {fault.targets[0]} blockchain halted at {duration(fault.at)}"
-        effects.halted.setdefault(fault.targets[0], []).append((fault.at, fault.until, why))
+        cause = f"the {fault.targets[0]} blockchain halted at {duration(fault.at)}"
+        effects.halted.setdefault(fault.targets[0], []).append((fault.at, fault.until, cause))
 
     def says(self, fault: Given) -> str:
         return f"the {fault.targets[0]} blockchain halts"
 
 
 class Rewind(FaultKind):
-    """A chain node is killed before it has written its state: it starts anew from an older block, and replays from there.
+    """A chain node is killed before saving its state, and replays from an older block after it restarts.
 
-    How far back it goes hangs on the client and on how it stores its state, from minutes to days (ethereum/go-ethereum,
-    issue 26493); its log says it. So the scenario must.
+    The loss ranges from minutes to days, depending on the client and its storage scheme (ethereum/go-ethereum
+    issue 26493). The scenario must therefore specify it; the node's log reports the value.
     """
 
     name = "rewind"

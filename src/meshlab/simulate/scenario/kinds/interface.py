@@ -1,4 +1,4 @@
-"""What a kind of fault offers: how a scenario file says it, what it fits, what it does to the parts."""
+"""The base class of fault kinds, which parse, validate and apply faults, and its supporting types."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from meshlab.model.topology import Topology
 from meshlab.model.units import duration
 
 Window = tuple[float, float, str]
-"""From when, until when (seconds; infinite: never repaired), and why."""
+"""(start, end, cause), with times in seconds. An infinite end means that the fault is never repaired."""
 Objection = tuple[str, str]
-"""What does not fit, and what to do instead."""
+"""A validation error as (message, hint)."""
 Process = tuple[str, str]
-"""A component and the machine on which one process of it runs."""
+"""A process, identified by (component, machine)."""
 KUBELET = "kubelet"
-"""The one process that every machine runs and no design names."""
+"""The kubelet's component name. It runs on every machine and is not declared in specs."""
 
 
 class Given(Protocol):
-    """A fault as its kind sees it (`scenario.Fault`)."""
+    """The fields of `scenario.Fault` that a fault kind may read."""
 
     @property
     def at(self) -> float: ...
@@ -47,7 +47,11 @@ class Given(Protocol):
 
 
 class Item(Protocol):
-    """One fault of a scenario file while it is read; a problem is noted with its line, and reading goes on."""
+    """One entry of a scenario file's fault list.
+
+    `duration` and `share` parse a value as seconds or as a fraction. `problem` records an error with its line
+    number, and parsing continues.
+    """
 
     values: dict[str, Any]
 
@@ -58,7 +62,7 @@ class Item(Protocol):
 
 @dataclass(frozen=True)
 class Path:
-    """What happens to the ways between groups of places, over a window: added latency (s), lost share of packets."""
+    """Added latency (seconds) and packet loss (a fraction) between groups of locations. `forward` makes it one-way."""
 
     groups: tuple[tuple[str, ...], ...]
     forward: bool
@@ -69,17 +73,32 @@ class Path:
 
 @dataclass
 class Effects:
-    """What faults do to the parts of a cluster, before any time is drawn.
+    """The direct effects of faults, before any random durations are drawn.
 
-    ``off``: machines without power; ``frozen``: paused ones; ``broken``: other components that fail; ``halted``: chains
-    whose whole network makes no blocks; ``full``: groups of etcd that refuse writes; ``disks``: (machine, at, lasts) of
-    lost data disks; ``stalled``: machines whose disks let every write wait; ``clean_stops``: when a machine's services
-    are stopped in order; ``paths``: what happens to ways of the network. Of single processes of machines that live:
-    ``ended`` when they end and cannot run, ``held`` when they are paused. Of members of raft groups: ``removed``
-    when they are none, ``sealed`` when Vault was sealed, ``mute`` when it would answer nothing as the leader.
-    ``rewound``: (at, by how many seconds) chain nodes go back; ``no_node``: machines without a Node object;
-    ``no_pods``: when the API makes none; ``dead_voters``: by group, a window for each voter that never runs;
-    ``narrow``: machines that large packets of their control plane do not reach.
+    By machine:
+
+    - ``off``, ``frozen``: it is powered off, or paused.
+    - ``clean_stops``: the times of graceful shutdowns.
+    - ``stalled``: its disk writes block.
+    - ``no_node``: its Node object is missing.
+    - ``narrow``: large packets between it and the control plane are dropped.
+
+    By component:
+
+    - ``broken``: a component other than a machine has failed.
+    - ``halted``: a blockchain network produces no blocks.
+    - ``rewound``: (time, seconds of blocks lost) for a chain node.
+    - ``full``: etcd is over its quota and rejects writes.
+    - ``dead_voters``: one window for each voter of a group that never starts.
+
+    By process:
+
+    - ``ended``, ``held``: it has crashed and cannot run, or it is paused.
+    - ``removed``: it is not a member of its Raft group.
+    - ``sealed``, ``mute``: Vault is sealed, or cannot write its audit log.
+
+    ``disks`` lists data disk losses as (machine, time, duration), ``paths`` the network faults, and ``no_pods``
+    the windows in which the API rejects new pods.
     """
 
     off: dict[str, list[Window]] = field(default_factory=dict)
@@ -106,9 +125,9 @@ class Effects:
 class FaultKind(ABC):
     """One kind of fault.
 
-    ``name`` is the key that names its target in a scenario file; ``keys`` are the further ones it knows. With
-    ``machine`` among them one process of a component can have it. A kind that ``stops`` its target cannot overlap
-    another such kind on the same one.
+    In a scenario file, ``name`` is the key that holds the target, and ``keys`` are the other accepted keys.
+    Including ``machine`` lets the fault target a single process. Kinds that set ``stops`` cannot overlap on the
+    same target.
     """
 
     name: ClassVar[str]
@@ -116,7 +135,7 @@ class FaultKind(ABC):
     stops: ClassVar[bool] = False
 
     def read(self, item: Item) -> dict[str, Any] | None:
-        """Gives what a file says of the fault beside its time, as fields of `scenario.Fault`; None where it cannot."""
+        """Parse an entry into the kind-specific fields of `scenario.Fault`, or return None if it is invalid."""
         value = item.values[self.name]
         if isinstance(value, (list, dict)):
             item.problem(
@@ -133,30 +152,30 @@ class FaultKind(ABC):
 
     @abstractmethod
     def objection(self, component: Component, topology: Topology) -> Objection | None:
-        """Says why a component cannot have this fault."""
+        """Return a problem if this kind of fault does not apply to the component."""
 
     def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
-        """Says where a fault contradicts itself."""
+        """Yield any inconsistencies in the fault's arguments."""
         yield from ()
 
     @abstractmethod
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        """Enters what the fault does to the parts."""
+        """Add the fault's consequences to `effects`."""
 
     @abstractmethod
     def says(self, fault: Given) -> str:
-        """Gives what happens, in words, without its time."""
+        """Describe the fault, without its time."""
 
     def window(self, fault: Given, happened: str) -> Window:
-        """Gives the fault's window; `happened` is what happened to its target ("failed")."""
+        """Return the fault's window. `happened` is a past-tense phrase for its cause, such as "failed"."""
         return (fault.at, fault.until, f"{called(fault)} {happened} at {duration(fault.at)}")
 
 
 def process_name(component: str, machine: str) -> str:
-    """Gives what the process of a component on a machine is called, in timelines too."""
+    """Return a process's name in messages and timelines."""
     return f"{component} on {machine}"
 
 
 def called(fault: Given) -> str:
-    """Gives what a fault of one component, or of one process of it, is on."""
+    """Return the name of the component or process that a fault targets."""
     return process_name(fault.targets[0], fault.machine) if fault.machine else fault.targets[0]

@@ -10,10 +10,10 @@ from meshlab.simulate.scenario.kinds.machines import OfMachine
 
 
 class DeleteNode(OfMachine):
-    """The Node object of a machine that lives is deleted: its pods follow about a minute later.
+    """The Node object of a running machine is deleted. Its pods are deleted about a minute later.
 
-    A kubelet registers once, when it starts (pkg/kubelet/kubelet_node_status.go): until it is started anew, the pods of its
-    local volumes have no place. Static pods, and etcd, go on.
+    A kubelet registers only at startup (pkg/kubelet/kubelet_node_status.go), so pods with local volumes cannot
+    be scheduled until it restarts. Static pods and etcd keep running.
     """
 
     name = "delete-node"
@@ -26,9 +26,9 @@ class DeleteNode(OfMachine):
 
 
 class RefusePods(FaultKind):
-    """The API makes no pods: an admission webhook that must be asked does not answer, say.
+    """The API rejects new pods, for example because a mandatory admission webhook is down.
 
-    What runs goes on, and a kubelet starts again what it has. A pod that is deleted meanwhile stays away.
+    Existing pods keep running and their containers are still restarted, but deleted pods are not replaced.
     """
 
     name = "refuse-pods"
@@ -36,15 +36,15 @@ class RefusePods(FaultKind):
     def objection(self, component: Component, topology: Topology) -> Objection | None:
         if isinstance(component, Service) and component.role == "api":
             return None
-        known = [service.name for service in topology.services if service.role == "api"]
+        available = [service.name for service in topology.services if service.role == "api"]
         return (
             f"'refuse-pods' applies only to the Kubernetes API, not to {component.name!r}",
-            f"available: {', '.join(known)}" if known else "this cluster has no Kubernetes API",
+            f"available: {', '.join(available)}" if available else "this cluster has no Kubernetes API",
         )
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        why = f"{fault.targets[0]} refuses new pods since {duration(fault.at)}"
-        effects.no_pods.append((fault.at, fault.until, why))
+        cause = f"{fault.targets[0]} refuses new pods since {duration(fault.at)}"
+        effects.no_pods.append((fault.at, fault.until, cause))
 
     def says(self, fault: Given) -> str:
         return f"{fault.targets[0]} refuses new pods"

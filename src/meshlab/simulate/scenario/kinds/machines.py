@@ -26,7 +26,7 @@ from meshlab.simulate.scenario.kinds.processes import process_of
 
 
 class OfMachine(FaultKind):
-    """A fault that only a machine can have."""
+    """Base class for faults that target a machine."""
 
     def objection(self, component: Component, topology: Topology) -> Objection | None:
         if isinstance(component, Machine):
@@ -56,7 +56,7 @@ _FAILING = (
 
 
 class Fail(FaultKind):
-    """A component fails: machines in it lose their power, everything else stops working; or one process of it ends."""
+    """A component fails and any machines in it lose power. With `machine`, only that process crashes."""
 
     name = "fail"
     keys = ("machine", "for")
@@ -89,7 +89,7 @@ class Fail(FaultKind):
 
 
 class Restart(OfMachine):
-    """A machine is restarted in order: its services are stopped, then it boots; or one process ends and is started anew."""
+    """A machine reboots gracefully, or a single process restarts."""
 
     name = "restart"
     keys = ("machine",)
@@ -113,7 +113,7 @@ class Restart(OfMachine):
 
 
 class Pause(OfMachine):
-    """A machine, or one process of it, is paused: it keeps its power and its connections, and does nothing."""
+    """A machine or process freezes, keeping its connections open."""
 
     name = "pause"
     keys = ("machine", "for")
@@ -132,7 +132,7 @@ class Pause(OfMachine):
 
 
 class LoseDisk(OfMachine):
-    """A machine's data disk breaks; how long its replacement takes is said, or drawn from the parameters."""
+    """A machine's data disk fails. If the replacement time is not given, it is drawn from the parameters."""
 
     name = "lose-disk"
 
@@ -144,7 +144,7 @@ class LoseDisk(OfMachine):
 
 
 class StallDisk(OfMachine):
-    """The disks of a machine stall: what is written waits, and everything else goes on."""
+    """Disk writes block on a machine that otherwise keeps running."""
 
     name = "stall-disk"
 

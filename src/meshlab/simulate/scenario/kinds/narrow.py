@@ -14,7 +14,7 @@ Place = (Site, Zone, Host, Machine, MachineGroup)
 
 
 class OfPaths(FaultKind):
-    """A fault of the ways between places."""
+    """Base class for faults of the network paths between locations."""
 
     def objection(self, component: Component, topology: Topology) -> Objection | None:
         if isinstance(component, Place):
@@ -26,7 +26,7 @@ class OfPaths(FaultKind):
 
 
 class Partition(OfPaths):
-    """Groups of places cannot reach each other; one way: only what the first sends to the second is lost."""
+    """Groups of locations cannot reach each other. A one-way partition blocks only the first group's packets."""
 
     name = "partition"
     keys = ("direction", "for")
@@ -42,8 +42,8 @@ class Partition(OfPaths):
         return {"groups": groups, "direction": "forward" if direction == "forward" else "both"}
 
     def _groups(self, item: Item) -> tuple[tuple[str, ...], ...]:
-        given = item.values[self.name]
-        if not isinstance(given, list) or len(given) < 2:
+        entries = item.values[self.name]
+        if not isinstance(entries, list) or len(entries) < 2:
             item.problem(
                 self.name,
                 "a partition needs at least two groups of machines",
@@ -52,18 +52,18 @@ class Partition(OfPaths):
             return ()
         return tuple(
             tuple(str(name) for name in group) if isinstance(group, list) else (str(group),)
-            for group in given
+            for group in entries
         )
 
     def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
         if not all(fault.groups):
             yield "a side of the partition is empty", "name a site, zone or machine"
-        sides = [{m for place in group for m in _machines(topology, place)} for group in fault.groups]
+        sides = [{m for location in group for m in _machines(topology, location)} for group in fault.groups]
         for i, first in enumerate(sides):
             for second in sides[i + 1 :]:
                 if first & second:
-                    both = ", ".join(sorted(first & second))
-                    yield f"both sides of the partition contain {both}", "put each machine on one side"
+                    shared = ", ".join(sorted(first & second))
+                    yield f"both sides of the partition contain {shared}", "put each machine on one side"
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
         forward = fault.direction == "forward"
@@ -88,21 +88,21 @@ def _machines(topology: Topology, place: str) -> tuple[str, ...]:
 
 
 class Degrade(OfPaths):
-    """The way between two places is slow or loses packets, both ways."""
+    """The path between two locations has added latency or packet loss in both directions."""
 
     name = "degrade"
     keys = ("latency", "loss", "for")
 
     def read(self, item: Item) -> dict[str, Any] | None:
-        ends = item.values[self.name]
-        if not isinstance(ends, list) or len(ends) != 2:
+        endpoints = item.values[self.name]
+        if not isinstance(endpoints, list) or len(endpoints) != 2:
             item.problem(self.name, "'degrade' needs two endpoints", "write degrade: [us-east-1, dc-1]")
             return None
         latency = item.duration("latency") if "latency" in item.values else 0.0
         loss = item.share("loss") if "loss" in item.values else 0.0
         if not latency and not loss and not {"latency", "loss"} & set(item.values):
             item.problem("", "'degrade' needs latency or loss", "add latency: +50ms or loss: 2%")
-        return {"groups": ((str(ends[0]),), (str(ends[1]),)), "latency": latency, "loss": loss}
+        return {"groups": ((str(endpoints[0]),), (str(endpoints[1]),)), "latency": latency, "loss": loss}
 
     def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
         if len(set(fault.groups)) == 1:
@@ -110,9 +110,9 @@ class Degrade(OfPaths):
             yield text, "name two different sites, zones or machines"
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        why = f"slow path since {duration(fault.at)}: +{duration(fault.latency)}, {fault.loss:.3g} loss"
+        cause = f"slow path since {duration(fault.at)}: +{duration(fault.latency)}, {fault.loss:.3g} loss"
         effects.paths.append(
-            Path(fault.groups, False, fault.latency, fault.loss, (fault.at, fault.until, why))
+            Path(fault.groups, False, fault.latency, fault.loss, (fault.at, fault.until, cause))
         )
 
     def says(self, fault: Given) -> str:
@@ -121,23 +121,23 @@ class Degrade(OfPaths):
 
 
 class Narrow(OfPaths):
-    """The way between two places loses large packets and passes small ones: a black hole of the path's MTU (RFC 2923).
+    """The path between two locations drops large packets and passes small ones (RFC 2923).
 
-    Handshakes of WireGuard are small, so every tunnel stays up. A connection of TCP stands still from its first large
-    segment on, and one of TLS is not made anew. A kubelet has one for all that it says, and the status of its node is
-    large: so it is silent to its control plane from its next report on.
+    WireGuard handshakes are small, so tunnels stay up. TCP connections stall at their first large segment, and
+    new TLS connections fail. A kubelet uses one connection for everything and its node status is large, so it
+    loses contact with the control plane at its next status update.
     """
 
     name = "narrow"
 
     def read(self, item: Item) -> dict[str, Any] | None:
-        ends = item.values[self.name]
-        if not isinstance(ends, list) or len(ends) != 2:
+        endpoints = item.values[self.name]
+        if not isinstance(endpoints, list) or len(endpoints) != 2:
             item.problem(
                 self.name, "'narrow' (MTU black hole) needs two endpoints", "write narrow: [us-east-1, dc-1]"
             )
             return None
-        return {"groups": ((str(ends[0]),), (str(ends[1]),))}
+        return {"groups": ((str(endpoints[0]),), (str(endpoints[1]),))}
 
     def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
         a, b = (group[0] for group in fault.groups)
@@ -150,22 +150,25 @@ class Narrow(OfPaths):
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
         a, b = (group[0] for group in fault.groups)
-        why = f"large packets are lost between {a} and {b} since {duration(fault.at)}"
+        cause = f"large packets are lost between {a} and {b} since {duration(fault.at)}"
         for machine in beyond(a, b, topology):
-            effects.narrow.setdefault(machine, []).append((fault.at, fault.until, why))
+            effects.narrow.setdefault(machine, []).append((fault.at, fault.until, cause))
 
     def says(self, fault: Given) -> str:
         return f"large packets are lost between {' and '.join(group[0] for group in fault.groups)}"
 
 
 def beyond(a: str, b: str, topology: Topology) -> tuple[str, ...]:
-    """Gives the machines at one end of a way whose other end has all masters; none where it lies between voters."""
-    masters = {machine.name for machine in topology.control_plane}
+    """Return the machines at one endpoint if the other contains the whole control plane.
+
+    The result is empty if they include a Raft voter or the endpoints overlap.
+    """
+    control_plane = {machine.name for machine in topology.control_plane}
     voters = {voter for group in topology.raft_groups for voter in group.voters}
     if not all(isinstance(topology[end], Place) for end in (a, b)):
         return ()
-    ends = [[machine.name for machine in topology.machines_in(end)] for end in (a, b)]
-    for near, far in (ends, ends[::-1]):
-        if masters.issubset(near) and (voters | masters | {*near}).isdisjoint(far):
+    endpoints = [[machine.name for machine in topology.machines_in(end)] for end in (a, b)]
+    for near, far in (endpoints, endpoints[::-1]):
+        if control_plane.issubset(near) and (voters | control_plane | {*near}).isdisjoint(far):
             return tuple(far)
     return ()

@@ -1,4 +1,4 @@
-"""One process of a machine that otherwise lives: what `machine` says beside a component that runs on several."""
+"""Resolve and validate faults that target a single process with the `machine` key."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ KNOWN = "process faults apply to etcd, the API server, Vault, workloads and the 
 
 
 def process_of(component: str, machine: str, topology: Topology) -> Process:
-    """Gives the process of a component on a machine; one of Vault has one name, whichever of its two is given."""
-    found = topology[component] if component != KUBELET else None
-    group = found.group if isinstance(found, Workload) else ""
+    """Return the process's identifier. Vault's workload name is normalised to that of its Raft group."""
+    target = topology[component] if component != KUBELET else None
+    group = target.group if isinstance(target, Workload) else ""
     return group or component, machine
 
 
 def no_process(name: str, machine: str, topology: Topology) -> Objection | None:
-    """Says why there is no single process of a component on a machine."""
+    """Return a problem if the component has no process on the machine."""
     if not isinstance(topology[machine], Machine):
         return f"{machine!r} is a {topology[machine].kind}, not a machine", "name the process's machine"
     if name == KUBELET:
         return None
     component = topology[name]
-    where = _machines(component, topology)
-    if not where:
+    machines = _machines(component, topology)
+    if not machines:
         return f"{component.name!r} is a {component.kind} and has no process to target", KNOWN
-    if machine not in where:
-        return f"{component.name} does not run on {machine}", f"it runs on {listed(where)}"
+    if machine not in machines:
+        return f"{component.name} does not run on {machine}", f"it runs on {listed(machines)}"
     return None
 
 

@@ -21,7 +21,7 @@ from meshlab.simulate.scenario.kinds.processes import process_of
 
 
 class OfMembers(FaultKind):
-    """A fault of members of a raft group with one of the `engines`; Vault goes by its group's name or its pods'."""
+    """Base class for faults of Raft groups that use one of `engines`. Vault may also be named by its workload."""
 
     keys: ClassVar[tuple[str, ...]] = ("machine", "for")
     engines: ClassVar[tuple[str, ...]] = ("hashicorp",)
@@ -30,27 +30,27 @@ class OfMembers(FaultKind):
         return self._no_group(component.name, topology)
 
     def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
-        if fault.machine and (objection := self._no_group(fault.targets[0], topology)):
-            yield objection
+        if fault.machine and (problem := self._no_group(fault.targets[0], topology)):
+            yield problem
 
     def members(self, fault: Given, topology: Topology) -> list[Process]:
-        """Gives the members that a fault strikes."""
+        """Return the member on the fault's machine, or all members if it names none."""
         group, _ = process_of(fault.targets[0], fault.machine, topology)
         machines = (fault.machine,) if fault.machine else topology.raft_group(group).voters
         return [(group, machine) for machine in machines]
 
     def _no_group(self, name: str, topology: Topology) -> Objection | None:
-        found = topology[name] if name != KUBELET else None
-        group = topology[found.group] if isinstance(found, Workload) and found.group else found
+        target = topology[name] if name != KUBELET else None
+        group = topology[target.group] if isinstance(target, Workload) and target.group else target
         if isinstance(group, RaftGroup) and group.engine in self.engines:
             return None
-        known = [one.name for one in topology.raft_groups if one.engine in self.engines]
-        hint = f"available: {', '.join(known)}" if known else "this cluster has no such Raft group"
+        available = [candidate.name for candidate in topology.raft_groups if candidate.engine in self.engines]
+        hint = f"available: {', '.join(available)}" if available else "this cluster has no such Raft group"
         return f"fault {self.name!r} does not apply to {name!r}", hint
 
 
 class Fill(FaultKind):
-    """The database of etcd is over its quota: reads and elections go on, and writes are refused until people mend it."""
+    """etcd exceeds its database quota and rejects writes until it is repaired. Reads and elections continue."""
 
     name = "fill"
 
@@ -72,9 +72,10 @@ class Fill(FaultKind):
 
 
 class Remove(OfMembers):
-    """A member is taken out of its raft group while it runs: it counts for no quorum until it has joined anew.
+    """A running member is removed from its Raft group, and does not count towards quorum until it rejoins.
 
-    So two of three are left, of whom both are needed. A learner that is never promoted is worth as much.
+    In a group of three, both remaining members are then required. A learner that is never promoted has the same
+    effect.
     """
 
     name = "remove"
@@ -95,9 +96,9 @@ class Remove(OfMembers):
 
 
 class AddVoter(OfMembers):
-    """etcd is given a voter that never runs: one that was added and not started, or a removed one that came back.
+    """etcd gains a voter that never runs, such as one that was added but not started, or a stale entry.
 
-    It counts for the quorum. Three members that live then need all three.
+    It raises the quorum, so a cluster of three running members then needs all three.
     """
 
     name = "add-voter"
@@ -105,17 +106,18 @@ class AddVoter(OfMembers):
     engines = ("etcd",)
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        why = f"added as a voter at {duration(fault.at)} but never started"
-        effects.dead_voters.setdefault(fault.targets[0], []).append((fault.at, fault.until, why))
+        cause = f"added as a voter at {duration(fault.at)} but never started"
+        effects.dead_voters.setdefault(fault.targets[0], []).append((fault.at, fault.until, cause))
 
     def says(self, fault: Given) -> str:
         return f"{fault.targets[0]} gains a voter that never starts"
 
 
 class Seal(OfMembers):
-    """Vault is sealed while it runs: it neither votes nor serves until people unseal it.
+    """A running Vault server is sealed. It neither votes nor serves until operators unseal it.
 
-    A KMS unseals at a start only, so they are needed with one too (https://developer.hashicorp.com/vault/docs/concepts/seal).
+    This also applies with a KMS, which unseals only at startup
+    (https://developer.hashicorp.com/vault/docs/concepts/seal).
     """
 
     name = "seal"
@@ -129,10 +131,11 @@ class Seal(OfMembers):
 
 
 class BlockAudit(OfMembers):
-    """Vault cannot write its audit log, and answers nothing that it cannot write down: a full volume, as a rule.
+    """Vault cannot write its audit log, usually because a volume is full, and so rejects all requests.
 
-    The pod stays unsealed and votes. Where it is the active one it stays that, so nobody serves; of a standby nothing is
-    noticed until it takes over. It is over as soon as there is room (hashicorp/vault, issues 3725 and 18943).
+    The pod stays unsealed and keeps voting. An active pod stays active, so Vault is down. A standby shows no
+    symptoms until it takes over. Service resumes as soon as space is freed (hashicorp/vault issues 3725 and
+    18943).
     """
 
     name = "block-audit"

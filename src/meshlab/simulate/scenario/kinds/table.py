@@ -1,4 +1,4 @@
-"""The kinds of fault that a scenario may have, by name, in the order in which they are listed to people."""
+"""The registry of fault kinds by name, in display order."""
 
 from __future__ import annotations
 
