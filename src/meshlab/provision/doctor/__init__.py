@@ -1,1 +1,1 @@
-"""The read-only checklist that runs before a bring-up."""
+"""The read-only checks that run before a bring-up. Start with `checklist`; `preflight` uses it to gate a run."""

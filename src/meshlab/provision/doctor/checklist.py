@@ -71,7 +71,10 @@ class Checklist:
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document that ``meshlab doctor --json`` prints."""
-        rows = [{"id": r.id, "status": r.status, "detail": r.detail, "fix": r.fix} for r in self.results]
+        rows = [
+            {"id": result.id, "status": result.status, "detail": result.detail, "fix": result.fix}
+            for result in self.results
+        ]
         return {
             "ok": not self.having("fail"),
             "summary": self.summary,
@@ -92,9 +95,9 @@ def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Chec
         raise CannotPlan(
             f"meshlab did not create {topology.name}, so there is no bring-up to check: use status or drift"
         )
-    with situation_of(topology, target) as situation:
-        draft = Draft(topology, target, mode=situation.mode(mode))
-        context = situation.context
+    with situation_of(topology, target) as observed:
+        draft = Draft(topology, target, mode=observed.mode(mode))
+        context = observed.context
         try:
             plan = plan_bringup(topology, target, draft.mode, fresh=True, looked=False)
         except (CannotPlan, InputError) as error:
@@ -122,8 +125,10 @@ def check_plan(plan: Plan, topology: Topology, context: Context) -> Checklist:
     planned = CheckResult("spec.plan", "pass", f"{len(plan)} steps in {plan.mode} mode")
     results = _run(groups | _OF_SPEC, context, draft)
     # Only unconfigured machines have their disks inspected, and those have no volumes yet.
-    pending = {f"volume.ready/{one.subject}" for one in results if one.id.startswith("disk.install/")}
-    return Checklist.of([planned, *(one for one in results if one.id not in pending)])
+    pending = {
+        f"volume.ready/{result.subject}" for result in results if result.id.startswith("disk.install/")
+    }
+    return Checklist.of([planned, *(result for result in results if result.id not in pending)])
 
 
 def cluster_exists(context: Context) -> bool:

@@ -26,21 +26,27 @@ def rack_checks(context: Context, draft: Draft, machine: Machine) -> Iterator[Ch
     address = machine.address
     wanted = draft.topology.versions.talos
     try:
-        known, fresh = _contact(context, address)
+        authenticated, maintenance = _contact(context, address)
     except StepFailed as error:
         yield CheckResult(check, "fail", str(error), "correct `reach` in the target file")
         return
-    if known:
-        yield CheckResult(check, "pass", f"{address} runs Talos {known.version} in this cluster")
-    elif fresh:
+    if authenticated:
+        yield CheckResult(check, "pass", f"{address} runs Talos {authenticated.version} in this cluster")
+    elif maintenance:
         yield CheckResult(check, "pass", f"{address} is in maintenance mode")
         yield from _fingerprint(context, machine)
-        found = insisted(lambda: disks.disks_in_maintenance(context, address))
-        yield _boot_version(machine, fresh.version, wanted, installed=any(disk.system for disk in found))
-        yield from disks.check_disks(disks.disk_needs(draft, machine), found)
-    elif fresh.refusal:
+        machine_disks = insisted(lambda: disks.disks_in_maintenance(context, address))
+        yield _boot_version(
+            machine, maintenance.version, wanted, installed=any(disk.system for disk in machine_disks)
+        )
+        yield from disks.check_disks(disks.disk_needs(draft, machine), machine_disks)
+    elif maintenance.refusal:
         foreign = f"{address} is already configured for another cluster"
-        detail = not_heard(context, address, known, fresh).reason if known.refusal else foreign
+        detail = (
+            not_heard(context, address, authenticated, maintenance).reason
+            if authenticated.refusal
+            else foreign
+        )
         yield CheckResult(check, "fail", detail, "correct `address` in the spec, or reset the machine")
     else:
         fix = (
@@ -51,13 +57,20 @@ def rack_checks(context: Context, draft: Draft, machine: Machine) -> Iterator[Ch
 
 def _contact(context: Context, address: str) -> tuple[Answer, Answer]:
     """Return a machine's responses with the cluster's credentials and without."""
-    patience = context.target.patience
-    deadline = time.monotonic() + min(WAIT_S, patience.machine_maintenance)
+    timeouts = context.target.patience
+    deadline = time.monotonic() + min(WAIT_S, timeouts.machine_maintenance)
     while True:
-        known = answers(context, address, maintenance=False) if context.connections.talosconfig else Answer()
-        fresh = Answer() if known else answers(context, address, maintenance=True)
-        if known or fresh or time.monotonic() >= deadline or context.stop.wait(min(1.0, patience.poll)):
-            return known, fresh
+        authenticated = (
+            answers(context, address, maintenance=False) if context.connections.talosconfig else Answer()
+        )
+        maintenance = Answer() if authenticated else answers(context, address, maintenance=True)
+        if (
+            authenticated
+            or maintenance
+            or time.monotonic() >= deadline
+            or context.stop.wait(min(1.0, timeouts.poll))
+        ):
+            return authenticated, maintenance
 
 
 def _fingerprint(context: Context, machine: Machine) -> Iterator[CheckResult]:

@@ -44,7 +44,11 @@ class Preflight:
 
     def require(self, wipes: Collection[str]) -> None:
         """Raise `PreflightFailed` unless every blocking failure is an occupied disk named in `wipes`."""
-        if failed := [r for r in self.blocking if not (isinstance(r, OccupiedDisk) and r.disk in wipes)]:
+        if failed := [
+            result
+            for result in self.blocking
+            if not (isinstance(result, OccupiedDisk) and result.disk in wipes)
+        ]:
             raise PreflightFailed(failed)
 
 
@@ -83,8 +87,10 @@ def preflight(plan: Plan, topology: Topology, target: Target, skip: Collection[s
         )
         raise InputError.single("skipped checks", f"there is no check {name[:80]!r}", hint)
     unbound = missing_clients(plan, target)  # the run refuses the steps that need these systems
-    failed = [r for r in checklist.having("fail") if r.id.partition(".")[0] not in unbound]
-    blocking = (r for r in failed if isinstance(r, OccupiedDisk) or _names(r).isdisjoint(skip))
+    failed = [result for result in checklist.having("fail") if result.id.partition(".")[0] not in unbound]
+    blocking = (
+        result for result in failed if isinstance(result, OccupiedDisk) or _names(result).isdisjoint(skip)
+    )
     return Preflight(checklist, tuple(blocking))
 
 

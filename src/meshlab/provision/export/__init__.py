@@ -1,1 +1,1 @@
-"""A plan in other tools' words: Terraform's, Omni's, Talos', Kubernetes'."""
+"""Export a plan for Terraform, Omni, Talos and kubectl (start with `files`), and its access policies (`policies`)."""

@@ -1,4 +1,4 @@
-"""AWS' part of a bring-up for Terraform or OpenTofu, in their JSON syntax, which is the one for what programs write.
+"""Export the AWS steps of a bring-up as Terraform or OpenTofu configuration in JSON syntax.
 
 Everything has the tags by which meshlab finds it, so `meshlab apply --adopt` can take it over.
 Attributes are those of the provider hashicorp/aws 6 (registry.terraform.io/providers/hashicorp/aws).
@@ -31,39 +31,39 @@ from meshlab.provision.systems.aws.volume import volume_of
 _NO_REASON = ("ami", "instance_type", "user_data", "root_block_device[0].kms_key_id")
 Attributes = dict[str, Any]
 Resources = dict[str, dict[str, Attributes]]
-"""By type and name."""
+"""Attributes by resource type and name."""
 _IMAGE = "${data.aws_ami.talos.id}"
 
 
 def terraform(plan: Plan, region: str) -> dict[str, Any]:
-    """Gives the configuration; empty where nothing of the plan is on AWS.
+    """Return the Terraform configuration; empty if the plan creates nothing on AWS.
 
     Raises
     ------
     CannotPlan
-        Two parts of the design would have one name in Terraform.
+        Two resources would have the same Terraform name.
     """
     steps = (replace(step, settings=_literal({**step.settings, "region": region})) for step in plan)
     plan = replace(plan, steps=tuple(steps))
     region = _literal(region)
-    made: Resources = {}
+    resources: Resources = {}
     for step in plan:
         if step.intent != "remove" and (write := _WRITERS.get(step.operation)):
-            for of, name, attributes in write(step, plan):
-                if made.setdefault(of, {}).setdefault(name, attributes) != attributes:
+            for type_name, name, attributes in write(step, plan):
+                if resources.setdefault(type_name, {}).setdefault(name, attributes) != attributes:
                     raise CannotPlan(
-                        f"{step.id}: duplicate Terraform resource {of}.{name}; rename it in the spec"
+                        f"{step.id}: duplicate Terraform resource {type_name}.{name}; rename it in the spec"
                     )
-    if not made:
+    if not resources:
         return {}
-    account = next(step.settings for step in plan if step.operation == "aws.preflight")
-    kinds = "data.aws_ec2_instance_type.masters.supported_architectures"
-    made_for = f'contains({kinds}, "arm64") ? "arm64" : "amd64"'
+    preflight = next(step.settings for step in plan if step.operation == "aws.preflight")
+    architectures = "data.aws_ec2_instance_type.masters.supported_architectures"
+    architecture = f'contains({architectures}, "arm64") ? "arm64" : "amd64"'
     image = {
         "owners": [TALOS_OWNER],
-        "filter": {"name": "name", "values": [f"talos-{account['talos']}-{region}-${{{made_for}}}"]},
+        "filter": {"name": "name", "values": [f"talos-{preflight['talos']}-{region}-${{{architecture}}}"]},
     }
-    kind = {"instance_type": account["instance_type"]}
+    type_query = {"instance_type": preflight["instance_type"]}
     joins = any(step.settings.get("joins") for step in plan)
     variable = {
         "type": "string",
@@ -74,8 +74,8 @@ def terraform(plan: Plan, region: str) -> dict[str, Any]:
         "terraform": {"required_providers": {"aws": {"source": "hashicorp/aws", "version": "~> 6.0"}}},
         "provider": {"aws": {"region": region}},
         **({"variable": {"join_config": variable}} if joins else {}),
-        "data": {"aws_ec2_instance_type": {"masters": kind}, "aws_ami": {"talos": image}},
-        "resource": made,
+        "data": {"aws_ec2_instance_type": {"masters": type_query}, "aws_ami": {"talos": image}},
+        "resource": resources,
     }
 
 
@@ -83,11 +83,11 @@ Written = list[tuple[str, str, Attributes]]
 
 
 def _literal(value: Any) -> Any:
-    """Gives a value in which Terraform finds nothing to work out: to it every text is a template."""
+    """Escape interpolation sequences recursively, because Terraform treats every string as a template."""
     if isinstance(value, Mapping):
-        return {key: _literal(one) for key, one in value.items()}
+        return {key: _literal(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
-        return [_literal(one) for one in value]
+        return [_literal(item) for item in value]
     return re.sub(r"([$%])\{", r"\1\1{", value) if isinstance(value, str) else value
 
 
@@ -106,24 +106,24 @@ def _vpc(step: Step, plan: Plan) -> Written:
 
 
 def _subnet(step: Step, plan: Plan) -> Written:
-    said = {
+    attributes = {
         "vpc_id": _id("aws_vpc", "vpc"),
         "cidr_block": step.settings["cidr"],
         "availability_zone": step.settings["zone"],
         "map_public_ip_on_launch": bool(step.settings["public"]),
         "tags": _tags(step, plan),
     }
-    return [("aws_subnet", _called(step.id), said)]
+    return [("aws_subnet", _called(step.id), attributes)]
 
 
 def _called(step: str) -> str:
-    """A name of a resource has no dot, and begins with no digit."""
+    """Convert a step id to a Terraform name, which cannot contain a dot or start with a digit."""
     return re.sub(r"\.|^(?=\d)", "_", step.removeprefix("aws/"))
 
 
 def _gateway(step: Step, plan: Plan) -> Written:
-    said = {"vpc_id": _id("aws_vpc", "vpc"), "tags": _tags(step, plan)}
-    return [("aws_internet_gateway", "gateway", said)]
+    attributes = {"vpc_id": _id("aws_vpc", "vpc"), "tags": _tags(step, plan)}
+    return [("aws_internet_gateway", "gateway", attributes)]
 
 
 def _routes(step: Step, plan: Plan) -> Written:
@@ -150,37 +150,42 @@ def _routes(step: Step, plan: Plan) -> Written:
 def _security_group(step: Step, plan: Plan) -> Written:
     tags = _tags(step, plan)
     group = _id("aws_security_group", "control-plane")
-    said = {
+    attributes = {
         "name": tags["Name"],
         "description": step.settings["description"],
         "vpc_id": _id("aws_vpc", "vpc"),
         "tags": tags,
     }
-    written = [("aws_security_group", "control-plane", said)]
-    # Terraform takes away the rule with which AWS makes each group, so that one is written too.
-    for way, word, rules in (
+    blocks = [("aws_security_group", "control-plane", attributes)]
+    # Terraform removes a new group's default egress rule, so that rule is exported too.
+    for direction, preposition, rules in (
         ("ingress", "from", step.settings["rules"]),
         ("egress", "to", step.settings["egress"]),
     ):
-        named: dict[str, Attributes] = {}
+        rules_by_name: dict[str, Attributes] = {}
         for rule in rules:
             for peer in rule["peers"]:
-                name, own = _rule(rule, f"{word}-{_word(peer)}")
-                named.setdefault(name, {"security_group_id": group, **own, **_source(peer, group)})
-        written += [(f"aws_vpc_security_group_{way}_rule", name, rule) for name, rule in named.items()]
-    return written
+                name, rule_attributes = _rule(rule, f"{preposition}-{_word(peer)}")
+                rules_by_name.setdefault(
+                    name, {"security_group_id": group, **rule_attributes, **_source(peer, group)}
+                )
+        blocks += [
+            (f"aws_vpc_security_group_{direction}_rule", name, rule) for name, rule in rules_by_name.items()
+        ]
+    return blocks
 
 
 def _rule(rule: Mapping[str, Any], peer: str) -> tuple[str, Attributes]:
-    """Gives what a rule for one peer is called, and its attributes but for group and peer."""
+    """Return the resource name of a rule for one peer, and its attributes other than group and peer."""
     if rule == EVERYTHING:
         return "everywhere", {"ip_protocol": "-1"}
     first = rule["first"]
     last = rule["last"]
-    why = rule_description(rule["why"])
+    description = rule_description(rule["why"])
     ports = {"ip_protocol": rule["protocol"], "from_port": first, "to_port": last}
-    name = f"{rule['protocol']}-{first}{f'-{last}' * (last != first)}-{peer}"
-    return name, ports | ({"description": why} if why else {})
+    port_range = first if first == last else f"{first}-{last}"
+    name = f"{rule['protocol']}-{port_range}-{peer}"
+    return name, ports | ({"description": description} if description else {})
 
 
 def _source(peer: str, group: str) -> Attributes:
@@ -190,21 +195,21 @@ def _source(peer: str, group: str) -> Attributes:
 
 
 def _word(peer: str) -> str:
-    return "".join(c if c.isalnum() else "-" for c in peer)
+    return "".join(char if char.isalnum() else "-" for char in peer)
 
 
 def _disk(step: Step) -> Attributes:
     volume = volume_of(step.settings)
-    kept = {
+    fixed = {
         "encrypted": True,
         "kms_key_id": _id("aws_kms_key", "disks", "arn"),
         "delete_on_termination": True,
     }
-    return {"volume_size": volume.gib, "volume_type": volume.type, **kept, **volume.bought}
+    return {"volume_size": volume.gib, "volume_type": volume.type, **fixed, **volume.bought}
 
 
 def _of_every_master(template: Step) -> Attributes:
-    """What a launch template and an instance say in the same words."""
+    """Return the attributes that the launch template and the instances have in common."""
     return {
         "instance_type": template.settings["instance_type"],
         "vpc_security_group_ids": [_id("aws_security_group", "control-plane")],
@@ -219,9 +224,9 @@ def _of_every_master(template: Step) -> Attributes:
 
 
 def _template(step: Step, plan: Plan) -> Written:
-    """The template is for meshlab, which replaces a lost master by its default version."""
+    """Export the template. Only meshlab uses it, to replace a lost instance from its default version."""
     profile = {"iam_instance_profile": {"name": _id("aws_iam_instance_profile", "vault", "name")}}
-    said = {
+    attributes = {
         "name": _tags(step, plan)["Name"],
         "image_id": _IMAGE,
         **_of_every_master(step),
@@ -231,23 +236,25 @@ def _template(step: Step, plan: Plan) -> Written:
         "tags": _tags(step, plan),
     }
     if tags := step.settings.get("tags"):
-        said["tag_specifications"] = [
-            {"resource_type": one["ResourceType"], "tags": tags} for one in launch_tags(tags)
+        attributes["tag_specifications"] = [
+            {"resource_type": specification["ResourceType"], "tags": tags}
+            for specification in launch_tags(tags)
         ]
-    return [("aws_launch_template", "template", said)]
+    return [("aws_launch_template", "template", attributes)]
 
 
 def _instance(step: Step, plan: Plan) -> Written:
-    """An instance says everything itself.
+    """Export an instance with all of its settings instead of referring to the launch template.
 
-    By a template it would lose its protection, which the provider overrides with false, and EC2 would refuse it: the
-    provider asks for a fixed address as a network interface, beside which a template may name no security group.
+    The provider would override the template's termination protection with false. EC2 would also reject the
+    launch: the provider requests a fixed address as a network interface, which conflicts with a template's
+    security groups.
     """
-    template = next(one for one in plan if one.operation == "aws.launch-template")
+    template = next(candidate for candidate in plan if candidate.operation == "aws.launch-template")
     profile = {"iam_instance_profile": _id("aws_iam_instance_profile", "vault", "name")}
     tags = _tags(step, plan) | {MACHINE: step.settings["machine"]}
     subnet = _called(step.settings["subnet"])
-    said = {
+    attributes = {
         "ami": _IMAGE,
         **_of_every_master(template),
         "subnet_id": _id("aws_subnet", subnet),
@@ -257,11 +264,11 @@ def _instance(step: Step, plan: Plan) -> Written:
         **({"user_data": "${var.join_config}"} if step.settings.get("joins") else {}),
         "tags": tags,
         "volume_tags": tags,
-        # Terraform would replace or stop all voters of etcd at once: a new image, type, token or key is no reason.
+        # Otherwise a new AMI, type, token or key would make Terraform replace or stop all etcd voters at once.
         "lifecycle": {"prevent_destroy": True, "ignore_changes": [*_NO_REASON]},
         "depends_on": ["aws_route.default", f"aws_route_table_association.{subnet}"],
     }
-    return [("aws_instance", _called(step.id), said)]
+    return [("aws_instance", _called(step.id), attributes)]
 
 
 def _scaling_group(step: Step, plan: Plan) -> Written:
@@ -283,13 +290,13 @@ def _scaling_group(step: Step, plan: Plan) -> Written:
 
 def _address(step: Step, plan: Plan) -> Written:
     name = _called(step.settings["machine"])
-    said = {
+    attributes = {
         "domain": "vpc",
         "instance": _id("aws_instance", name),
         "tags": _tags(step, plan),
         "depends_on": ["aws_internet_gateway.gateway"],
     }
-    return [("aws_eip", name, said)]
+    return [("aws_eip", name, attributes)]
 
 
 def _endpoint(step: Step, plan: Plan) -> Written:

@@ -1,4 +1,4 @@
-"""A design's bring-up as files that other tools take, each as far as its tool goes."""
+"""Export a bring-up as input files for Terraform, omnictl, talosctl and kubectl."""
 
 from __future__ import annotations
 
@@ -25,16 +25,17 @@ _UUIDS = "# Omni knows machines by their UUIDs: put each in place of its name (o
 
 
 def exported(topology: Topology, target: Target, mode: Mode | None = None) -> dict[str, str]:
-    """Gives the files' texts by their names; nothing is asked of a live system, and no secret is in them.
+    """Return file contents by name. No live system is contacted, and the files contain no secrets.
 
-    `aws.tf.json` for Terraform or OpenTofu; `omni-template.yaml` for ``omnictl cluster template``, or in direct mode
-    patches for ``talosctl gen config``; `kubernetes.yaml` for ``kubectl apply``. What only a run can do (found etcd,
-    initialise and unseal Vault, make keys and certificates) is in none.
+    `aws.tf.json` is for Terraform or OpenTofu, and `kubernetes.yaml` for ``kubectl apply``.
+    `omni-template.yaml` is for ``omnictl cluster template``; direct mode has patches for ``talosctl gen
+    config`` instead. The files do not bootstrap etcd, initialise or unseal Vault, or generate keys and
+    certificates.
 
     Raises
     ------
     CannotPlan
-        The design cannot be brought up as it is.
+        The design cannot be provisioned.
     """
     plan = plan_bringup(topology, target, mode, looked=False, for_export=True)
     files = {}
@@ -47,26 +48,26 @@ def exported(topology: Topology, target: Target, mode: Mode | None = None) -> di
 
 
 def _machines(plan: Plan, omni_version: str) -> dict[str, str]:
-    """Gives how machines are configured: a template for Omni, or patches for the configurations that talosctl makes."""
+    """Return the Omni cluster template, or the configuration patches for talosctl."""
     files = {}
     for step in plan:
         if step.operation == "omni.cluster":
             names = {name: name for name in step.settings["nodes"]}
             files[OMNI] = _UUIDS + rendering.template(step.settings, names)
             if "classes" in step.settings:
-                of_classes = {name: name for name in step.settings["classes"]}
-                resources = rendering.beside(step.settings, of_classes)
+                class_members = {name: name for name in step.settings["classes"]}
+                resources = rendering.beside(step.settings, class_members)
                 if not omni_version or numbers(omni_version) >= (1, 11):
                     resources = list(install_disks.as_resources(resources))
                 files[CLASSES] = _UUIDS + _APPLY + labelled.as_yaml(resources)
         elif step.operation == "talos.config":
             cluster = cluster_settings(step.settings)
             node = node_settings(step.settings)
-            own = rendering.of_machine(node)
-            own[0]["machine"]["install"] = {"disk": node.install_disk}
+            node_patches = rendering.of_machine(node)
+            node_patches[0]["machine"]["install"] = {"disk": node.install_disk}
             files |= {
                 "talos/all.yaml": yaml_text.dump_all(rendering.of_all(cluster)),
                 "talos/controlplane.yaml": yaml_text.dump_all(rendering.of_masters(cluster)),
-                f"talos/{node.hostname}.yaml": yaml_text.dump_all(own),
+                f"talos/{node.hostname}.yaml": yaml_text.dump_all(node_patches),
             }
     return {name: text for name, text in files.items() if text}

@@ -1,4 +1,4 @@
-"""What the credentials of a run must be allowed, for exactly one plan: as IAM, Kubernetes and Vault take it."""
+"""Export the permissions that one plan needs as an IAM policy, Kubernetes RBAC objects and a Vault policy."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ IAM = "iam.json"
 RBAC = "rbac.yaml"
 VAULT = "vault.hcl"
 NAME = "meshlab"
-"""Of the roles and their bindings, and of whom they bind: a service account in kube-system, and a group."""
+"""The name of the roles, the bindings and their subjects: a service account in kube-system and a group."""
 _GROUP = "rbac.authorization.k8s.io"
 _PLANNING = on_kubernetes("list", "nodes") | on_kubernetes("list", "persistentvolumes")
-"""A plan says which nodes are none of the spec's, which versions run, and what a wipe would lose."""
+"""Planning reports nodes missing from the spec, running versions, and the volumes that a wipe would lose."""
 
 
 def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
@@ -33,76 +33,75 @@ def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
     if lease_backends.asks_the_account(plan, topology):
         document["Statement"].append(lease_statement(plan.cluster, region).to_dict())
     objects = rbac(needed)
-    # No Namespace is among the objects: `kubectl delete -f` of this file would take all that is in it.
-    spaces = sorted({one["metadata"].get("namespace", "kube-system") for one in objects} - {"kube-system"})
+    # Namespaces are not exported: `kubectl delete -f` on this file would delete everything in them.
+    namespaces = {manifest["metadata"].get("namespace", "kube-system") for manifest in objects}
     # The field manager hands the namespace to meshlab, which would otherwise refuse to label it.
-    first = "".join(
-        f"# If the namespace does not exist: kubectl create namespace {one} --field-manager={NAME}\n"
-        for one in spaces
+    header = "".join(
+        f"# If the namespace does not exist: kubectl create namespace {namespace} --field-manager={NAME}\n"
+        for namespace in sorted(namespaces - {"kube-system"})
     )
     files = {
         IAM if number == 1 else f"iam-{number}.json": json.dumps(part, indent=2) + "\n"
         for number, part in enumerate(split_policy(document), 1)
     }
     files |= {
-        RBAC: first + yaml_text.dump_all(objects),
+        RBAC: header + yaml_text.dump_all(objects),
         VAULT: "\n".join(vault_paths(needed)),
     }
     return {name: text for name, text in files.items() if text}
 
 
 def rights(plan: Plan, topology: Topology) -> set[Right]:
-    """Gives all that making and running a plan takes: its steps, the guard's look at the voters, the turn."""
-    of_steps = {right for step in plan for right in operation_for(step).rights()}
-    return of_steps | observed.rights(plan, topology) | lease_backends.RIGHTS | _PLANNING
+    """Return the permissions for planning, the plan's steps, the quorum guard and the run lease."""
+    step_permissions = {permission for step in plan for permission in operation_for(step).rights()}
+    return step_permissions | observed.rights(plan, topology) | lease_backends.RIGHTS | _PLANNING
 
 
 def rbac(needed: Collection[Right]) -> list[dict[str, Any]]:
-    """Gives a service account, and the roles and bindings by which it may do just that on Kubernetes."""
-    own = {one for one in needed if one.system == "kubernetes"}
-    least = [one for one in sorted(own) if own.isdisjoint(_wider(one))]
+    """Return a service account, with roles and bindings that grant exactly the needed Kubernetes permissions."""
+    kubernetes = {permission for permission in needed if permission.system == "kubernetes"}
+    minimal = [permission for permission in sorted(kubernetes) if kubernetes.isdisjoint(_wider(permission))]
     account = {"name": NAME, "namespace": "kube-system"}
     subjects = [{"kind": "ServiceAccount", **account}, {"kind": "Group", "apiGroup": _GROUP, "name": NAME}]
     objects: list[dict[str, Any]] = [{"apiVersion": "v1", "kind": "ServiceAccount", "metadata": account}]
-    for namespace in sorted({one.namespace for one in least}):
+    for namespace in sorted({permission.namespace for permission in minimal}):
         kind = "Role" if namespace else "ClusterRole"
         head = {"apiVersion": f"{_GROUP}/v1", "kind": kind}
         metadata = {"name": NAME} | ({"namespace": namespace} if namespace else {})
-        rules = list(_rules([one for one in least if one.namespace == namespace]))
+        rules = list(_rules([permission for permission in minimal if permission.namespace == namespace]))
         role = {"apiGroup": _GROUP, "kind": kind, "name": NAME}
         objects += [
             head | {"metadata": metadata, "rules": rules},
             head | {"kind": f"{kind}Binding", "metadata": metadata, "roleRef": role, "subjects": subjects},
         ]
-    plain: list[dict[str, Any]] = json.loads(
-        json.dumps(objects)
-    )  # what is shared would be written as aliases
+    # Copy shared objects, which YAML would otherwise write as aliases.
+    plain: list[dict[str, Any]] = json.loads(json.dumps(objects))
     return plain
 
 
 def _wider(one: Right) -> set[Right]:
-    """Gives the rights that hold this one: the same on any name, or in any namespace."""
-    places = {(one.namespace, ""), ("", one.name), ("", "")}
-    return {Right(one.system, one.verb, one.on, *place) for place in places} - {one}
+    """Return the permissions that imply this one: the same verb on any name or in any namespace."""
+    scopes = {(one.namespace, ""), ("", one.name), ("", "")}
+    return {Right(one.system, one.verb, one.on, *scope) for scope in scopes} - {one}
 
 
 def _rules(of_one_namespace: list[Right]) -> Iterator[dict[str, list[str]]]:
     verbs: dict[tuple[str, str], list[str]] = {}
-    for one in of_one_namespace:
-        verbs.setdefault((one.on, one.name), []).append(one.verb)
+    for permission in of_one_namespace:
+        verbs.setdefault((permission.on, permission.name), []).append(permission.verb)
     names: dict[tuple[str, bool, tuple[str, ...]], list[str]] = {}
-    for (on, name), same in sorted(verbs.items()):
-        names.setdefault((on, bool(name), tuple(same)), []).append(name)
-    for (on, by_name, alike), named in names.items():
-        resource, _, group = on.partition(".")
-        rule = {"apiGroups": [group], "resources": [resource], "verbs": list(alike)}
-        yield rule | ({"resourceNames": named} if by_name else {})
+    for (qualified_resource, name), object_verbs in sorted(verbs.items()):
+        names.setdefault((qualified_resource, bool(name), tuple(object_verbs)), []).append(name)
+    for (qualified_resource, by_name, shared_verbs), object_names in names.items():
+        resource, _, group = qualified_resource.partition(".")
+        rule = {"apiGroups": [group], "resources": [resource], "verbs": list(shared_verbs)}
+        yield rule | ({"resourceNames": object_names} if by_name else {})
 
 
 def vault_paths(needed: Collection[Right]) -> list[str]:
-    """Gives the statements of the policy by which a token may do just that on Vault, one for each path."""
+    """Return one HCL rule per path, granting exactly the needed Vault capabilities."""
     paths: dict[str, list[str]] = {}
-    for one in sorted(needed):
-        if one.system == "vault":
-            paths.setdefault(one.on, []).append(one.verb)
+    for permission in sorted(needed):
+        if permission.system == "vault":
+            paths.setdefault(permission.on, []).append(permission.verb)
     return [f'path "{path}" {{\n  capabilities = {json.dumps(paths[path])}\n}}\n' for path in sorted(paths)]

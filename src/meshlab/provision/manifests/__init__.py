@@ -1,1 +1,4 @@
-"""The Kubernetes objects that the plan applies: storage, Vault, chain nodes."""
+"""Builders for the Kubernetes manifests that plans apply. Start with `vault` or `chains`.
+
+Manifests, including the scripts in them, are part of the plan hash.
+"""

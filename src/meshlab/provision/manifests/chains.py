@@ -1,6 +1,6 @@
-"""The Kubernetes objects of a chain node: one replica on its own worker, its data on a local volume (facts 2.4).
+"""Kubernetes manifests for a chain node: one replica on a dedicated worker, with its data on a local volume.
 
-Commands are those of the vendors' own guides; a test holds them against `data/programs.csv` and `data/images.csv`.
+The commands follow the vendors' guides. A test compares them with `data/programs.csv` and `data/images.csv`.
 """
 
 from __future__ import annotations
@@ -13,27 +13,29 @@ NAMESPACE = "chains"
 JWT_SECRET = "ethereum-jwt"
 CONSENSUS_IMAGE = "sigp/lighthouse:v8.2.0"
 FRESH_S = 120
-"""A node whose head is older does not follow its chain: one that is cut off says of itself that it is in step."""
+"""A node with an older head is out of sync. Its own status is unreliable: an isolated node reports being synced."""
 _STARTUP_S = 7 * 86400
-"""A first start may fetch a snapshot for hours: nothing is gained by beginning it again."""
+"""A first start may download a snapshot for hours, and restarting it would not help."""
 
 
 @dataclass(frozen=True)
 class Program:
-    """One program of a node, in a container of its own.
+    """One container of a chain node.
 
     Parameters
     ----------
-    port, serves
-        Port of its calls, and a path there that is answered as soon as it serves, however far behind it is.
-    follows
-        A shell command that succeeds while the head is no older than `FRESH_S`.
+    port, startup_path
+        The RPC port, and an HTTP path that responds once the program serves, even if it is not in sync.
+    readiness_command
+        A shell command that succeeds while the head is no older than `MAX_HEAD_AGE_S`.
     peers
-        Ports at which other nodes of the network reach it, opened on the worker too.
+        The protocol and number of each peer-to-peer port. These are also host ports.
     share
-        Its part of the workload's cores and memory.
+        Its fraction of the workload's CPU and memory.
     image
-        Its image, where it is not the one that the design names.
+        Its image, if not the one in the spec.
+    stop
+        The preStop command.
     io_uring
         Whether it needs io_uring, which the runtime's default seccomp profile denies.
     """
@@ -53,7 +55,7 @@ class Program:
 
 @dataclass(frozen=True)
 class Chain:
-    """How one chain's node is run: in which `mode`; ``images`` are the names of the images whose programs these are."""
+    """How a chain's node is run. `images` and `mode` are the supported image names and node mode."""
 
     images: tuple[str, ...]
     mode: str
@@ -63,7 +65,7 @@ class Chain:
 
     @property
     def port(self) -> int:
-        """The port of the node's calls."""
+        """The node's RPC port."""
         return self.programs[0].port
 
 
@@ -93,14 +95,14 @@ _SOLANA = Program(
         *_each("--rpc-bind-address", "$(POD_IP)"),  # --private-rpc alone would bind 127.0.0.1
         "--private-rpc",
         "--full-rpc-api",
-        *_each("--dynamic-port-range", "8000-8030"),  # 26 at least since 4.1
-        "--no-xdp",  # the default since 4.2 wants capabilities of the whole machine's network
+        *_each("--dynamic-port-range", "8000-8030"),  # at least 26 ports since 4.1
+        "--no-xdp",  # XDP, the default since 4.2, needs network capabilities on the host
         *_each("--wal-recovery-mode", "skip_any_corrupted_record"),
         "--limit-ledger-size",
     ),
     8899,
     "/health",
-    # /health compares with what the node has heard: one that hears nothing is "ok". The clock is in its last block.
+    # /health compares with what peers report, so an isolated node is "ok". Use its latest block's clock instead.
     "curl -sf -H 'Content-Type: application/json' -d '"
     '{"jsonrpc":"2.0","id":1,"method":"getAccountInfo","params":'
     '["SysvarC1ock11111111111111111111111111111111",{"encoding":"jsonParsed"}]}'
@@ -121,7 +123,7 @@ _GETH = Program(
     ),
     8545,
     "/",
-    # eth.syncing is false too where no consensus client ever spoke to it.
+    # eth.syncing is also false if no consensus client has ever connected.
     f"geth attach --exec 'Date.now() / 1000 - eth.getBlock(\"latest\").timestamp < {FRESH_S}' /data/geth/geth.ipc"
     " | grep -qx true",
     peers=(("TCP", 30303), ("UDP", 30303)),
@@ -148,7 +150,7 @@ _LIGHTHOUSE = Program(
     share=0.25,
     image=CONSENSUS_IMAGE,
 )
-# github.com/tronprotocol/tron-docker single_node/README.md; the image's own start and configuration (mainnet)
+# github.com/tronprotocol/tron-docker single_node/README.md; uses the image's entrypoint and mainnet config
 _TRON = Program(
     "tron",
     _each("-d", "/data"),
@@ -159,7 +161,7 @@ _TRON = Program(
     peers=(("TCP", 18888), ("UDP", 18888)),
 )
 CHAINS = {
-    # On the machine's network: others are told its address with the ports that it binds, and it reads net.core.*.
+    # Solana uses the host network: it advertises the address and ports that it binds, and reads net.core.*.
     "solana": Chain(("agave", "jito-solana"), "rpc", (_SOLANA,), 300, host_network=True),
     "ethereum": Chain(("client-go", "geth"), "full", (_GETH, _LIGHTHOUSE), 300),
     "tron": Chain(("java-tron",), "full", (_TRON,), 120),
@@ -167,7 +169,7 @@ CHAINS = {
 
 
 def namespace() -> Manifest:
-    """Privileged: peers reach the nodes at ports of their machines, which `baseline` forbids."""
+    """Return the namespace. It is privileged because peers connect to host ports, which `baseline` forbids."""
     labels = {"pod-security.kubernetes.io/enforce": "privileged"}
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE, "labels": labels}}
 
@@ -187,7 +189,7 @@ def service(role: str) -> Manifest:
 
 
 def identity(name: str) -> str:
-    """Gives the name of the Secret with a Solana node's identity."""
+    """Return the name of the Secret with a Solana node's identity."""
     return f"{name}-identity"
 
 
@@ -202,14 +204,16 @@ def stateful_set(
     memory: int,
     grace_s: int = 0,
 ) -> Manifest:
-    """One replica (two with one identity could be slashed), pinned by its volume; requests equal limits.
+    """Return a StatefulSet pinned to `machine`, with requests equal to limits.
+
+    It has one replica, because two nodes with the same identity could be slashed.
 
     Parameters
     ----------
     storage, memory
         In MiB.
     grace_s
-        How long the node gets to stop; 0: as long as its vendor asks for.
+        The termination grace period; 0 selects the vendor's recommendation.
     """
     chain = CHAINS[role]
     secrets = {"solana": ("identity", identity(name)), "ethereum": ("jwt", JWT_SECRET)}
@@ -221,17 +225,19 @@ def stateful_set(
         volumes.append({"name": volume, "secret": {"secretName": secret}})
     if role == "tron":
         mounts.append({"name": "data", "mountPath": "/java-tron/logs", "subPath": "logs"})
-    where = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}]}
-    anti = [
+    node_term = {
+        "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}]
+    }
+    anti_affinity = [
         {"labelSelector": {"matchLabels": {"meshlab/kind": "chain"}}, "topologyKey": "kubernetes.io/hostname"}
     ]
     pod: Manifest = {
         "terminationGracePeriodSeconds": grace_s or chain.grace_s,
         "affinity": {
             "nodeAffinity": {
-                "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [where]}
+                "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}
             },
-            "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti},
+            "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti_affinity},
         },
         "containers": [
             _container(program, program.image or image, cores, memory) | {"volumeMounts": mounts}
@@ -264,29 +270,29 @@ def stateful_set(
 
 
 def _container(program: Program, image: str, cores: float, memory: int) -> Manifest:
-    """Ready is by the age of the head; nothing ends a node that is alive, as a sync may take days."""
-    share = int(memory * program.share)
-    size = {"cpu": f"{int(cores * program.share * 1000)}m", "memory": f"{share}Mi"}
+    """Return a container that is Ready while its head is recent. It has no liveness probe: a sync can take days."""
+    memory_mib = int(memory * program.share)
+    resources = {"cpu": f"{int(cores * program.share * 1000)}m", "memory": f"{memory_mib}Mi"}
     env: list[Manifest] = [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]
-    if program is _TRON:  # the vendor's 12 GB of 16: the rest is for what Java has outside its heap
-        heap = share * 3 // 4
+    if program is _TRON:  # the vendor's ratio, 12 GB of 16; the rest is for off-heap memory
+        heap = memory_mib * 3 // 4
         env.append({"name": "JAVA_OPTS", "value": f"-Xms{heap}m -Xmx{heap}m"})
     peers = [
         {
-            "name": f"peers-{kind.lower()}-{port}"[:15],
+            "name": f"peers-{protocol.lower()}-{port}"[:15],
             "containerPort": port,
             "hostPort": port,
-            "protocol": kind,
+            "protocol": protocol,
         }
-        for kind, port in program.peers
+        for protocol, port in program.peers
     ]
-    found: Manifest = {
+    container: Manifest = {
         "name": program.name,
         "image": image,
         "args": list(program.args),
         "env": env,
         "ports": [{"name": "rpc", "containerPort": program.port, "protocol": "TCP"}, *peers],
-        "resources": {"requests": size, "limits": dict(size)},
+        "resources": {"requests": resources, "limits": dict(resources)},
         "startupProbe": {
             "httpGet": {"path": program.serves, "port": program.port},
             "periodSeconds": 5,
@@ -295,23 +301,23 @@ def _container(program: Program, image: str, cores: float, memory: int) -> Manif
         },
     }
     if program.command:
-        found["command"] = list(program.command)
+        container["command"] = list(program.command)
     if program.io_uring:
-        found["securityContext"] = {"seccompProfile": {"type": "Unconfined"}}
+        container["securityContext"] = {"seccompProfile": {"type": "Unconfined"}}
     if program.follows:
-        found["readinessProbe"] = {
+        container["readinessProbe"] = {
             "exec": {"command": ["sh", "-c", program.follows]},
             "periodSeconds": 10,
             "timeoutSeconds": 10,
             "failureThreshold": 3,
         }
     if program.stop:
-        found["lifecycle"] = {"preStop": {"exec": {"command": list(program.stop)}}}
-    return found
+        container["lifecycle"] = {"preStop": {"exec": {"command": list(program.stop)}}}
+    return container
 
 
 def labels(role: str) -> dict[str, str]:
-    """Gives what a chain's pods are known by."""
+    """Return the labels that select a chain's pods."""
     return {"app.kubernetes.io/name": role, "meshlab/kind": "chain"}
 
 

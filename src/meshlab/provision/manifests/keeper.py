@@ -1,4 +1,4 @@
-"""What Vault's pods keep beside raft's data, each on a volume of its own: the audit log, and snapshots."""
+"""The audit log and snapshot volumes of Vault pods, and the background script that maintains them."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from meshlab.model import Workload
 from meshlab.model.spec import data_file
 
 AUDIT_FILE = "audit/audit.log"
-"""From the server's working directory. OpenBao refuses to lead where it is another than the last leader's (2.7.2)."""
+"""Relative to the working directory. OpenBao 2.7.2 refuses to lead if its path differs from the last leader's."""
 SCRIPT = "keeper.sh"
 _MIB = 2**20
 
 
 @dataclass(frozen=True)
 class Keeper:
-    """The sizes of the two volumes in MiB, 0 for none, and the seconds between two snapshots."""
+    """The sizes of the audit and snapshot volumes in MiB (0 for no volume), and the snapshot interval."""
 
     audit: int = 0
     snapshots: int = 0
@@ -23,7 +23,7 @@ class Keeper:
 
     @classmethod
     def of(cls, workload: Workload) -> Keeper:
-        """Gives what a workload asks for."""
+        """Read a workload's settings, rounding sizes up."""
         audit, snapshots = (
             -int(-size // _MIB) for size in (workload.audit_storage, workload.snapshot_storage)
         )
@@ -31,16 +31,19 @@ class Keeper:
 
     @property
     def volumes(self) -> dict[str, int]:
-        """The size of each volume that there is, by its name."""
+        """The size in MiB of each enabled volume, by name."""
         return {name: size for name, size in (("audit", self.audit), ("snapshots", self.snapshots)) if size}
 
     @property
     def files(self) -> dict[str, str]:
-        """What lies beside the server's configuration."""
+        """The extra files for the server's ConfigMap."""
         return {SCRIPT: data_file("vault-keeper.sh").read_text()} if self.volumes else {}
 
     def beside(self, server: list[str]) -> list[str]:
-        """Gives the container's command. The server stays process 1: a container of its own could not signal it."""
+        """Return a command that runs the script in the background and the server as PID 1.
+
+        A sidecar container could not send signals to the server.
+        """
         if not self.volumes:
             return server
         script = (

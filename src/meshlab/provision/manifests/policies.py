@@ -1,9 +1,9 @@
-"""Who may open a connection to Vault's pods and to the chain nodes, as Kubernetes network policies.
+"""Ingress NetworkPolicies for Vault and the chain nodes.
 
-They rule what comes in, and by port. Where a policy says from whom, no part of the standard can name the API servers,
-by whose proxy a chain node is asked how far it is (cilium/cilium#14724; with Calico they come from
-addresses of the pods' network): so a port that these need is open to all, and its service knows who may do what.
-A pod on its machine's own network (Solana's) is beyond any policy.
+The rules filter mostly by port. Sync status is queried through the API server proxy, and a standard policy
+cannot select the API servers as a source (cilium/cilium#14724; with Calico they use pod network addresses). So
+the ports that they need are open to all, and authorization is left to the service. Policies do not apply to
+host-network pods such as Solana's.
 """
 
 from __future__ import annotations
@@ -16,14 +16,16 @@ from meshlab.provision.manifests.vault import Manifest
 
 
 def of_vault() -> Manifest:
-    """Everybody may ask Vault; only its own pods speak raft with it."""
-    own = {"podSelector": {"matchLabels": dict(vault.LABELS)}}
-    among = {"from": [own], "ports": _ports([("TCP", vault.CLUSTER_PORT)])}
-    return _policy(vault.SET, vault.NAMESPACE, vault.LABELS, {"ports": _ports([("TCP", vault.PORT)])}, among)
+    """Open Vault's API port to all, and its Raft port only to Vault pods."""
+    vault_pods = {"podSelector": {"matchLabels": dict(vault.LABELS)}}
+    raft_rule = {"from": [vault_pods], "ports": _ports([("TCP", vault.CLUSTER_PORT)])}
+    return _policy(
+        vault.SET, vault.NAMESPACE, vault.LABELS, {"ports": _ports([("TCP", vault.PORT)])}, raft_rule
+    )
 
 
 def of_chain(role: str) -> Manifest | None:
-    """Everybody may call a node and be its peer, and nobody reaches what else it listens to; None on host networks."""
+    """Open only a node's RPC and peer ports. Return None if it uses the host network."""
     chain = chains.CHAINS[role]
     if chain.host_network:
         return None

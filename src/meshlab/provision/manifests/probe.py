@@ -25,7 +25,9 @@ def download(address: str) -> tuple[str, ...]:
 
 def pod(name: str, nodes: Sequence[str]) -> Manifest:
     """Return a probe pod for the scheduler to place on one of `nodes`. It meets Pod Security ``restricted``."""
-    where = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": list(nodes)}]}
+    node_term = {
+        "matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": list(nodes)}]
+    }
     container = {
         "name": CONTAINER,
         "image": IMAGE,
@@ -53,7 +55,7 @@ def pod(name: str, nodes: Sequence[str]) -> Manifest:
             "automountServiceAccountToken": False,
             "affinity": {
                 "nodeAffinity": {
-                    "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [where]}
+                    "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}
                 }
             },
             # A site may consist of control-plane or dedicated nodes only.

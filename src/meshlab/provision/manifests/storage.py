@@ -1,4 +1,4 @@
-"""Local storage: one class, and one volume for each claim, pinned to its machine (facts: live-bringup 2.2)."""
+"""Manifests for local storage: a StorageClass, and PersistentVolumes pinned to their machines."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
 
 def storage_class(name: str = STORAGE_CLASS) -> Manifest:
-    """Binding waits for the pod, so that the scheduler knows where it goes; data outlives its claim."""
+    """Return a class that delays binding until the pod is scheduled, and keeps data when a claim is deleted."""
     return {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
@@ -26,16 +26,14 @@ def volume(
     claim: tuple[str, str] | None = None,
     of: str = STORAGE_CLASS,
 ) -> Manifest:
-    """A local volume of a machine.
+    """Return a local PersistentVolume on a machine.
 
     Parameters
     ----------
     storage
         In MiB.
     claim
-        Namespace and name of the one claim it is for; None lets any claim of the class take it.
-    of
-        Its class.
+        The namespace and name of the claim that it is reserved for. With None, any claim of its class can bind it.
     """
     term = {"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}
     spec: Manifest = {

@@ -1,4 +1,4 @@
-"""The Kubernetes objects of a three-pod Vault on raft (facts: live-bringup 2.3), as plain data without secrets."""
+"""Kubernetes manifests for Vault with Raft storage. They contain no secrets."""
 
 from __future__ import annotations
 
@@ -18,33 +18,30 @@ RECOVERY = "vault-recovery"
 STORAGE_CLASS = "local"
 PORT = 8200
 CLUSTER_PORT = 8201
-"""Raft, and what standbys pass on to the active pod."""
+"""The port for Raft and for requests that standbys forward to the active pod."""
 MULTIPLIER = 5
-"""`performance_multiplier` where nobody sets it: heartbeat and election time-out of 5 s, a lease of 2.5 s."""
+"""Vault's default `performance_multiplier`: heartbeat and election timeouts of 5 s, and a lease of 2.5 s."""
 GRACE_S = 30
 MIGRATES = "meshlab/migrates-to"
-"""An annotation of the pods that were started to take another seal: which."""
+"""The pod annotation that names the target seal during a seal migration."""
 LABELS = {"app.kubernetes.io/name": "vault", "app.kubernetes.io/part-of": "meshlab"}
 
 
 def pods(replicas: int) -> list[str]:
-    """Gives the names of the pods, in order."""
-    return [f"{SET}-{n}" for n in range(replicas)]
+    """Return the pod names in ordinal order."""
+    return [f"{SET}-{ordinal}" for ordinal in range(replicas)]
 
 
 def host(pod: str) -> str:
-    """Gives a pod's stable name in the cluster's DNS."""
+    """Return a pod's stable DNS name."""
     return f"{pod}.{HEADLESS}.{NAMESPACE}.svc.cluster.local"
 
 
 def certificate_names(replicas: int) -> list[str]:
-    """Gives the names that Vault's certificate must be good for (a wildcard covers the pods' short names)."""
+    """Return the DNS names that Vault's certificate must cover, including wildcards for the pods."""
     services = [SET, f"{SET}-active", HEADLESS]
-    names = [
-        name
-        for s in services
-        for name in (s, f"{s}.{NAMESPACE}", f"{s}.{NAMESPACE}.svc", f"{s}.{NAMESPACE}.svc.cluster.local")
-    ]
+    suffixes = ("", f".{NAMESPACE}", f".{NAMESPACE}.svc", f".{NAMESPACE}.svc.cluster.local")
+    names = [service + suffix for service in services for suffix in suffixes]
     names += [f"*.{HEADLESS}", f"*.{HEADLESS}.{NAMESPACE}.svc.cluster.local"]
     names += [host(pod) for pod in pods(replicas)] + [f"{pod}.{HEADLESS}" for pod in pods(replicas)]
     return [*names, "localhost"]
@@ -61,10 +58,10 @@ def configuration(
     multiplier: int = MULTIPLIER,
     leaves_kms: bool = False,
 ) -> str:
-    """Gives the server configuration in HCL; the pod's own name comes from its environment.
+    """Return the server configuration in HCL. Each pod gets its own name from its environment.
 
-    Requests are audited on standard output, and with `audit_file` on a volume too.
-    `multiplier` scales raft's time-outs. A server that `leaves_kms` for shares still has to know the key.
+    Requests are audited to standard output and, with `audit_file`, also to a volume. `multiplier` scales the
+    Raft timeouts. Set `leaves_kms` when migrating from KMS to Shamir, which still needs the KMS key.
     """
     joins = "\n".join(
         f"""  retry_join {{
@@ -76,8 +73,8 @@ def configuration(
   }}"""
         for pod in pods(replicas)
     )
-    pace = f"\n  performance_multiplier = {multiplier}" if multiplier != MULTIPLIER else ""
-    # OpenBao locks no memory, and warns of the word; HashiCorp Vault does not start on raft without it.
+    multiplier_line = f"\n  performance_multiplier = {multiplier}" if multiplier != MULTIPLIER else ""
+    # OpenBao has no mlock and warns about this setting. HashiCorp Vault requires it with Raft storage.
     mlock = "" if openbao else "disable_mlock = true\n"
     text = f"""ui = false
 {mlock}
@@ -90,7 +87,7 @@ listener "tcp" {{
 }}
 
 storage "raft" {{
-  path = "/vault/data"{pace}
+  path = "/vault/data"{multiplier_line}
 {joins}
 }}
 
@@ -110,7 +107,7 @@ def _audit(name: str, path: str) -> str:
 
 
 def namespace() -> Manifest:
-    """Pod Security `baseline` is what Talos enforces anyway; said here, so that it does not depend on that."""
+    """Return the namespace. It sets Pod Security `baseline` explicitly instead of relying on the Talos default."""
     labels = {
         "pod-security.kubernetes.io/enforce": "baseline",
         "pod-security.kubernetes.io/warn": "restricted",
@@ -119,7 +116,7 @@ def namespace() -> Manifest:
 
 
 def accounts() -> list[Manifest]:
-    """The service account, its right to review tokens, and to put its state on its own pods."""
+    """Return the service account, and the RBAC objects that let Vault review tokens and label its pods."""
     subject = {"kind": "ServiceAccount", "name": SET, "namespace": NAMESPACE}
     group = "rbac.authorization.k8s.io"
     return [
@@ -148,7 +145,7 @@ def accounts() -> list[Manifest]:
 
 
 def storage(number: int = 1) -> Manifest:
-    """Names the folder of each pod's volume in which Vault keeps its data."""
+    """Return the ConfigMap that names Vault's data directory within each pod's volume."""
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -158,7 +155,7 @@ def storage(number: int = 1) -> Manifest:
 
 
 def recovery(survivors: list[str]) -> Manifest:
-    """Says to each of these pods that they alone are the raft group; it counts at their next start.
+    """Return the ConfigMap that makes `survivors` the only Raft members at their next start.
 
     Source: hashicorp/vault and openbao, "Lost quorum recovery" with ``peers.json``.
     """
@@ -181,12 +178,12 @@ def config_map(text: str, keeper: Keeper) -> Manifest:
 
 
 def services(*, openbao: bool) -> list[Manifest]:
-    """The pods' names (also of those that are not ready: raft needs them), the clients' way, the active one."""
-    active = "openbao-active" if openbao else "vault-active"  # what the server that leads writes on its pod
+    """Return the headless Service (which includes unready pods, for Raft), the client Service and the leader's."""
+    leader_label = "openbao-active" if openbao else "vault-active"  # set by the active server
     ports = [{"name": "https", "port": PORT, "targetPort": PORT}]
     cluster = {"name": "cluster", "port": 8201, "targetPort": 8201}
 
-    def service(name: str, **spec: Any) -> Manifest:
+    def build_service(name: str, **spec: Any) -> Manifest:
         return {
             "apiVersion": "v1",
             "kind": "Service",
@@ -195,10 +192,10 @@ def services(*, openbao: bool) -> list[Manifest]:
         }
 
     return [
-        service(HEADLESS, clusterIP="None", publishNotReadyAddresses=True, ports=[*ports, cluster]),
-        # The chart publishes pods that are not ready here too, and sends clients to sealed ones.
-        service(SET, publishNotReadyAddresses=False),
-        service(f"{SET}-active", selector={**LABELS, active: "true"}),
+        build_service(HEADLESS, clusterIP="None", publishNotReadyAddresses=True, ports=[*ports, cluster]),
+        # The Helm chart publishes unready pods here too, which sends clients to sealed pods.
+        build_service(SET, publishNotReadyAddresses=False),
+        build_service(f"{SET}-active", selector={**LABELS, leader_label: "true"}),
     ]
 
 
@@ -222,7 +219,7 @@ def stateful_set(
     grace_s: int = GRACE_S,
     keeper: Keeper = Keeper(),
 ) -> Manifest:
-    """Three pods that never share a machine, roll only by hand, and are ready only when they can serve.
+    """Return the StatefulSet: one pod per machine, updated only on deletion, and Ready only when it can serve.
 
     Parameters
     ----------
@@ -252,7 +249,7 @@ def stateful_set(
             *({"name": name, "mountPath": f"/vault/{name}"} for name in keeper.volumes),
         ],
         "readinessProbe": _probe("standbyok=true&perfstandbyok=true", periodSeconds=2, failureThreshold=2),
-        # Sealed and not initialised are alive: people must come, a restart would only seal it again.
+        # Sealed and uninitialised pods count as alive: they need an operator, and a restart would not help.
         "livenessProbe": _probe(
             "standbyok=true&perfstandbyok=true&sealedcode=204&uninitcode=204",
             initialDelaySeconds=60,
@@ -265,8 +262,8 @@ def stateful_set(
             "capabilities": {"drop": ["ALL"]},
         },
     }
-    # Vault forms its raft group anew of whom this file names, and deletes it; without a recovery there is none.
-    told = {
+    # Vault rebuilds its Raft membership from peers.json and deletes it. The source exists only during a recovery.
+    recovery_container = {
         "name": "recovery",
         "image": image,
         "command": ["sh", "-c", "cp /vault/recovery/$HOSTNAME.json /vault/data/raft/peers.json || true"],
@@ -278,7 +275,9 @@ def stateful_set(
         ],
         "securityContext": container["securityContext"],
     }
-    anti = [{"labelSelector": {"matchLabels": dict(LABELS)}, "topologyKey": "kubernetes.io/hostname"}]
+    anti_affinity = [
+        {"labelSelector": {"matchLabels": dict(LABELS)}, "topologyKey": "kubernetes.io/hostname"}
+    ]
     spread = {
         "maxSkew": 1,
         "topologyKey": "topology.kubernetes.io/zone",
@@ -288,7 +287,7 @@ def stateful_set(
     pod = {
         "serviceAccountName": SET,
         "terminationGracePeriodSeconds": grace_s,
-        "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti}},
+        "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti_affinity}},
         "topologySpreadConstraints": [spread],
         "nodeSelector": {"node-role.kubernetes.io/control-plane": ""},
         "tolerations": [
@@ -301,7 +300,7 @@ def stateful_set(
             "fsGroup": 1000,
             "seccompProfile": {"type": "RuntimeDefault"},
         },
-        "initContainers": [told],
+        "initContainers": [recovery_container],
         "containers": [container],
         "volumes": [
             {"name": "config", "configMap": {"name": "vault-config"}},
@@ -321,13 +320,15 @@ def stateful_set(
             "updateStrategy": {"type": "OnDelete"},
             "selector": {"matchLabels": dict(LABELS)},
             "template": {"metadata": {"labels": dict(LABELS)}, "spec": pod},
-            "volumeClaimTemplates": [_claim(*one) for one in {"data": storage, **keeper.volumes}.items()],
+            "volumeClaimTemplates": [
+                _claim(*volume) for volume in {"data": storage, **keeper.volumes}.items()
+            ],
         },
     }
 
 
 def class_of(volume: str) -> str:
-    """Gives the storage class of one of a pod's volumes; in one class, any claim could take any volume."""
+    """Return a volume's storage class. Each kind has its own, or a claim could bind the wrong volume."""
     return STORAGE_CLASS if volume == "data" else f"{STORAGE_CLASS}-vault-{volume}"
 
 
@@ -341,14 +342,14 @@ def _claim(volume: str, size: int) -> Manifest:
 
 
 def migrating(usual: Manifest, seal: str) -> Manifest:
-    """Gives the StatefulSet for the time in which Vault gets another seal: its pods say so, and nobody ends them.
+    """Return a copy of the StatefulSet with the migration annotation and with liveness checks postponed.
 
-    A standby of OpenBao that has migrated answers `sys/health` with an error until one of its kind leads.
+    A migrated OpenBao standby fails `sys/health` until a migrated pod becomes the leader.
     """
     changed = copy.deepcopy(usual)
     template = changed["spec"]["template"]
     template["metadata"]["annotations"] = {MIGRATES: seal}
-    # Put off, not left out: an apply does not take away what somebody else has set too.
+    # Delay the probe instead of omitting it: server-side apply keeps fields that another manager also owns.
     template["spec"]["containers"][0]["livenessProbe"]["initialDelaySeconds"] = 30 * 86400
     return changed
 

@@ -1,4 +1,4 @@
-"""What an operation is given: the target, the secrets, the results of the steps before it, and a voice."""
+"""The context passed to every operation: target, secrets, connections and the results of earlier steps."""
 
 from __future__ import annotations
 
@@ -22,16 +22,25 @@ T = TypeVar("T")
 
 
 def _silent(text: str) -> None:
-    """Says nothing; where nobody listens."""
+    """Ignore a progress message."""
 
 
 @dataclass(frozen=True)
 class Context:
-    """The world of one operation. `token` is the client token of this attempt; `cluster` names the tag of everything.
+    """Everything an operation needs at run time.
 
-    ``say`` tells a watching person what is going on; it goes to the journal, so it must not carry a secret.
-    ``absent``, while a plan is compared with what is: the steps whose thing is known not to be there; ``look``
-    has the answers that its steps share then.
+    Parameters
+    ----------
+    cluster
+        The cluster name, with which all resources are tagged.
+    absent
+        While a plan is compared with live state: the ids of the steps whose resource is known not to exist.
+    token
+        The client (idempotency) token of this attempt.
+    say
+        Reports progress. Messages are written to the journal, so they must not contain secrets.
+    look
+        While a plan is compared with live state: a cache of query results shared by its steps. Otherwise None.
     """
 
     target: Target
@@ -52,58 +61,49 @@ class Context:
         return self.shared("ownership", lambda: Ownership(self.strongbox, self.journal))
 
     def shared(self, question: str, ask: Callable[[], T]) -> T:
-        """Gives an answer; while a plan is compared with what is, the one that another step has got."""
+        """Return `compute()`, cached under `key` while a plan is compared with live state."""
         return ask() if self.look is None else self.look.asked(question, ask)
 
     def result(self, step: str) -> Result:
-        """Gives what an earlier step left.
-
-        Raises
-        ------
-        NothingToAsk
-            It has left nothing yet.
-        """
+        """Return the result of an earlier step, or raise `MissingPrerequisite` if it has none yet."""
         if step not in self.results:
             raise NothingToAsk(step)
         return self.results[step]
 
     def insist(self, *steps: str) -> None:
-        """Ends a look whose subject is known not to be there, so that nobody waits for an answer.
+        """Raise `MissingPrerequisite` if the resource of any of these steps is known to be absent.
 
-        Raises
-        ------
-        NothingToAsk
-            What one of these steps makes is not there.
+        This saves a probe from waiting for a reply that cannot come.
         """
         for step in steps:
             if step in self.absent:
                 raise NothingToAsk(step)
 
     def known(self, step: str, key: str) -> Any:
-        """Gives one value of an earlier step's result; None where the step or the value is not there yet."""
+        """Return one value of an earlier step's result, or None if the step or the key is missing."""
         return self.results.get(step, {}).get(key)
 
     def within(self, **changes: Any) -> Context:
-        """Gives the same context with some parts replaced."""
+        """Return a copy with the given fields replaced."""
         return replace(self, **changes)
 
     def wait_until(self, look: Callable[[], Probe], deadline_s: float, what: str) -> Result:
-        """Looks again and again until it is found; says what is missing whenever that changes.
+        """Poll `check` until it returns `Found` without differences, reporting each change of status.
 
         Raises
         ------
         StepFailed
-            The deadline passed (the last reason is in the text), or the run was stopped.
+            The wait timed out (the message includes the last status), or the run was stopped.
         """
         deadline = time.monotonic() + deadline_s
-        said = ""
+        last_reason = ""
         while True:
             probe = look()
             if isinstance(probe, Found) and not probe.differs:
                 return probe.result
-            if probe.reason and probe.reason != said:
+            if probe.reason and probe.reason != last_reason:
                 self.say(probe.reason)
-                said = probe.reason
+                last_reason = probe.reason
             if time.monotonic() >= deadline:
                 hint = f". {probe.hint}" if isinstance(probe, Absent) and probe.hint else ""
                 raise StepFailed(

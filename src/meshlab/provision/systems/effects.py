@@ -16,7 +16,7 @@ _SERVICE_ROLES = {"kubernetes-api": "api", "mesh": "mesh"}
 
 
 def components(name: str, topology: Topology) -> list[str]:
-    """The names in a cluster of what an effect calls `name`; empty if the cluster has no such component."""
+    """Return the names of the components that an effect's `name` refers to; empty if the cluster has none."""
     if name in topology:
         return [name]
     if name in _ENGINES:
@@ -27,7 +27,7 @@ def components(name: str, topology: Topology) -> list[str]:
 
 
 def effects_on(step: Step, topology: Topology) -> list[Effect]:
-    """A step's effects, each on a component of the cluster under the name that its spec gives it."""
+    """Return a step's effects with the component names used in the spec."""
     return [
         replace(effect, component=name)
         for effect in step.effects

@@ -1,4 +1,4 @@
-"""What every system offers: operations that probe, perform and undo, and its part of the plans and of the proof."""
+"""The interfaces that each provisioned system implements: operations, plan steps and verification checks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MAX_NAMED = 8
 
 
 def unowned_message(resources: Iterable[LiveResource]) -> str:
-    """Return the refusal for resources that are not owned, with the ways to continue."""
+    """Return the error message for resources that are not owned, including how to proceed."""
     names = list(dict.fromkeys(map(str, resources)))
     more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
     return (
@@ -32,12 +32,12 @@ def unowned_message(resources: Iterable[LiveResource]) -> str:
 
 def require_owned(resources: Iterable[LiveResource]) -> None:
     """Raise `StepFailed` unless this state created or adopted all of these resources."""
-    if unowned := [one for one in resources if not one.owned]:
+    if unowned := [resource for resource in resources if not resource.owned]:
         raise StepFailed(unowned_message(unowned), "needs-you")
 
 
 class Operation(ABC):
-    """The action of one step. Holds the step's settings; everything live comes from the context.
+    """The implementation of one plan step. It holds the step's settings and gets live state from the context.
 
     ``repeatable``: calling `perform` again after an unknown outcome is harmless, because the call carries
     the same client token or is idempotent by nature. Where it is False, the outcome is probed first.
@@ -46,9 +46,9 @@ class Operation(ABC):
     name: ClassVar[str]
     repeatable: ClassVar[bool] = False
     lags: ClassVar[bool] = False
-    """Whether a probe right after the effect may not see it yet (AWS reads)."""
+    """Whether a probe right after a change may still see the old state, as AWS reads do."""
     founds: ClassVar[str] = ""
-    """The engine of the raft group that it founds; nothing where it founds none."""
+    """The engine of the Raft group that this operation bootstraps; empty if there is none."""
     marks_resources: ClassVar[bool] = False
     """Whether it creates resources with the owner id, which is then journaled with its intent."""
 
@@ -58,18 +58,18 @@ class Operation(ABC):
 
     @abstractmethod
     def probe(self, context: Context) -> Probe:
-        """Looks whether the thing is there. Reads only."""
+        """Check whether the resource exists and matches the step, without changing anything."""
 
     @abstractmethod
     def perform(self, context: Context) -> Result:
-        """Makes it so, by one effect where that can be; returns what others need of it."""
+        """Apply the step, with a single side effect where possible, and return the values that later steps need."""
 
     def undo(self, context: Context) -> Result:
-        """Makes it be gone. What is gone already is fine."""
+        """Delete the resource. Succeed if it is already deleted."""
         raise StepFailed(f"{self.step.title}: this step cannot be undone")
 
     def rights(self) -> set[Right]:
-        """Gives what its credentials must be allowed on AWS, Kubernetes and Vault, whatever it finds there."""
+        """Return every AWS, Kubernetes and Vault permission that the step may need, whatever the live state."""
         return set()
 
     def resources(self, context: Context) -> list[LiveResource]:
@@ -82,7 +82,7 @@ class Operation(ABC):
         return {uuid for uuid, addresses in machines.items() if address is None or address in addresses}
 
     def unmet(self, context: Context) -> tuple[str, ...]:
-        """Says which preconditions do not hold, each with its reason; nothing where all do."""
+        """Return an explanation of each precondition that does not hold."""
         return ()
 
     def pending_edits(self, context: Context) -> tuple[Edit, ...]:
@@ -94,15 +94,18 @@ class Operation(ABC):
         return context.wait_until(look, deadline_s, self.step.title)
 
     def never_happened(self, context: Context) -> bool:
-        """Whether a probe that says Absent *proves* that an earlier attempt had no effect.
+        """Return whether an `Absent` probe proves that an earlier attempt had no effect.
 
-        Asked for irreversible steps after an unknown outcome; the cautious answer is no.
+        Called for irreversible steps after an unknown outcome. False is the safe answer.
         """
         return not self.step.irreversible
 
 
 class Waiting(Operation):
-    """An operation without an effect: it waits until something holds, and says meanwhile what is missing."""
+    """An operation that changes nothing and waits for a condition, reporting its status meanwhile.
+
+    ``patience`` names the target's timeout that limits the wait.
+    """
 
     repeatable = True
     patience: ClassVar[str] = "kubernetes_api"
@@ -117,7 +120,7 @@ class Waiting(Operation):
 
     @abstractmethod
     def look(self, context: Context) -> Probe:
-        """Looks once."""
+        """Check the condition once."""
 
     def perform(self, context: Context) -> Result:
         deadline = getattr(context.target.patience, self.patience)
@@ -148,11 +151,13 @@ class Claim:
     @property
     def status(self) -> str:
         """``passed``, ``failed`` or ``not run``."""
-        return "passed" if self.holds else "failed" if self.ran else "not run"
+        if self.holds:
+            return "passed"
+        return "failed" if self.ran else "not run"
 
     @property
     def blocks(self) -> bool:
-        """Whether the verification fails because of it."""
+        """Whether this result makes the verification fail."""
         return self.required and not self.holds
 
     def to_dict(self) -> dict[str, object]:
@@ -160,37 +165,37 @@ class Claim:
 
 
 def versions_claim(what: str, software: str, wanted: str, running: Mapping[str, str]) -> Claim:
-    """Claims that everywhere the version runs that the design names; says which others there are, and where."""
-    others = [f"{name} {version or 'unknown'}" for name, version in running.items() if version != wanted]
-    right = len(running) - len(others)
-    measured = f"{right} of {len(running)}" + (f"; {', '.join(others)}" if others else "")
-    return Claim(f"every {what} runs {software} {wanted}", measured, bool(running) and not others)
+    """Check that every component in `running` has the expected version, and list those that do not."""
+    mismatches = [f"{name} {version or 'unknown'}" for name, version in running.items() if version != wanted]
+    matching_count = len(running) - len(mismatches)
+    measured = f"{matching_count} of {len(running)}" + (f"; {', '.join(mismatches)}" if mismatches else "")
+    return Claim(f"every {what} runs {software} {wanted}", measured, bool(running) and not mismatches)
 
 
 @dataclass(frozen=True)
 class Subject:
-    """What is verified, from the step's settings."""
+    """The expected cluster, as recorded in the settings of the verification step."""
 
     machines: list[dict[str, str]]
     parts: Mapping[str, Any]
-    """By system, what its claims are about (`System.claimed`)."""
+    """The expectations of each system, by system name (see `System.build_expectations`)."""
 
     @property
     def masters(self) -> list[dict[str, str]]:
-        return [m for m in self.machines if m["role"] == "control-plane"]
+        return [machine for machine in self.machines if machine["role"] == "control-plane"]
 
     def places(self, names: Iterable[str]) -> list[str]:
-        """Gives where the design has these machines: zones, or sites that have none; each as often as it has one."""
-        places = {m["name"]: m["place"] for m in self.machines}
+        """Return the specified zone of each machine, or its site if it has no zone. Sorted, with duplicates."""
+        places = {machine["name"]: machine["place"] for machine in self.machines}
         return sorted(places.get(name, "?") for name in names)
 
 
 Check = Callable[[Context, Subject], Iterator[Claim]]
-"""Gives some claims with their measurements; its docstring says what they are about."""
+"""A function that yields verification results. Its docstring is shown to the user if it cannot run."""
 
 
 def _nothing(draft: Draft) -> None:
-    """Adds no step."""
+    """Leave the plan unchanged."""
 
 
 def _no_part(draft: Draft) -> Any:
@@ -203,20 +208,22 @@ def _no_rights(part: Any) -> set[Right]:
 
 @dataclass(frozen=True)
 class System:
-    """One live system's share of provisioning, declared in one place and listed in `table`.
+    """Everything one system contributes to provisioning. Instances are registered in `table`.
 
     Parameters
     ----------
     operations
-        What its steps do, each under its own name.
+        The operations that its steps refer to by name.
     bring_up, removal
-        Add its steps to a plan that makes the cluster, or takes it away.
-    gone
-        Adds the steps that end it after all removals: what was kept for them is put aside, nothing is proven left.
-    claims, claimed
-        What is proven of it once the cluster is up, and what of the topology that is about (plain JSON).
-    claims_take
-        The rights that measuring them takes, from what `claimed` gave.
+        Add its steps to a plan that creates or destroys the cluster.
+    after_removal
+        Adds the steps that follow all removals, such as archiving secrets or checking for leftovers.
+    checks
+        The verification checks to run once the cluster is up.
+    build_expectations
+        Extracts what the checks need from the topology, as plain JSON.
+    check_permissions
+        Returns the permissions that the checks need, given those expectations.
     """
 
     name: str

@@ -1,4 +1,4 @@
-"""The operation that a step names."""
+"""Look up the operation that implements a plan step."""
 
 from __future__ import annotations
 
@@ -11,17 +11,11 @@ from meshlab.provision.systems.table import SYSTEMS
 OPERATIONS: dict[str, type[Operation]] = {
     operation.name: operation for system in (*SYSTEMS, verify.SYSTEM) for operation in system.operations
 }
-"""Every operation by its name, as the steps of a plan name it."""
+"""Operation classes by the name that plan steps use."""
 
 
 def operation_for(step: Step) -> Operation:
-    """Gives the operation that a step names, ready to be asked.
-
-    Raises
-    ------
-    StepFailed
-        This version has none of that name.
-    """
+    """Instantiate a step's operation, or raise `StepFailed` if this version of meshlab does not have it."""
     try:
         return OPERATIONS[step.operation](step)
     except KeyError:

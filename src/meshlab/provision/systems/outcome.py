@@ -1,4 +1,4 @@
-"""What a look or an effect ends in: found, absent, unclear, nobody answered, or a failure with a reaction."""
+"""The outcomes of probing a resource, and the errors that operations raise."""
 
 from __future__ import annotations
 
@@ -9,25 +9,25 @@ from meshlab.model import LiveError
 from meshlab.provision.plan.field_diff import Edit
 
 Result = dict[str, Any]
-"""What an operation leaves for others: identifiers and addresses, plain JSON, never a secret."""
+"""The output of an operation for later steps: ids and addresses as plain JSON, never secrets."""
 
 
 @dataclass(frozen=True)
 class Found:
-    """The thing is there. `differs` says where it is not as the step wants it."""
+    """The resource exists. `differs` lists the fields that do not match the step."""
 
     result: Result = field(default_factory=dict)
     differs: tuple[Edit, ...] = ()
 
     @property
     def reason(self) -> str:
-        """What differs, in words."""
+        """A description of the differences."""
         return "; ".join(map(str, self.differs))
 
 
 @dataclass(frozen=True)
 class Absent:
-    """The thing is not there, as far as this look can say; `reason` is for the person.
+    """The probe did not find the resource. `reason` is shown to the user.
 
     `hint` is repair advice. The same state occurs during a healthy start, so a wait shows it only on timeout.
     """
@@ -38,14 +38,14 @@ class Absent:
 
 @dataclass(frozen=True)
 class Unclear:
-    """It cannot be told whether the thing is there (no answer, two of them, a contradiction)."""
+    """The probe was inconclusive: the answer was missing, ambiguous or contradictory."""
 
     reason: str
 
 
 @dataclass(frozen=True)
 class Unreachable:
-    """Whoever would know did not answer. It says nothing about the thing: silence is not absence."""
+    """The system did not respond, so the resource may or may not exist."""
 
     reason: str
 
@@ -57,11 +57,19 @@ Reaction = Literal["retry", "unknown", "stop", "needs-you"]
 
 
 class StepFailed(LiveError):
-    """An operation did not do its work. `reaction` says what the executor does about it.
+    """An operation failed.
 
-    ``retry``: nothing was done, the same call again after a pause; ``unknown``: it may have been done, resolve it;
-    ``stop``: the run stops and stays resumable; ``needs-you``: a person must decide, and the text says what.
-    ``spent``: the client token is used up, so the next attempt needs another one. ``silent``: nobody answered.
+    Parameters
+    ----------
+    reaction
+        How the executor responds. ``retry``: nothing changed, so repeat the call after a pause.
+        ``unknown``: the call may have taken effect, so find out first. ``stop``: stop the run, which stays
+        resumable.
+        ``needs-you``: the user must make the decision that the message describes.
+    spent
+        The client token is used up, so the next attempt needs a new one.
+    silent
+        The remote system did not respond.
     """
 
     def __init__(
@@ -81,9 +89,9 @@ class StepFailed(LiveError):
 
 
 class NothingToAsk(StepFailed):
-    """Something that a look needs is not there: what it asks about, or what it asks with. There is nothing to look at.
+    """A probe cannot run because the resource it inspects, or a credential it needs, does not exist.
 
-    ``missing`` is the step whose result it is, or what the strongbox lacks.
+    ``missing`` is the id of the step that creates it, or the name of the missing secret.
     """
 
     def __init__(self, missing: str) -> None:

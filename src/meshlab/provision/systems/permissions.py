@@ -1,4 +1,4 @@
-"""What a step's credentials must be allowed: an action of AWS, a verb on a resource of Kubernetes, a path of Vault."""
+"""The permissions that steps need: AWS IAM actions, Kubernetes RBAC verbs and Vault capabilities."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from typing import Any, Literal
 
 @dataclass(frozen=True, order=True)
 class Right:
-    """One thing that may be done.
+    """One permission in AWS, Kubernetes or Vault.
 
     Parameters
     ----------
     verb
-        IAM's action, RBAC's verb, or Vault's capability.
+        The IAM action, RBAC verb or Vault capability.
     on
-        The resource as kubectl writes it (``statefulsets.apps``, ``pods/exec``), or Vault's path.
+        The resource in kubectl notation (``statefulsets.apps``, ``pods/exec``), or the Vault path.
     namespace, name
-        Of Kubernetes' objects; empty: any.
+        Restrict a Kubernetes permission. Empty means any.
     """
 
     system: Literal["aws", "kubernetes", "vault"]
@@ -29,7 +29,7 @@ class Right:
 
 
 def on_kubernetes(verbs: str, resource: str, namespace: str = "", *names: str) -> set[Right]:
-    """Gives some verbs (``"get patch"``) on the objects of these names; on all where none is named."""
+    """Return permissions for space-separated `verbs` on the named objects, or on all objects if none is named."""
     return {
         Right("kubernetes", verb, resource, namespace, name)
         for verb in verbs.split()
@@ -38,41 +38,52 @@ def on_kubernetes(verbs: str, resource: str, namespace: str = "", *names: str) -
 
 
 def on_object(verbs: str, manifest: Mapping[str, Any]) -> set[Right]:
-    """Gives some verbs on the object of a manifest, whose kind is one of Kubernetes' own."""
-    own = manifest["metadata"]
+    """Return permissions for `verbs` on a manifest's object, which must be of a built-in kind."""
+    metadata = manifest["metadata"]
     resource = resource_of(manifest["kind"], manifest["apiVersion"].rpartition("/")[0])
-    return on_kubernetes(verbs, resource, own.get("namespace", ""), own["name"])
+    return on_kubernetes(verbs, resource, metadata.get("namespace", ""), metadata["name"])
 
 
 def resource_of(kind: str, group: str) -> str:
-    """Gives a kind's resource: ``NetworkPolicy`` is ``networkpolicies.networking.k8s.io``."""
-    one = kind.lower()
-    plural = f"{one[:-1]}ies" if one.endswith("y") else f"{one}es" if one.endswith("s") else f"{one}s"
+    """Return the resource name of a kind, such as ``networkpolicies.networking.k8s.io`` for ``NetworkPolicy``."""
+    singular = kind.lower()
+    if singular.endswith("y"):
+        plural = f"{singular[:-1]}ies"
+    elif singular.endswith("s"):
+        plural = f"{singular}es"
+    else:
+        plural = f"{singular}s"
     return f"{plural}.{group}" if group else plural
 
 
 def into_pods(how: Literal["exec", "portforward"], namespace: str, pods: Iterable[str]) -> set[Right]:
-    """Gives what a websocket into pods takes: it is a GET, and since Kubernetes 1.35 takes `create` as well."""
-    return {one for pod in pods for one in on_kubernetes("get create", f"pods/{how}", namespace, pod)}
+    """Return the permissions for a WebSocket to these pods: `get`, and since Kubernetes 1.35 also `create`."""
+    return {
+        permission
+        for pod in pods
+        for permission in on_kubernetes("get create", f"pods/{how}", namespace, pod)
+    }
 
 
 def on_vault(capabilities: str, *paths: str) -> set[Right]:
-    """Gives some capabilities (``"read sudo"``) on each of these paths."""
-    return {Right("vault", one, path) for one in capabilities.split() for path in paths}
+    """Return permissions for space-separated `capabilities` (``"read sudo"``) on each path."""
+    return {Right("vault", capability, path) for capability in capabilities.split() for path in paths}
 
 
 def told(rights: Iterable[Right]) -> list[str]:
-    """Gives rights for people, a line for each kind of thing: ``kubernetes: get, patch on nodes worker-1``."""
+    """Format permissions as grouped lines, such as ``kubernetes: get, patch on nodes worker-1``."""
     verbs: dict[tuple[str, str, str, str], list[str]] = {}
-    for one in sorted(set(rights)):
-        verbs.setdefault((one.system, one.on, one.namespace, one.name), []).append(one.verb)
+    for permission in sorted(set(rights)):
+        verbs.setdefault(
+            (permission.system, permission.on, permission.namespace, permission.name), []
+        ).append(permission.verb)
     names: dict[tuple[str, str, str, str], list[str]] = {}
-    for (system, on, namespace, name), same in sorted(verbs.items()):
-        names.setdefault((system, on, namespace, ", ".join(same)), []).append(name)
+    for (system, resource, namespace, name), shared_verbs in sorted(verbs.items()):
+        names.setdefault((system, resource, namespace, ", ".join(shared_verbs)), []).append(name)
     return [
-        f"{system}: {same}"
-        + (f" on {on}" if on else "")
-        + (f" {', '.join(named)}" if all(named) else "")
+        f"{system}: {shared_verbs}"
+        + (f" on {resource}" if resource else "")
+        + (f" {', '.join(object_names)}" if all(object_names) else "")
         + (f" in {namespace}" if namespace else "")
-        for (system, on, namespace, same), named in names.items()
+        for (system, resource, namespace, shared_verbs), object_names in names.items()
     ]

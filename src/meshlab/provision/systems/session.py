@@ -1,4 +1,4 @@
-"""Opening what planning and looking need: the workspace of a cluster, its secrets, and its live clients."""
+"""Open a cluster's workspace, secret store and connections for planning or inspection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The systems of a cluster, in the order in which they come up; a new one is a folder of its own and a line here."""
+"""The registry of systems, in bring-up order. To add a system, create its package and list it here."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The proof: each claim of the design measured on the running cluster, one line each."""
+"""The final step of a plan: run every system's verification checks against the live cluster."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from meshlab.provision.systems.table import SYSTEMS
 
 STEP = "verify/claims"
 HOLDS = "passed"
-"""How a claim that holds begins when it is told on the way."""
+"""The prefix of the progress message for a check that passed."""
 CLAIMS = Takes(10.0, 0.3, 3.0)
 
 
@@ -31,28 +31,34 @@ class VerifyClaims(Operation):
 
     def rights(self) -> set[Right]:
         parts = self.settings["parts"]
-        reading = {right for system in SYSTEMS for right in system.claims_take(parts[system.name])}
-        return reading | probing.rights(self.settings["probe"]) if "probe" in self.settings else reading
+        read_permissions = {
+            permission for system in SYSTEMS for permission in system.claims_take(parts[system.name])
+        }
+        return (
+            read_permissions | probing.rights(self.settings["probe"])
+            if "probe" in self.settings
+            else read_permissions
+        )
 
     def probe(self, context: Context) -> Probe:
         return Absent("verification checks run every time")
 
     def perform(self, context: Context) -> Result:
         pods = self.settings.get("probe", {})
-        withheld = self._why_no_probes(context)
-        if not withheld:
+        skip_reason = self._why_no_probes(context)
+        if not skip_reason:
             probing.remove_probes(context, pods)
-        claims = verify(context, Subject(self.settings["machines"], self.settings["parts"]))
-        if not withheld and any(claim.blocks for claim in claims):
-            withheld = "other checks must pass first"
-        claims += probing.not_run(withheld) if withheld else probing.run_probes(context, pods)
-        for claim in claims:
-            label = claim.status.upper() if claim.blocks else claim.status
-            context.say(f"{label}: {claim.claim} ({claim.measured})")
+        outcomes = verify(context, Subject(self.settings["machines"], self.settings["parts"]))
+        if not skip_reason and any(outcome.blocks for outcome in outcomes):
+            skip_reason = "other checks must pass first"
+        outcomes += probing.not_run(skip_reason) if skip_reason else probing.run_probes(context, pods)
+        for outcome in outcomes:
+            label = outcome.status.upper() if outcome.blocks else outcome.status
+            context.say(f"{label}: {outcome.claim} ({outcome.measured})")
         result: Result = {
-            "holds": not any(claim.blocks for claim in claims),
-            "claims": [claim.to_dict() for claim in claims if claim.required],
-            "skipped": [claim.to_dict() for claim in claims if not claim.required],
+            "holds": not any(outcome.blocks for outcome in outcomes),
+            "claims": [outcome.to_dict() for outcome in outcomes if outcome.required],
+            "skipped": [outcome.to_dict() for outcome in outcomes if not outcome.required],
         }
         return result | {"said": summary(result)}
 
@@ -93,31 +99,35 @@ def verdict(results: Mapping[str, Mapping[str, Any]]) -> str:
 
 
 def verify(context: Context, subject: Subject) -> list[Claim]:
-    """Gives every claim of every system with its measurement.
+    """Run the checks of every system and return their results.
 
-    One call that fails is no broken design: what does not hold is measured again, until the time for retries is over.
+    A failure may be transient, so failing checks are repeated until the retry timeout expires.
     """
-    found = {check: _measured(context, subject, check) for system in SYSTEMS for check in system.claims}
+    results_by_check = {
+        check: _measured(context, subject, check) for system in SYSTEMS for check in system.claims
+    }
     # A slow first pass must not use up the time for retries.
     deadline = time.monotonic() + context.target.patience.retries
     while time.monotonic() < deadline:
-        open_yet = [check for check, claims in found.items() if any(claim.blocks for claim in claims)]
-        if not open_yet or context.stop.wait(context.target.patience.poll):
+        failing = [
+            check for check, results in results_by_check.items() if any(result.blocks for result in results)
+        ]
+        if not failing or context.stop.wait(context.target.patience.poll):
             break
-        found |= {check: _measured(context, subject, check) for check in open_yet}
-    return [claim for claims in found.values() for claim in claims]
+        results_by_check |= {check: _measured(context, subject, check) for check in failing}
+    return [result for results in results_by_check.values() for result in results]
 
 
 def _measured(context: Context, subject: Subject, check: Check) -> list[Claim]:
     try:
         return list(check(context, subject))
     except (StepFailed, LiveError) as error:
-        what = (check.__doc__ or check.__name__).strip().rstrip(".")
-        return [Claim(what, f"could not be checked: {error}", False, ran=False)]
+        description = (check.__doc__ or check.__name__).strip().rstrip(".")
+        return [Claim(description, f"could not be checked: {error}", False, ran=False)]
 
 
 def verify_steps(draft: Draft) -> None:
-    """Adds the proof, after everything else."""
+    """Add the verification step after all other steps."""
     pods = probing.placement(draft.topology) if draft.target.real else {}
     caution = (
         f"verification creates {', '.join(pods)} ({probe.IMAGE}) in namespace {probe.NAMESPACE} and deletes these pods"
@@ -133,8 +143,13 @@ def verify_steps(draft: Draft) -> None:
         intent="check",
         settings={
             "machines": [
-                {"name": m.name, "role": m.role, "address": m.address, "place": m.place}
-                for m in draft.topology.machines
+                {
+                    "name": machine.name,
+                    "role": machine.role,
+                    "address": machine.address,
+                    "place": machine.place,
+                }
+                for machine in draft.topology.machines
             ],
             "parts": {system.name: system.claimed(draft) for system in SYSTEMS},
             **({"probe": pods} if pods else {}),

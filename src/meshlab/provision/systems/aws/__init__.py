@@ -1,1 +1,4 @@
-"""AWS: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Provision the AWS side of a cluster: network, keys, instances and addresses.
+
+Start with `steps`, which builds the plan, and `calls`, which has the base classes of the operations.
+"""

@@ -26,12 +26,12 @@ class Location(NamedTuple):
     @classmethod
     def of_preflight(cls, result: Mapping[str, Any]) -> Location:
         """Read a preflight result. Older journals have the region only in the AMI's name."""
-        named = _IMAGE_REGION.search(result.get("image_name", ""))
-        return cls(result["account"], result.get("region") or (named[1] if named else ""))
+        match = _IMAGE_REGION.search(result.get("image_name", ""))
+        return cls(result["account"], result.get("region") or (match[1] if match else ""))
 
     @classmethod
     def of_caller(cls, context: Context) -> Location:
-        """Ask STS, which needs no permission. Raises `StepFailed` without an answer."""
+        """Query STS, which needs no permission. Raise `StepFailed` if the call fails."""
         with aws_errors("identifying the AWS account"):
             aws = context.connections.aws
             return cls(aws.identity().account, aws.region)
@@ -79,7 +79,7 @@ def require_same_account(context: Context) -> None:
     """
     if context.journal and (recorded := recorded_locations(context.journal)):
         caller = Location.of_caller(context)
-        if not any(one.matches(caller) for one in recorded):
+        if not any(location.matches(caller) for location in recorded):
             raise CannotPlan(
                 f"{context.cluster} was created in AWS {' and '.join(map(str, sorted(recorded)))}, but the"
                 f" credentials and target select {caller}: correct AWS_PROFILE, or the target's profile and region"

@@ -1,4 +1,4 @@
-"""How the masters are found: a fixed public address for each, and the endpoint's name for all."""
+"""Addressing of control-plane nodes: an Elastic IP for each, and a private DNS zone for the API endpoint."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _OWNED_BY = " meshlab:owner="
 
 
 def address_step(draft: Draft, machine: Machine, *needs: str) -> str:
-    """Adds the step that gives a machine its elastic IP, and gives the step's id; its price is with the machine's."""
+    """Add the step that allocates a machine's Elastic IP and return its id. The instance step carries the cost."""
     return draft.add(
         f"aws/address-{machine.name}",
         ElasticAddress.name,
@@ -41,22 +41,22 @@ def address_step(draft: Draft, machine: Machine, *needs: str) -> str:
 
 
 def own_name(draft: Draft) -> str:
-    """Gives the endpoint's name where it is for us to make it resolve; else nothing.
+    """Return the API endpoint's host name if meshlab must create its DNS record, otherwise an empty string.
 
-    It is not where people come in through Omni, where it is an address, a machine's name or one of AWS' own, and where
-    something else than a DNS record stands before the masters.
+    No record is needed with Omni or a load balancer, or if the endpoint is an IP address, a machine name or an
+    AWS host name.
     """
     topology = draft.topology
     name = host(draft.topology).rstrip(".")
-    others = [one for one in topology.of(LoadBalancer) if one.technology != "dns"]
-    if draft.mode == "omni" or others or address(name) or machine_at(topology, name):
+    load_balancers = [balancer for balancer in topology.of(LoadBalancer) if balancer.technology != "dns"]
+    if draft.mode == "omni" or load_balancers or address(name) or machine_at(topology, name):
         return ""
     return name if "." in name and not name.endswith(".amazonaws.com") else ""
 
 
 def endpoint_step(draft: Draft, name: str, vpc: str, *needs: str) -> str:
-    """Adds the step that makes a name lead to the masters, and gives the step's id."""
-    row = prices()["hosted-zone"]
+    """Add the step that points `name` at the control-plane nodes and return its id."""
+    price = prices()["hosted-zone"]
     return draft.add(
         ENDPOINT,
         PrivateName.name,
@@ -69,12 +69,12 @@ def endpoint_step(draft: Draft, name: str, vpc: str, *needs: str) -> str:
         reads=(vpc,),
         settings={"part": "endpoint", "name": name, "addresses": sorted(draft.control_plane)},
         natural_key="VPC, zone name and zone comment",
-        cost=Cost(per_month=row.mid, source=row.source),
+        cost=Cost(per_month=price.mid, source=price.source),
     )
 
 
 def leaves_name_step(draft: Draft, machine: Machine, others: Iterable[str], *needs: str) -> str:
-    """Adds the step after which the endpoint's name leads to a master no more, and gives the step's id."""
+    """Add the step that removes a node from the endpoint's DNS record and return its id."""
     return draft.add(
         f"{ENDPOINT}-without-{machine.name}",
         LeavesName.name,
@@ -88,7 +88,7 @@ def leaves_name_step(draft: Draft, machine: Machine, others: Iterable[str], *nee
 
 
 class ElasticAddress(AwsOperation):
-    """An elastic IP at one machine. AllocateAddress has neither token nor natural key: the tag is all there is."""
+    """The Elastic IP of one machine. AllocateAddress has no client token or natural key, so only tags identify it."""
 
     name = "aws.address"
     kind = "elastic-ip"
@@ -101,33 +101,37 @@ class ElasticAddress(AwsOperation):
         return f"aws/{self.settings['machine']}"
 
     def probe(self, context: Context) -> Probe:
-        found = super().probe(context)
-        has = context.known(self._launch, "public_ip")
-        if isinstance(found, Absent) and has and self.step.intent != "remove":
-            return Absent(f"replaces public IP {has}; cross-site tunnels drop until peers learn the new IP")
-        return found
+        outcome = super().probe(context)
+        current_ip = context.known(self._launch, "public_ip")
+        if isinstance(outcome, Absent) and current_ip and self.step.intent != "remove":
+            return Absent(
+                f"replaces public IP {current_ip}; cross-site tunnels drop until peers learn the new IP"
+            )
+        return outcome
 
     def describe(self, thing: Any) -> Result:
         return {"id": thing.id, "public_ip": thing.public_ip}
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        wanted = context.known(self._launch, "id")
-        if not thing.instance or self._launch in context.absent or wanted not in (None, thing.instance):
-            there = thing.instance or "no instance"
-            words = f"{thing.public_ip} is associated with {there}"
-            yield Edit("instance", thing.instance or None, wanted or self.settings["machine"], words)
+        instance_id = context.known(self._launch, "id")
+        if not thing.instance or self._launch in context.absent or instance_id not in (None, thing.instance):
+            associated = thing.instance or "no instance"
+            description = f"{thing.public_ip} is associated with {associated}"
+            yield Edit(
+                "instance", thing.instance or None, instance_id or self.settings["machine"], description
+            )
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import allocate_address, associate_address
 
-        thing = self.find(context) or self.only(allocate_address(aws, self.tags(context)), context)
-        associate_address(aws, thing.id, context.result(self._launch)["id"])
-        return self.describe(thing)
+        resource = self.find(context) or self.only(allocate_address(aws, self.tags(context)), context)
+        associate_address(aws, resource.id, context.result(self._launch)["id"])
+        return self.describe(resource)
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         from meshlab.live.aws.network import release_address
 
-        if thing.association:  # a terminated instance lets go of it by itself; from another it is not taken
+        if thing.association:  # termination disassociates it; never take it from another instance
             raise StepFailed(
                 f"{thing.public_ip} is still used by {thing.instance or 'an interface'}", "retry"
             )
@@ -135,17 +139,17 @@ class ElasticAddress(AwsOperation):
 
 
 def mark(context: Context) -> str:
-    """Gives the comment by which the cluster's zone is known; a zone has no region, and is made without tags."""
+    """Return the comment that identifies the cluster's hosted zone. Zones are global and are created without tags."""
     return zone_comment(context.cluster, context.target.region)
 
 
 def zone_comment(cluster: str, region: str) -> str:
-    """Gives that comment for a cluster in a region."""
+    """Return the hosted zone comment for a cluster in a region."""
     return f"meshlab:cluster={cluster} in {region}"
 
 
 def zones_of(context: Context) -> list[PrivateZone]:
-    """Gives the private zones that were made for the cluster."""
+    """Return the private hosted zones created for the cluster."""
     from meshlab.live.aws.names import private_zones
 
     zones = private_zones(context.connections.aws)
@@ -153,9 +157,9 @@ def zones_of(context: Context) -> list[PrivateZone]:
 
 
 class PrivateName(AwsOperation):
-    """A private zone of the endpoint's name, whose one record has the masters' addresses.
+    """A private hosted zone for the API endpoint, with one A record that lists the control-plane nodes.
 
-    Where somebody has made a zone of that name for our VPC, it is theirs: it is left as it is.
+    If someone else has created a zone of that name for the VPC, it is left unchanged.
     """
 
     name = "aws.endpoint"
@@ -184,20 +188,20 @@ class PrivateName(AwsOperation):
         )
 
     def probe(self, context: Context) -> Probe:
-        found = super().probe(context)
-        if not isinstance(found, Absent) or self.step.intent == "remove":
-            return found
+        outcome = super().probe(context)
+        if not isinstance(outcome, Absent) or self.step.intent == "remove":
+            return outcome
         with aws_errors(self.step.title):
-            theirs = self._of_others(context)
-        return Found({"of_others": theirs}) if theirs else found
+            foreign_zone_id = self._of_others(context)
+        return Found({"of_others": foreign_zone_id}) if foreign_zone_id else outcome
 
     def _of_others(self, context: Context) -> str:
         from meshlab.live.aws import names
 
         aws = context.connections.aws
         vpc = context.known("aws/vpc", "id")
-        alike = (zone.id for zone in names.private_zones(aws) if zone.name == self.settings["name"])
-        return next((zone for zone in alike if vpc in names.networks_of(aws, zone)), "")
+        same_name_ids = (zone.id for zone in names.private_zones(aws) if zone.name == self.settings["name"])
+        return next((zone for zone in same_name_ids if vpc in names.networks_of(aws, zone)), "")
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         from meshlab.live.aws import names
@@ -219,41 +223,47 @@ class PrivateName(AwsOperation):
     def _elsewhere(self, zone: PrivateZone, aws: AwsSession) -> Iterator[Edit]:
         from meshlab.live.aws.names import records
 
-        own = (one for one in records(aws, zone.id) if (one.name, one.type) == (zone.name, "A"))
-        there = sorted(value for one in own for value in one.values)
-        if there != list(self.settings["addresses"]):
-            yield Edit("DNS A record", ", ".join(there) or None, ", ".join(self.settings["addresses"]))
+        a_records = (
+            record for record in records(aws, zone.id) if (record.name, record.type) == (zone.name, "A")
+        )
+        addresses = sorted(value for record in a_records for value in record.values)
+        if addresses != list(self.settings["addresses"]):
+            yield Edit("DNS A record", ", ".join(addresses) or None, ", ".join(self.settings["addresses"]))
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import names
 
-        thing = self.find(context)
+        resource = self.find(context)
         vpc = context.result("aws/vpc")["id"]
-        if thing is None:
+        if resource is None:
             comment = mark(context) + _OWNED_BY + context.ownership.owner_id()
-            thing = names.create_zone(aws, str(self.settings["name"]), vpc, comment, token=context.token)
-        elif vpc not in names.networks_of(aws, thing.id):
-            names.associate_zone(aws, thing.id, vpc)
-        names.point(aws, thing, self.settings["addresses"])
-        return self.describe(thing)
+            resource = names.create_zone(aws, str(self.settings["name"]), vpc, comment, token=context.token)
+        elif vpc not in names.networks_of(aws, resource.id):
+            names.associate_zone(aws, resource.id, vpc)
+        names.point(aws, resource, self.settings["addresses"])
+        return self.describe(resource)
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         from meshlab.live.aws import names
 
-        held = names.records(aws, thing.id)
-        if others := [f"{one.type} {one.name}" for one in held if (one.name, one.type) != (thing.name, "A")]:
+        records = names.records(aws, thing.id)
+        if foreign_records := [
+            f"{record.type} {record.name}"
+            for record in records
+            if (record.name, record.type) != (thing.name, "A")
+        ]:
             raise StepFailed(
-                f"hosted zone {thing.id} has records that meshlab did not create: {', '.join(others)}; delete them"
-                " first",
+                f"hosted zone {thing.id} has records that meshlab did not create: {', '.join(foreign_records)};"
+                " delete them first",
                 "needs-you",
             )
-        for one in held:
-            names.delete_record(aws, thing.id, one)
+        for record in records:
+            names.delete_record(aws, thing.id, record)
         names.delete_zone(aws, thing.id)
 
 
 class LeavesName(PrivateName):
-    """The record of our zone has only these `addresses`: those of the masters that stay. It makes no zone."""
+    """Reduce the endpoint's A record to the `addresses` of the remaining nodes. Never creates a zone."""
 
     name = "aws.leaves-endpoint"
     looks = ("route53:ListHostedZones", "route53:ListResourceRecordSets")

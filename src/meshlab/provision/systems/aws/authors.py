@@ -1,4 +1,4 @@
-"""Who changed what a step had made on AWS, as far as CloudTrail tells us."""
+"""Find out from CloudTrail who changed an AWS resource outside meshlab."""
 
 from __future__ import annotations
 
@@ -10,29 +10,36 @@ from meshlab.provision.systems.context import Context
 
 
 def last_change(context: Context, step: str) -> str:
-    """Says who changed a step's object last since we looked, with which call and when.
+    """Return the user, API call and time of the latest external change since the step last completed.
 
-    Empty where nobody did, where CloudTrail has not heard of it yet (which takes about 15 minutes), or where it is not
-    for us to read.
+    Return an empty string if there was none, CloudTrail has not delivered it yet (about 15 minutes), or access
+    is denied.
     """
     from meshlab.live.aws.errors import AwsError
     from meshlab.live.aws.trail import changes_of
 
     rows = context.journal.records() if context.journal else []
-    last = next((row for row in reversed(rows) if row.step == step and row.kind in SETTLED), None)
-    if last is None or not last.data.get("id"):
+    last_settled = next((row for row in reversed(rows) if row.step == step and row.kind in SETTLED), None)
+    if last_settled is None or not last_settled.data.get("id"):
         return ""
-    ours = {one for row in rows for one in str(row.data.get("request_id", "")).split()}
-    since = datetime.fromtimestamp(int(last.time), UTC)  # the trail has whole seconds
+    meshlab_request_ids = {
+        request_id for row in rows for request_id in str(row.data.get("request_id", "")).split()
+    }
+    since = datetime.fromtimestamp(int(last_settled.time), UTC)  # CloudTrail has one-second resolution
     is_global = step in ("aws/endpoint", "aws/vault-role")
     try:
-        for event in changes_of(context.connections.aws, str(last.data["id"]), since, is_global=is_global):
+        for event in changes_of(
+            context.connections.aws, str(last_settled.data["id"]), since, is_global=is_global
+        ):
             record = json.loads(event.get("CloudTrailEvent") or "{}")
-            # Of a call whose reply was lost we never heard the id; it has our client token.
-            repeated = bool(last.token) and last.token in (record.get("requestParameters") or {}).values()
-            if record.get("requestID") not in ours and not repeated:
-                who = event.get("Username") or "somebody"
-                return f"{who} called {event['EventName']} at {event['EventTime'].astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+            # If a reply was lost, its request id is unknown, but the call has our client token.
+            has_our_token = (
+                bool(last_settled.token)
+                and last_settled.token in (record.get("requestParameters") or {}).values()
+            )
+            if record.get("requestID") not in meshlab_request_ids and not has_our_token:
+                user = event.get("Username") or "somebody"
+                return f"{user} called {event['EventName']} at {event['EventTime'].astimezone(UTC):%Y-%m-%d %H:%M} UTC"
     except AwsError:
-        pass  # the right may be lacking, and the difference is told without it
+        pass  # permission may be missing; the drift is then reported without an author
     return ""

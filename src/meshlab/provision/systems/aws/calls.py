@@ -1,4 +1,8 @@
-"""Calls to AWS as operations: tagged, found again by token, natural key or tag; errors turned into reactions."""
+"""Base classes for AWS operations.
+
+They tag resources, find them again after an interruption (by client token, natural key or tag), allow for
+eventually consistent reads, and translate AWS errors into `StepFailed`.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ PART = "meshlab:part"
 OWNER = "meshlab:owner"
 MACHINE = "meshlab:machine"
 REMOVE = "remove/"
-"""What the id of a removal begins with; the rest is the step that made the thing."""
+"""A removal step's id is this prefix plus the id of the step that created the resource."""
 _BEGUN = "a run was interrupted while creating this resource"
 
 
@@ -47,12 +51,12 @@ SIGN_IN = {
     "ExpiredTokenException": _OLD,
     "RequestExpired": _OLD,
 }
-"""What to do where AWS was not asked, or did not listen, because of who asks; by the error's code."""
+"""Advice for missing or expired credentials, by error code."""
 
 
 @contextmanager
 def aws_errors(what: str) -> Iterator[None]:
-    """Turns an AWS error into what the executor does about it (facts: live-bringup 1.3)."""
+    """Convert an `AwsError` into a `StepFailed` with the appropriate reaction."""
     from meshlab.live.aws.errors import AwsError, ErrorKind
 
     reactions: dict[ErrorKind, Reaction] = {
@@ -69,12 +73,14 @@ def aws_errors(what: str) -> Iterator[None]:
         yield
     except AwsError as error:
         reaction = reactions.get(error.kind, "stop")
-        spent = error.kind in (ErrorKind.TOKEN_SPENT, ErrorKind.CAPACITY)
+        token_spent = error.kind in (ErrorKind.TOKEN_SPENT, ErrorKind.CAPACITY)
         if error.code in SIGN_IN:
-            # Nothing was asked: it says nothing of the account, so that a plan can be made and say what was not seen.
+            # Treat this as unreachable, so that planning can continue and report what it could not inspect.
             raise StepFailed(SIGN_IN[error.code], "stop", silent=True) from None
-        silent = error.kind in (ErrorKind.UNREACHABLE, ErrorKind.THROTTLED)
-        raise StepFailed(f"{what}: {error}", reaction, error.request_id, spent=spent, silent=silent) from None
+        unreachable = error.kind in (ErrorKind.UNREACHABLE, ErrorKind.THROTTLED)
+        raise StepFailed(
+            f"{what}: {error}", reaction, error.request_id, spent=token_spent, silent=unreachable
+        ) from None
 
 
 def resource_tags(cluster: str, part: str) -> dict[str, str]:
@@ -83,7 +89,7 @@ def resource_tags(cluster: str, part: str) -> dict[str, str]:
 
 
 def ours(context: Context, kind: str) -> list[Any]:
-    """Gives the objects of one of EC2's kinds that have the cluster's tag: one question serves all steps of a look."""
+    """Return the EC2 resources of one type that have the cluster tag. While planning, all steps share this query."""
     from meshlab.live.aws.sweep import find_by_tag
 
     return find_by_tag(context.connections.aws, kind, {TAG: context.cluster})
@@ -102,7 +108,7 @@ def expect_recent(context: Context) -> None:
 
 
 class AwsLook(Waiting):
-    """A look at the account; `looks` are the IAM actions that it takes, `makes` those whose right it asks for."""
+    """A read-only check of the AWS account. It declares IAM actions in the same attributes as `AwsOperation`."""
 
     looks: ClassVar[tuple[str, ...]] = ()
     makes: ClassVar[tuple[str, ...]] = ()
@@ -125,14 +131,9 @@ class AwsLook(Waiting):
         return super().probe(context)
 
     def lasting(self, context: Context, failure: StepFailed) -> Probe:
-        """Fails where look after look saw the same for as long as reads may lag; until then AWS may show what was.
+        """Raise `failure` once consecutive probes have seen it for the whole read lag; until then return `Absent`.
 
-        An answer is as old as its question, however late it comes: time counts from where the looks began.
-
-        Raises
-        ------
-        StepFailed
-            The given one.
+        A slow reply may be as stale as its request, so time is measured between the starts of the probes.
         """
         since = self._seen_before.get(str(failure), self._begun)
         self._seen[str(failure)] = since
@@ -142,10 +143,10 @@ class AwsLook(Waiting):
 
 
 class AwsOperation(Operation):
-    """An operation on one AWS object of one kind, which carries our tags; `kind` is EC2's name of it.
+    """An operation on one tagged AWS resource. `kind` is its EC2 resource type.
 
-    ``looks``, ``makes`` and ``removes`` are the IAM actions that looking, making and removing take; ``mends`` those
-    that it takes only where the object is there and differs.
+    ``looks``, ``makes`` and ``removes`` are the IAM actions needed to read, create and delete it. ``mends`` are
+    the actions needed only to repair one that differs from the spec.
     """
 
     lags = True
@@ -167,7 +168,7 @@ class AwsOperation(Operation):
 
     def resources(self, context: Context) -> list[LiveResource]:
         with aws_errors(self.step.title):
-            return [self.classify(thing, context) for thing in self.find_all(context)]
+            return [self.classify(resource, context) for resource in self.find_all(context)]
 
     def classify(self, thing: Any, context: Context) -> LiveResource:
         """Decide whether a result of `find_all` is owned."""
@@ -181,80 +182,86 @@ class AwsOperation(Operation):
         if any(row.kind in SETTLED and row.data.get("id") == id for row in ownership.rows):
             return True
         step = self.step.id.removeprefix(REMOVE)
-        begun = [row.seq for row in ownership.legacy_rows(step) if row.kind is Kind.INTENT]
-        return bool(begun) and not any(
-            row.seq > begun[-1] and row.kind in SETTLED and row.step.removeprefix(REMOVE) == step
+        intent_seqs = [row.seq for row in ownership.legacy_rows(step) if row.kind is Kind.INTENT]
+        return bool(intent_seqs) and not any(
+            row.seq > intent_seqs[-1] and row.kind in SETTLED and row.step.removeprefix(REMOVE) == step
             for row in ownership.rows
         )
 
     def _require_owned(self, found: list[Any], context: Context) -> None:
         """Reads are eventually consistent, so a listing can contain what the check before the step did not."""
         if context.look is None:  # a plan reports all such resources together
-            require_owned(self.classify(thing, context) for thing in found)
+            require_owned(self.classify(resource, context) for resource in found)
 
     def find_all(self, context: Context) -> list[Any]:
-        """Gives every object with our tags."""
-        return [thing for thing in ours(context, self.kind) if thing.tags.get(PART) == self.settings["part"]]
+        """Return every resource with this step's tags."""
+        return [
+            resource
+            for resource in ours(context, self.kind)
+            if resource.tags.get(PART) == self.settings["part"]
+        ]
 
     def find(self, context: Context) -> Any:
-        """Gives the one object with our tags; None where there is none.
+        """Return the resource with this step's tags, or None.
 
         Raises
         ------
         StepFailed
-            There are two, and the journal does not know one of them: only a person can say which one counts.
+            Several match and the journal does not single one out, so the user must choose.
         """
         self._let_reads_catch_up(context)
-        found = self.find_all(context)
-        if not found and self._let_an_earlier_attempt_show(context):
-            found = self.find_all(context)
-        self._require_owned(found, context)
-        if len(found) > 1:
-            known = _known(context)
-            used = [thing for thing in found if thing.id in known]
-            if len(used) == 1:
-                return used[0]
-            names = ", ".join(thing.id for thing in found)
+        resources = self.find_all(context)
+        if not resources and self._let_an_earlier_attempt_show(context):
+            resources = self.find_all(context)
+        self._require_owned(resources, context)
+        if len(resources) > 1:
+            journaled_ids = _known(context)
+            journaled = [resource for resource in resources if resource.id in journaled_ids]
+            if len(journaled) == 1:
+                return journaled[0]
+            names = ", ".join(resource.id for resource in resources)
             raise StepFailed(
-                f"{self.step.title!r}: {len(found)} resources have the same meshlab tags: {names}; delete all but one",
+                f"{self.step.title!r}: {len(resources)} resources have the same meshlab tags: {names};"
+                " delete all but one",
                 "needs-you",
             )
-        return found[0] if found else None
+        return resources[0] if resources else None
 
     def _let_reads_catch_up(self, context: Context) -> bool:
-        """Waits while AWS may still show what was before our own latest change; says whether it had to.
+        """Wait until reads reflect our latest creation or deletion of the resource. Return whether a wait was
+        needed.
 
-        What was removed a moment ago nobody builds upon, and what was made a moment ago is not taken for gone.
+        Otherwise a step could reuse a resource that was just deleted, or fail to delete one that was just created.
         """
-        made = self.step.id.removeprefix(REMOVE)
-        before = made if self.step.intent == "remove" else REMOVE + made
-        rows = context.journal.of_step(before) if context.journal else []
+        create_step = self.step.id.removeprefix(REMOVE)
+        opposite_step = create_step if self.step.intent == "remove" else REMOVE + create_step
+        rows = context.journal.of_step(opposite_step) if context.journal else []
         times = [row.time for row in rows if row.kind in SETTLED]
-        left = _lag_left(context, times[-1]) if times else 0.0
-        if left > 0:
-            self._wait(context, left)
+        remaining_s = _lag_left(context, times[-1]) if times else 0.0
+        if remaining_s > 0:
+            self._wait(context, remaining_s)
             context.connections.aws.look_anew()
-        return left > 0
+        return remaining_s > 0
 
     def _let_an_earlier_attempt_show(self, context: Context) -> bool:
-        """Waits while AWS may not show what an attempt before this one has made; says whether there was one.
+        """Wait until anything created by an earlier attempt is visible. Return whether there was such an attempt.
 
-        That one may have made the object and failed at its next call, or have ended well in the run before. A read that
-        has shown it does not bind the next.
+        That attempt may have created the resource and failed on its next call, or succeeded in the previous
+        run. Even after one read has shown the resource, the next may not.
         """
-        tried: list[Record] = []
-        made_at = 0.0
+        attempts: list[Record] = []
+        created_at = 0.0
         for row in context.journal.records() if context.journal else []:
             if row.step == self.step.id and row.kind in SETTLED:
-                tried.clear()
-                made_at = row.time
+                attempts.clear()
+                created_at = row.time
             elif row.step == self.step.id and row.kind in (Kind.INTENT, Kind.FAILED):
-                tried.append(row)
-        if len(tried) > 1 and tried[-1].kind is Kind.INTENT:
-            made_at = tried[-2].time
-        elif not _lag_left(context, made_at):
+                attempts.append(row)
+        if len(attempts) > 1 and attempts[-1].kind is Kind.INTENT:
+            created_at = attempts[-2].time
+        elif not _lag_left(context, created_at):
             return False
-        self._wait(context, _lag_left(context, made_at))
+        self._wait(context, _lag_left(context, created_at))
         context.connections.aws.look_anew()
         return True
 
@@ -271,7 +278,7 @@ class AwsOperation(Operation):
             except AwsError as error:
                 if error.kind is not ErrorKind.NOT_FOUND:
                     raise
-            # A listing still showed what somebody has just deleted, and the next question knew better.
+            # A stale listing contained a resource that was just deleted, and the follow-up call did not find it.
             self._wait(context, context.target.patience.read_lag)
             context.connections.aws.look_anew()
             return self._look(context)
@@ -279,10 +286,10 @@ class AwsOperation(Operation):
     def _look(self, context: Context) -> Probe:
         if self.step.intent == "remove":
             return self._to_remove(context)
-        thing = self.find(context)
-        if thing is None:
+        resource = self.find(context)
+        if resource is None:
             return Absent()
-        return Found(self.describe(thing), tuple(self.differences(thing, context)))
+        return Found(self.describe(resource), tuple(self.differences(resource, context)))
 
     def perform(self, context: Context) -> Result:
         with aws_errors(self.step.title):
@@ -291,78 +298,85 @@ class AwsOperation(Operation):
         return result | {"request_id": context.connections.request_ids()}
 
     def _to_remove(self, context: Context) -> Probe:
-        found = self.find_all(context)
-        if not found and self._let_reads_catch_up(context):
-            found = self.find_all(context)
-        if found:
-            return Found(self.describe(found[0]))
+        resources = self.find_all(context)
+        if not resources and self._let_reads_catch_up(context):
+            resources = self.find_all(context)
+        if resources:
+            return Found(self.describe(resources[0]))
         return Unclear(f"{_BEGUN}; AWS may not list it yet") if self._begun(context) else Absent()
 
     def _begun(self, context: Context) -> bool:
-        """Whether some run, in whatever life, began to make what this step removes, and nothing says how that ended."""
-        made = self.step.id.removeprefix(REMOVE)
+        """Return whether any run, even before an earlier destroy, began creating the resource with no recorded
+        outcome.
+        """
+        create_step = self.step.id.removeprefix(REMOVE)
         rows = context.journal.records() if context.journal else []
-        told = [r for r in rows if r.step == made or (r.step == REMOVE + made and r.kind in SETTLED)]
-        return open_intent(told) is not None
+        history = [
+            record
+            for record in rows
+            if record.step == create_step or (record.step == REMOVE + create_step and record.kind in SETTLED)
+        ]
+        return open_intent(history) is not None
 
     def undo(self, context: Context) -> Result:
-        """Removes everything with our tags; what may just have been made is waited for as long as reads may lag."""
+        """Delete all resources with this step's tags. After an interrupted creation, keep checking for the read lag."""
         patience = context.target.patience
-        until = time.monotonic() + (patience.read_lag if self._begun(context) else 0.0)
+        deadline = time.monotonic() + (patience.read_lag if self._begun(context) else 0.0)
         while True:
-            begun = time.monotonic()
+            started_at = time.monotonic()
             with aws_errors(self.step.title):
-                found = self._remove_when_free(context)
-            if found or begun >= until:
+                removed = self._remove_when_free(context)
+            if removed or started_at >= deadline:
                 return {"request_id": context.connections.request_ids()}
             context.say(_BEGUN)
             self._wait(context, patience.poll)
 
     def _remove_when_free(self, context: Context) -> list[Any]:
-        """Waits while something holds it: a load balancer's network interfaces stay for minutes after it is gone."""
+        """Retry the deletion while the resource is in use: a load balancer's interfaces outlive it by minutes."""
         from meshlab.live.aws.errors import AwsError, ErrorKind
 
         patience = context.target.patience
-        said = False
-        until = time.monotonic() + patience.deletion
+        reported = False
+        deadline = time.monotonic() + patience.deletion
         while True:
             try:
                 return self._remove_all(context)
             except AwsError as error:
                 if error.kind is not ErrorKind.DEPENDENCY:
                     raise
-                if time.monotonic() >= until:
-                    held = f"still in use after {patience.deletion:g} s: {error}; delete its dependents and resume"
-                    raise StepFailed(f"{self.step.title}: {held}", "needs-you", error.request_id) from None
-                if not said:
+                if time.monotonic() >= deadline:
+                    message = f"still in use after {patience.deletion:g} s: {error}; delete its dependents and resume"
+                    raise StepFailed(f"{self.step.title}: {message}", "needs-you", error.request_id) from None
+                if not reported:
                     context.say(f"the resource is still in use: {error}")
-                said = True
+                reported = True
             self._wait(context, patience.poll)
 
     def _remove_all(self, context: Context, *, sure: bool = False) -> list[Any]:
-        """Removes what is shown, and gives it.
+        """Delete and return the listed resources.
 
-        Where rights go by tags, what is gone and still shown is not "not found" but forbidden: it has no tag any more.
+        Under a tag-based IAM policy, deleting an already deleted resource is denied instead of "not found",
+        because it has no tags. So a denial is retried once after the read lag.
         """
         from meshlab.live.aws.errors import AwsError
 
-        found = self.find_all(context)
-        self._require_owned(found, context)
+        resources = self.find_all(context)
+        self._require_owned(resources, context)
         try:
-            for thing in found:
-                gone(lambda thing=thing: self.remove(thing, context.connections.aws, context))
+            for resource in resources:
+                gone(lambda resource=resource: self.remove(resource, context.connections.aws, context))
         except AwsError as error:
             if sure or error.code != "UnauthorizedOperation":
                 raise
             self._wait(context, context.target.patience.read_lag)
             self._remove_all(context, sure=True)
-        return found
+        return resources
 
     def only(self, made: Any, context: Context) -> Any:
-        """Gives what was just made without a client token, unless another runner has taken over meanwhile.
+        """Return a resource just created without a client token, or raise `Fenced` if another runner has taken over.
 
-        The request may have been on its way for long, while that other one looked, saw nothing and made its own. Then
-        ours is taken back, once the journal says which one is used.
+        While our request was in flight, the other runner may have found nothing and created a duplicate. Ours
+        is deleted if the journal then shows that the other one is used.
         """
         try:
             permission.insist()
@@ -370,10 +384,10 @@ class AwsOperation(Operation):
             journal = context.journal
             assert journal is not None
             patience = context.target.patience
-            until = time.monotonic() + patience.read_lag + patience.retries
-            while not (known := _settled(journal, self.step.id)) and time.monotonic() < until:
+            deadline = time.monotonic() + patience.read_lag + patience.retries
+            while not (settled_id := _settled(journal, self.step.id)) and time.monotonic() < deadline:
                 time.sleep(patience.poll)
-            if known and known != made.id:
+            if settled_id and settled_id != made.id:
                 with permission.given_by(lambda: None), aws_errors(self.step.title):
                     gone(lambda: self.remove(made, context.connections.aws, context))
             raise
@@ -383,46 +397,50 @@ class AwsOperation(Operation):
         return {"id": thing.id}
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        """Gives where the object is not as the plan wants it."""
+        """Yield the fields in which the resource differs from the plan."""
         yield from ()
 
     @abstractmethod
     def make(self, context: Context, aws: AwsSession) -> Result:
-        """Makes it, or makes it as it should be."""
+        """Create the resource, or update it to match the plan."""
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
-        """Removes it; overridden where there is something to remove."""
+        """Delete the resource. The default does nothing."""
 
 
 def actions(kind: type[AwsLook | AwsOperation], step: Step, *, mending: bool = True) -> set[str]:
-    """Gives the IAM actions that a step may call; without `mending` none that only puts right what was changed."""
-    making = (*kind.makes, *(kind.mends if mending else ()))
-    return {*kind.looks, *(kind.removes if step.intent == "remove" else making)}
+    """Return the IAM actions that a step may call, optionally without those that only repair drift."""
+    write_actions = (*kind.makes, *(kind.mends if mending else ()))
+    return {*kind.looks, *(kind.removes if step.intent == "remove" else write_actions)}
 
 
 def _lag_left(context: Context, since: float) -> float:
-    """Gives the seconds for which reads may still show what was before a change at that Unix time."""
+    """Return how much longer reads may be stale after a change at Unix time `since`."""
     lag = context.target.patience.read_lag
     return max(0.0, min(since + lag - time.time(), lag))
 
 
 def _settled(journal: Journal, step: str) -> str:
-    """Gives the object that a step ended in, in this life of the cluster; "" where it has not ended."""
-    ends = [record for record in journal.ever(step) if record.kind in SETTLED]
-    return str(ends[-1].data.get("id", "")) if ends else ""
+    """Return the resource id that a step recorded since the last destroy; empty if it has not completed."""
+    settled = [record for record in journal.ever(step) if record.kind in SETTLED]
+    return str(settled[-1].data.get("id", "")) if settled else ""
 
 
 def _known(context: Context) -> set[str]:
-    """Gives the objects that steps of this life of the cluster ended in."""
+    """Return the resource ids that completed steps recorded since the last destroy."""
     journal = context.journal
     if journal is None:
         return set()
     life = journal.life()
-    return {str(r.data.get("id")) for r in journal.records() if r.life == life and r.kind in SETTLED}
+    return {
+        str(record.data.get("id"))
+        for record in journal.records()
+        if record.life == life and record.kind in SETTLED
+    }
 
 
 def gone(call: Any) -> None:
-    """Calls a removal; what is not there any more needs none."""
+    """Run `call`, ignoring the error that the resource does not exist."""
     from meshlab.live.aws.errors import AwsError, ErrorKind
 
     try:

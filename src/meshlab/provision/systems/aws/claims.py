@@ -1,4 +1,4 @@
-"""What is proven of AWS on the running cluster, claim by claim."""
+"""Verification checks for the cluster's security group and EC2 instances."""
 
 from __future__ import annotations
 
@@ -21,17 +21,22 @@ def not_public(context: Context, subject: Subject) -> Iterator[Claim]:
     with aws_errors("reading the security group"):
         groups = find_by_tag(context.connections.aws, "security-group", {TAG: context.cluster})
     rules = {rule for group in groups for rule in single_rules(group.ingress)}
-    public = {(p, first, last) for p, first, last, peer in rules if peer in _ANYWHERE}
-    wide = [
-        port for port in (6443, 50000) if any(p in ("tcp", "-1") and a <= port <= b for p, a, b in public)
+    public = {(protocol, first, last) for protocol, first, last, peer in rules if peer in _ANYWHERE}
+    exposed_ports = [
+        port
+        for port in (6443, 50000)
+        if any(protocol in ("tcp", "-1") and first <= port <= last for protocol, first, last in public)
     ]
+    open_ports = ", ".join(f"{protocol} {first}" for protocol, first, _ in sorted(public))
     yield Claim(
         "the Kubernetes API (6443) and Talos API (50000) are closed to the internet",
-        f"open to the internet: {', '.join((f'{p} {a}' for p, a, _ in sorted(public))) or 'nothing'}",
-        bool(groups) and not wide,
+        f"open to the internet: {open_ports or 'nothing'}",
+        bool(groups) and not exposed_ports,
     )
-    mesh = [r for r in rules if r[0] == "udp" and r[1] <= 51820 <= r[2]]
-    yield Claim("UDP 51820 is open for KubeSpan", f"allowed by {len(mesh)} UDP rules", bool(mesh))
+    kubespan_rules = [rule for rule in rules if rule[0] == "udp" and rule[1] <= 51820 <= rule[2]]
+    yield Claim(
+        "UDP 51820 is open for KubeSpan", f"allowed by {len(kubespan_rules)} UDP rules", bool(kubespan_rules)
+    )
 
 
 def instances(context: Context, subject: Subject) -> Iterator[Claim]:
@@ -44,25 +49,27 @@ def instances(context: Context, subject: Subject) -> Iterator[Claim]:
     aws = context.connections.aws
     tags = {TAG: context.cluster}
     with aws_errors("reading the instances"):
-        found = find_by_tag(aws, "instance", tags)
+        ec2_instances = find_by_tag(aws, "instance", tags)
         volumes = find_by_tag(aws, "volume", tags)
-        grouped = [i.tags[GROUP_TAG] for i in found if GROUP_TAG in i.tags]
+        grouped = [instance.tags[GROUP_TAG] for instance in ec2_instances if GROUP_TAG in instance.tags]
         if any(name.startswith(f"{context.cluster}/") for name in grouped):
             suspended = {group.id for group in groups_tagged(aws, TAG, context.cluster) if not group.active}
             grouped = [name for name in grouped if name not in suspended]
-    zones = sorted(i.zone for i in found)
-    wanted = subject.places(subject.parts["aws"])
-    spread = "in a separate zone" if len(set(wanted)) == len(wanted) else "in its specified zone"
+    zones = sorted(instance.zone for instance in ec2_instances)
+    expected_zones = subject.places(subject.parts["aws"])
+    spread = (
+        "in a separate zone" if len(set(expected_zones)) == len(expected_zones) else "in its specified zone"
+    )
     yield Claim(
         f"no etcd voter is in an active Auto Scaling group, and each is {spread}",
-        f"{len(found)} instances in {len(set(zones))} zones, {len(grouped)} in an active Auto Scaling group",
-        zones == wanted and not grouped,
+        f"{len(ec2_instances)} instances in {len(set(zones))} zones, {len(grouped)} in an active Auto Scaling group",
+        zones == expected_zones and not grouped,
     )
-    clear = [v["VolumeId"] for v in volumes if not v.get("Encrypted")]
+    unencrypted = [volume["VolumeId"] for volume in volumes if not volume.get("Encrypted")]
     yield Claim(
         "all control-plane disks are encrypted",
-        f"{len(volumes)} volumes, {len(clear)} unencrypted",
-        len(volumes) >= len(subject.parts["aws"]) and not clear,
+        f"{len(volumes)} volumes, {len(unencrypted)} unencrypted",
+        len(volumes) >= len(subject.parts["aws"]) and not unencrypted,
     )
 
 

@@ -1,4 +1,4 @@
-"""The rules of the EC2 machines' firewall, in AWS's terms."""
+"""Translate the spec's firewall into security group rules."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from meshlab.review.interface import stated
 _ANYWHERE = ("0.0.0.0/0", "::/0")
 NEVER_PUBLIC = {6443: "the Kubernetes API", 50000: "the Talos API"}
 EVERYTHING = {"protocol": "-1", "first": -1, "last": -1, "peers": ["0.0.0.0/0"], "why": ""}
-"""The rule with which AWS makes each group: all may go out."""
+"""The default outbound rule of a new security group."""
 _AWS_TIME = "169.254.169.123"
-"""Like its resolver and its metadata service, it is reached past any security group."""
+"""Security groups do not filter traffic to it, as with the VPC resolver and the metadata service."""
 
 
 def security_rules(draft: Draft) -> list[dict[str, Any]]:
-    """Gives what the EC2 machines' firewall lets in, in AWS's terms.
+    """Return the inbound security group rules of the EC2 machines.
 
     Raises
     ------
@@ -28,40 +28,34 @@ def security_rules(draft: Draft) -> list[dict[str, Any]]:
     """
     firewall = _firewall(draft)
     rules = [_rule(draft.topology, firewall, rule, rule.sources) for rule in firewall.rules]
-    for port, what in NEVER_PUBLIC.items():
+    for port, purpose in NEVER_PUBLIC.items():
         if any(_opens(rule, "tcp", port) and set(rule["peers"]) & set(_ANYWHERE) for rule in rules):
             raise CannotPlan(
-                f"{firewall.name} opens {what} (tcp {port}) to the internet; allow only your operators' CIDRs"
+                f"{firewall.name} opens {purpose} (tcp {port}) to the internet; allow only your operators' CIDRs"
             )
     return rules
 
 
 def egress_rules(draft: Draft) -> list[dict[str, Any]]:
-    """Gives what it lets out.
-
-    Raises
-    ------
-    CannotPlan
-        It keeps in what no master comes up without.
-    """
+    """Return the outbound rules, or raise `CannotPlan` if they block a port that control-plane nodes need."""
     firewall = _firewall(draft)
     if not firewall.egress:
         return [dict(EVERYTHING)]
     rules = [_rule(draft.topology, firewall, rule, rule.destinations) for rule in firewall.egress]
-    lacking = [
-        f"{protocol} {port} ({what})"
-        for protocol, port, what in _going_out(draft.topology)
+    blocked = [
+        f"{protocol} {port} ({purpose})"
+        for protocol, port, purpose in _going_out(draft.topology)
         if not any(_opens(rule, protocol, port) for rule in rules)
     ]
-    if lacking:
+    if blocked:
         raise CannotPlan(
-            f"{firewall.name} blocks outbound {', '.join(lacking)}: add `egress` rules to it in the spec"
+            f"{firewall.name} blocks outbound {', '.join(blocked)}: add `egress` rules to it in the spec"
         )
     return rules
 
 
 def _going_out(topology: Topology) -> Iterator[tuple[str, int, str]]:
-    """Gives the ports that a master calls, wherever that is (facts: live-bringup 1.5)."""
+    """Yield the protocol, port and purpose of each outbound connection that a control-plane node needs."""
     yield "tcp", 443, "images, discovery"
     if topology.overlay is not None:
         yield "udp", 51820, "KubeSpan"
@@ -78,8 +72,10 @@ def rules_are_assumed(draft: Draft) -> bool:
 
 
 def _specified(draft: Draft) -> Firewall | None:
-    names = {m.name for m in draft.cloud}
-    return next((f for f in draft.topology.of(Firewall) if names & set(f.machines)), None)
+    names = {machine.name for machine in draft.cloud}
+    return next(
+        (firewall for firewall in draft.topology.of(Firewall) if names & set(firewall.machines)), None
+    )
 
 
 def _firewall(draft: Draft) -> Firewall:
@@ -136,7 +132,7 @@ def _opens(rule: dict[str, Any], protocol: str, port: int) -> bool:
 def _peer(topology: Topology, firewall: Firewall, source: str) -> str:
     if source == firewall.name:
         return "self"
-    site = next((s for s in topology.sites if s.name == source), None)
+    site = next((candidate for candidate in topology.sites if candidate.name == source), None)
     if site is not None:
         return site.network
     try:

@@ -1,4 +1,4 @@
-"""The launch template and the machines on AWS; and the proof that nothing is left."""
+"""Operations for the launch template and EC2 instances, and the check for leftovers after a destroy."""
 
 from __future__ import annotations
 
@@ -32,33 +32,21 @@ if TYPE_CHECKING:
 
 
 def living(context: Context) -> dict[str, str]:
-    """Gives the ids of the cluster's instances by their addresses, without those that end.
-
-    Raises
-    ------
-    StepFailed
-        AWS did not answer, or refused.
-    """
+    """Return the cluster's instance ids by private IP, excluding terminating ones. Raise `StepFailed` on AWS errors."""
     with aws_errors("listing EC2 instances"):
-        found = ours(context, Instance.kind)
-    return {one.private_ip: one.id for one in found if one.state != "shutting-down"}
+        instances = ours(context, Instance.kind)
+    return {instance.private_ip: instance.id for instance in instances if instance.state != "shutting-down"}
 
 
 def terminated(context: Context, ids: Collection[str]) -> set[str]:
-    """Gives those of some instances that were made for the cluster, in any of its lives, and are there no more.
-
-    Raises
-    ------
-    StepFailed
-        AWS did not answer, or refused.
-    """
+    """Return those `ids` that ever belonged to the cluster and no longer exist. Raise `StepFailed` on AWS errors."""
     from meshlab.live.aws.sweep import existing
 
-    made = recorded_ids(context).intersection(ids)
-    if not made:
+    owned_ids = recorded_ids(context).intersection(ids)
+    if not owned_ids:
         return set()
     with aws_errors("listing EC2 instances"):
-        return made - set(existing(context.connections.aws, made))
+        return owned_ids - set(existing(context.connections.aws, owned_ids))
 
 
 def recorded_ids(context: Context) -> set[str]:
@@ -67,18 +55,18 @@ def recorded_ids(context: Context) -> set[str]:
 
 
 def _made(context: Context) -> set[str]:
-    """Gives the ids of what was made on AWS in all lives of the cluster, as its journal has them."""
+    """Return all AWS resource ids in the journal, including those from before a destroy."""
     rows = context.journal.records() if context.journal else []
     return {str(row.data.get("id", "")) for row in rows if row.step.startswith("aws/")}
 
 
 def _disk_key(step: Step, context: Context) -> str | None:
-    """Gives the key for a step's disks; None in a plan from before they had one."""
+    """Return the KMS key for a step's volumes; None for older plans without one."""
     return str(context.result(DISK_KEY)["arn"]) if DISK_KEY in step.needs else None
 
 
 class LaunchTemplate(AwsOperation):
-    """What the three machines have in common: image, type, encrypted disk, metadata service with one hop."""
+    """The settings that all instances share: AMI, instance type, encrypted volume and metadata hop limit."""
 
     name = "aws.launch-template"
     kind = "launch-template"
@@ -92,18 +80,18 @@ class LaunchTemplate(AwsOperation):
         return {"id": thing.id, "version": thing.version}
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        """Compares all that it holds; what it names and is not there itself is the affair of its own step."""
+        """Compare the template's fields. A missing AMI or security group is reported by its own step."""
         from meshlab.live.aws.compute import template_data
 
         image = context.known("aws/preflight", "image")
         group = context.known("aws/security-group", "id")
         key = "the cluster's KMS key" if DISK_KEY in context.absent else context.known(DISK_KEY, "arn")
-        wanted = self._spec(image, group, key).data()
-        unknown = [name for name, known in (("ImageId", image), ("SecurityGroupIds", group)) if not known]
-        there = template_data(context.connections.aws, thing.id)
-        if "tags" in self.settings and not there.get("TagSpecifications"):
+        desired = self._spec(image, group, key).data()
+        unknown = [name for name, value in (("ImageId", image), ("SecurityGroupIds", group)) if not value]
+        actual = template_data(context.connections.aws, thing.id)
+        if "tags" in self.settings and not actual.get("TagSpecifications"):
             yield Edit("launch tags", None, TAG, "launched instances would not be tagged")
-        yield from _apart({name: value for name, value in wanted.items() if name not in unknown}, there)
+        yield from _apart({name: value for name, value in desired.items() if name not in unknown}, actual)
 
     def _spec(self, image: str, group: str, key: str | None) -> LaunchSpec:
         from meshlab.live.aws.compute import LaunchSpec
@@ -126,11 +114,11 @@ class LaunchTemplate(AwsOperation):
         group = context.result("aws/security-group")["id"]
         spec = self._spec(image, group, _disk_key(self.step, context))
         tags = self.tags(context)
-        thing = self.find(context)
-        if thing is None:
+        resource = self.find(context)
+        if resource is None:
             return self.describe(create_launch_template(aws, tags["Name"], spec, tags, token=context.token))
-        version = renew_launch_template(aws, thing.id, spec, token=context.token)
-        return self.describe(thing) | {"version": version}
+        version = renew_launch_template(aws, resource.id, spec, token=context.token)
+        return self.describe(resource) | {"version": version}
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         from meshlab.live.aws.compute import delete_launch_template
@@ -139,7 +127,7 @@ class LaunchTemplate(AwsOperation):
 
 
 class Instance(AwsOperation):
-    """One machine, by one RunInstances call with its own token: no group may ever replace it by itself."""
+    """One instance, launched by its own RunInstances call and client token, so that no group replaces it."""
 
     name = "aws.instance"
     kind = "instance"
@@ -148,8 +136,8 @@ class Instance(AwsOperation):
     makes = (
         "ec2:RunInstances",
         "ec2:CreateTags",
-        "ec2:GetConsoleOutput",  # by which the machine is known before it gets its configuration
-        # EC2 calls these in our name; without them a launch is taken, and the instance ends at once.
+        "ec2:GetConsoleOutput",  # identifies the machine before it is sent its configuration
+        # EC2 calls these on our behalf. Without them the launch is accepted, but the instance terminates at once.
         "kms:CreateGrant",
         "kms:Decrypt",
         "kms:GenerateDataKeyWithoutPlaintext",
@@ -160,7 +148,7 @@ class Instance(AwsOperation):
     removes = ("ec2:TerminateInstances", "ec2:ModifyInstanceAttribute")
 
     def find_all(self, context: Context) -> list[Any]:
-        return [thing for thing in super().find_all(context) if thing.state != "shutting-down"]
+        return [resource for resource in super().find_all(context) if resource.state != "shutting-down"]
 
     def describe(self, thing: Any) -> Result:
         return {
@@ -191,7 +179,7 @@ class Instance(AwsOperation):
             yield Edit(_NAMES["DisableApiTermination"], False, True, "termination protection is off")
 
     def _disk(self, thing: Any, context: Context) -> tuple[str, Volume] | None:
-        """Gives the machine's disk; None where it has none yet, or was planned before disks were compared."""
+        """Return the root volume's id and settings; None if there is none yet, or an older plan does not specify it."""
         from meshlab.live.aws.volumes import root_among, root_volume
 
         if "volume_gib" not in self.settings:
@@ -201,56 +189,58 @@ class Instance(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.compute import run_instance
 
-        thing = self.find(context)
-        if thing is not None:
-            self._change(thing, context, aws)
-            return self.describe(thing)
-        # No configuration as user data: it would hold the cluster's private keys, readable through the metadata
-        # service. It goes over the Talos API in maintenance mode (facts: live-bringup 1.7), or comes from Omni, for
-        # which a token is enough that lets the machine join and is soon worth nothing.
-        joins = context.strongbox.need(JOIN_CONFIG) if self.settings.get("joins") else None
-        made = run_instance(
+        resource = self.find(context)
+        if resource is not None:
+            self._change(resource, context, aws)
+            return self.describe(resource)
+        # The machine configuration is never user data: the metadata service would expose the cluster's private
+        # keys. It is sent over the Talos API in maintenance mode, or comes from Omni, which needs only a
+        # short-lived join token.
+        join_config = context.strongbox.need(JOIN_CONFIG) if self.settings.get("joins") else None
+        launched = run_instance(
             aws,
             token=context.token,
             template=context.result("aws/launch-template")["id"],
             subnet=context.result(str(self.settings["subnet"]))["id"],
             private_ip=str(self.settings["address"]),
             tags=self.tags(context) | {MACHINE: str(self.settings["machine"])},
-            user_data=joins,
+            user_data=join_config,
             volume=volume_of(self.settings) if "volume_gib" in self.settings else None,
             kms_key=_disk_key(self.step, context),
         )
-        return self.describe(made)
+        return self.describe(launched)
 
     def _change(self, thing: Any, context: Context, aws: AwsSession) -> None:
-        """Brings an instance to the disk of the spec, then to its type, for which it must be off, and lets it run."""
+        """Update the volume, then the instance type (which requires a stop), and start the instance."""
         from meshlab.live.aws.compute import change_type, instance, set_termination_protection, start, stop
         from meshlab.live.aws.volumes import modify_volume
 
-        def off() -> Probe:
+        def check_stopped() -> Probe:
             with aws_errors(self.step.title):
-                now = instance(aws, thing.id).state
-            return Found() if now == "stopped" else Absent(f"{thing.id} is {now}")
+                current = instance(aws, thing.id).state
+            return Found() if current == "stopped" else Absent(f"{thing.id} is {current}")
 
-        def as_wanted() -> Probe:
+        def check_volume_modified() -> Probe:
             with aws_errors(self.step.title):
-                now = self._disk(thing, context)
-            # Asked again too soon, AWS would refuse: the next change of a volume is taken after six hours.
-            late = now[1].changes(volume_of(self.settings)) if now else {}
-            return Absent(f"the volume of {thing.id} is still being modified") if late else Found()
+                current = self._disk(thing, context)
+            # Wait until the change is visible: AWS rejects another modification of the volume for six hours.
+            pending_changes = current[1].changes(volume_of(self.settings)) if current else {}
+            return Absent(f"the volume of {thing.id} is still being modified") if pending_changes else Found()
 
         set_termination_protection(aws, thing.id, True)
         disk = self._disk(thing, context)
         if disk is not None and (changes := disk[1].changes(volume_of(self.settings))):
             modify_volume(aws, disk[0], changes)
-            context.wait_until(as_wanted, context.target.patience.instance_running, self.step.title)
-        wanted = str(self.settings["instance_type"])
-        if thing.type != wanted:
+            context.wait_until(
+                check_volume_modified, context.target.patience.instance_running, self.step.title
+            )
+        desired_type = str(self.settings["instance_type"])
+        if thing.type != desired_type:
             if thing.state not in ("stopping", "stopped"):
                 suspend_group_of(thing, context)
                 stop(aws, thing.id)
-            context.wait_until(off, context.target.patience.instance_running, self.step.title)
-            change_type(aws, thing.id, wanted)
+            context.wait_until(check_stopped, context.target.patience.instance_running, self.step.title)
+            change_type(aws, thing.id, desired_type)
         start(aws, thing.id)
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
@@ -265,17 +255,17 @@ class Instance(AwsOperation):
         result = super().undo(context)
         tags = {TAG: context.cluster, PART: str(self.settings["part"])}
 
-        def gone() -> Probe:
+        def check_terminated() -> Probe:
             with aws_errors(self.step.title):
-                left = find_by_tag(context.connections.aws, self.kind, tags)
-            return Absent(f"{left[0].id} is {left[0].state}") if left else Found()
+                remaining = find_by_tag(context.connections.aws, self.kind, tags)
+            return Absent(f"{remaining[0].id} is {remaining[0].state}") if remaining else Found()
 
-        context.wait_until(gone, context.target.patience.deletion, self.step.title)
+        context.wait_until(check_terminated, context.target.patience.deletion, self.step.title)
         return result
 
 
 class InstancesRunning(AwsLook):
-    """Every instance runs, and says where."""
+    """Wait until every instance is running, and record its addresses and zone."""
 
     name = "aws.running"
     patience = "instance_running"
@@ -287,26 +277,31 @@ class InstancesRunning(AwsLook):
         addresses: Result = {}
         with aws_errors(self.step.title):
             expect_recent(context)
-            listed = {one.id: one for one in ours(context, Instance.kind)}
+            listed = {resource.id: resource for resource in ours(context, Instance.kind)}
         for step in self.settings["instances"]:
-            launched = context.result(step)["id"]
+            instance_id = context.result(step)["id"]
             with aws_errors(self.step.title):
-                now = listed.get(launched) or instance(context.connections.aws, launched)
-            if now.state in ("shutting-down", "terminated", "stopping", "stopped"):
-                why = now.state_reason or "no reason reported by AWS"
-                return self.lasting(context, StepFailed(f"{now.id} is {now.state}: {why}"))
-            if now.state != "running":
-                return Absent(f"{now.id} is {now.state}")
-            addresses[step] = {"private": now.private_ip, "public": now.public_ip, "zone": now.zone}
+                current = listed.get(instance_id) or instance(context.connections.aws, instance_id)
+            if current.state in ("shutting-down", "terminated", "stopping", "stopped"):
+                reason = current.state_reason or "no reason reported by AWS"
+                return self.lasting(context, StepFailed(f"{current.id} is {current.state}: {reason}"))
+            if current.state != "running":
+                return Absent(f"{current.id} is {current.state}")
+            addresses[step] = {
+                "private": current.private_ip,
+                "public": current.public_ip,
+                "zone": current.zone,
+            }
         return Found({"instances": addresses})
 
 
 class NothingLeft(AwsLook):
-    """The proof of a destroy, by reads that do not depend on each other (facts: live-bringup 1.10).
+    """Verify a destroy with several independent queries.
 
-    Our tag finds what is ours; the journal of all lives of the cluster knows what was made, and in which VPCs to look
-    for network interfaces, whatever became of the tags. What the cloud provider, the driver of EBS or the controller of
-    load balancers made has their tags; it is named, and never removed: we do not know what is on it.
+    Resources are found by the cluster tag and, in case tags were removed, by the ids in the whole journal. The
+    journal also gives the VPCs to search for network interfaces. Resources created by the cloud provider, the
+    EBS CSI driver or the load balancer controller have their own tags. They are reported but never deleted,
+    because they may hold data.
     """
 
     name = "aws.nothing-left"
@@ -337,27 +332,29 @@ class NothingLeft(AwsLook):
         aws = context.connections.aws
         name = context.cluster
         rows = context.journal.records() if context.journal else []
-        made = _made(context)
+        created_ids = _made(context)
         with aws_errors(self.step.title):
-            left = leftovers(
+            sweep = leftovers(
                 aws,
                 (TAG, context.cluster),
-                vpcs=sorted(i for i in made if i.startswith("vpc-")),
+                vpcs=sorted(resource_id for resource_id in created_ids if resource_id.startswith("vpc-")),
                 roles=sorted(
-                    {str(r.data["id"]) for r in rows if r.step == "aws/vault-role" and "id" in r.data}
+                    {str(row.data["id"]) for row in rows if row.step == "aws/vault-role" and "id" in row.data}
                 ),
             )
-            kept = keys.key(aws, self.settings["kept"]) if "kept" in self.settings else None
+            retained_key = keys.key(aws, self.settings["kept"]) if "kept" in self.settings else None
             zones = [f"hosted zone {zone.name}" for zone in zones_of(context)]
-            there = [one for one in left.resources if kept is None or one != kept.arn]
-            if there := [*there, *left.interfaces, *left.roles, *zones]:
-                return Absent(f"not deleted yet: {', '.join(there)}")
-            untagged = existing(aws, made)
-            theirs = ((f"kubernetes.io/cluster/{name}", "owned"), ("elbv2.k8s.aws/cluster", name))
-            of_kubernetes = sorted({arn for tag in theirs for arn in leftovers(aws, tag).resources})
-        if of_kubernetes:
+            remaining = [arn for arn in sweep.resources if retained_key is None or arn != retained_key.arn]
+            if remaining := [*remaining, *sweep.interfaces, *sweep.roles, *zones]:
+                return Absent(f"not deleted yet: {', '.join(remaining)}")
+            untagged = existing(aws, created_ids)
+            kubernetes_tags = ((f"kubernetes.io/cluster/{name}", "owned"), ("elbv2.k8s.aws/cluster", name))
+            kubernetes_arns = sorted(
+                {arn for tag in kubernetes_tags for arn in leftovers(aws, tag).resources}
+            )
+        if kubernetes_arns:
             text = (
-                f"AWS resources created by Kubernetes remain: {', '.join(of_kubernetes)}. They are still billed and"
+                f"AWS resources created by Kubernetes remain: {', '.join(kubernetes_arns)}. They are still billed and"
                 " may hold data; delete them manually, or remove their cluster tag to keep them"
             )
             return self.lasting(context, StepFailed(text, "needs-you"))
@@ -366,8 +363,11 @@ class NothingLeft(AwsLook):
                 f"{', '.join(untagged)}: created for this cluster but no longer tagged {TAG}; delete manually"
             )
             return self.lasting(context, StepFailed(text, "needs-you"))
-        said = "no AWS resource with the cluster's tag or in its journal remains"
-        result = {"holds": True, "said": f"{said}, except KMS key {kept.arn}" if kept else said}
+        message = "no AWS resource with the cluster's tag or in its journal remains"
+        result = {
+            "holds": True,
+            "said": f"{message}, except KMS key {retained_key.arn}" if retained_key else message,
+        }
         return Found(result | ({"remains": self.settings["remains"]} if "remains" in self.settings else {}))
 
 
@@ -395,13 +395,13 @@ _NAMES = {
 
 
 def _apart(wanted: Any, there: Any, name: str = "") -> Iterator[Edit]:
-    """Gives where a template does not hold what it should; what it holds beside that does not matter."""
+    """Yield the labelled fields of `desired` that differ in `actual`. Extra fields are ignored."""
     if isinstance(wanted, dict):
         for key, value in wanted.items():
             yield from _apart(value, (there or {}).get(key), key)
     elif isinstance(wanted, list) and wanted and isinstance(wanted[0], dict):
-        for mine, theirs in zip(wanted, there or [None] * len(wanted), strict=False):
-            yield from _apart(mine, theirs)
+        for desired_item, actual_item in zip(wanted, there or [None] * len(wanted), strict=False):
+            yield from _apart(desired_item, actual_item)
     elif wanted != there and name in _NAMES:
         yield Edit(_NAMES[name], there, wanted)
 

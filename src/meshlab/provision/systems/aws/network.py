@@ -1,4 +1,4 @@
-"""The network of the cluster on AWS, one effect per operation."""
+"""Operations for the cluster's VPC, subnets, internet gateway, route table and security group."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from meshlab.provision.systems.aws.firewall import EVERYTHING
 
 
 class Vpc(AwsOperation):
-    """The network of the control plane. CreateVpc has neither token nor natural key: the tag is all there is."""
+    """The control plane's VPC. CreateVpc has no client token or natural key, so only tags identify it."""
 
     name = "aws.vpc"
     kind = "vpc"
@@ -50,7 +50,7 @@ class Vpc(AwsOperation):
 
 
 class VpcDns(AwsOperation):
-    """Name resolution and host names in the VPC: two attributes, each a call that may be repeated."""
+    """Enable DNS resolution and host names in the VPC, with one idempotent call each."""
 
     name = "aws.vpc-dns"
     repeatable = True
@@ -65,17 +65,15 @@ class VpcDns(AwsOperation):
         aws = context.connections.aws
         with aws_errors(self.step.title):
             expect_recent(context)
-            off = [
-                Edit(name, there=False, wanted=True)
-                for name, attribute in (
-                    ("EnableDnsSupport", "enableDnsSupport"),
-                    ("EnableDnsHostnames", "enableDnsHostnames"),
-                )
-                if not aws.call("ec2", "describe_vpc_attribute", VpcId=vpc, Attribute=attribute)[name][
-                    "Value"
-                ]
-            ]
-        return Found({"vpc": vpc}, tuple(off))
+            disabled = []
+            for name, attribute in (
+                ("EnableDnsSupport", "enableDnsSupport"),
+                ("EnableDnsHostnames", "enableDnsHostnames"),
+            ):
+                response = aws.call("ec2", "describe_vpc_attribute", VpcId=vpc, Attribute=attribute)
+                if not response[name]["Value"]:
+                    disabled.append(Edit(name, there=False, wanted=True))
+        return Found({"vpc": vpc}, tuple(disabled))
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import enable_vpc_dns
@@ -86,7 +84,7 @@ class VpcDns(AwsOperation):
 
 
 class Subnet(AwsOperation):
-    """A subnet in one zone, which may give its machines public addresses (they must take part in the mesh)."""
+    """A subnet in one zone. It can assign the public IPs that machines need to join the KubeSpan mesh."""
 
     name = "aws.subnet"
     kind = "subnet"
@@ -110,14 +108,14 @@ class Subnet(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import create_subnet, set_public_addresses
 
-        thing = self.find(context)
-        if thing is None:
+        resource = self.find(context)
+        if resource is None:
             vpc = context.result("aws/vpc")["id"]
             zone = str(self.settings["zone"])
             cidr = str(self.settings["cidr"])
-            thing = create_subnet(aws, vpc, zone, cidr, self.tags(context))
-        set_public_addresses(aws, thing.id, bool(self.settings["public"]))
-        return self.describe(thing)
+            resource = create_subnet(aws, vpc, zone, cidr, self.tags(context))
+        set_public_addresses(aws, resource.id, bool(self.settings["public"]))
+        return self.describe(resource)
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         from meshlab.live.aws.network import delete_subnet
@@ -126,7 +124,7 @@ class Subnet(AwsOperation):
 
 
 class InternetGateway(AwsOperation):
-    """The way out; made and attached. The tag finds a lost one, and a VPC takes only one."""
+    """Create and attach the internet gateway. An unattached one is found by tag, and a VPC accepts only one."""
 
     name = "aws.gateway"
     kind = "internet-gateway"
@@ -142,10 +140,10 @@ class InternetGateway(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import attach_internet_gateway, create_internet_gateway
 
-        thing = self.find(context) or self.only(create_internet_gateway(aws, self.tags(context)), context)
-        if not thing.vpc:
-            attach_internet_gateway(aws, thing.id, context.result("aws/vpc")["id"])
-        return self.describe(thing)
+        resource = self.find(context) or self.only(create_internet_gateway(aws, self.tags(context)), context)
+        if not resource.vpc:
+            attach_internet_gateway(aws, resource.id, context.result("aws/vpc")["id"])
+        return self.describe(resource)
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         from meshlab.live.aws.network import delete_internet_gateway, detach_internet_gateway
@@ -156,7 +154,7 @@ class InternetGateway(AwsOperation):
 
 
 class RouteTable(AwsOperation):
-    """A route table of our own, with the default route to the gateway and every subnet in it."""
+    """A dedicated route table for all subnets, with a default route to the internet gateway."""
 
     name = "aws.route-table"
     kind = "route-table"
@@ -170,13 +168,16 @@ class RouteTable(AwsOperation):
         default = dict(thing.routes).get("0.0.0.0/0")
         if gateway is None or default != gateway:
             yield Edit("default route", default, gateway or "the cluster's internet gateway")
-        using = {subnet for _, subnet in thing.associations}
-        without = [name for name in self.settings["subnets"] if context.known(name, "id") not in using]
-        if without:
+        associated = {subnet for _, subnet in thing.associations}
+        unassociated = [
+            name for name in self.settings["subnets"] if context.known(name, "id") not in associated
+        ]
+        if unassociated:
+            count = len(unassociated)
             yield Edit(
                 "subnets",
-                wanted=", ".join(without),
-                words=f"{len(without)} subnet{' does' if len(without) == 1 else 's do'} not use the route table",
+                wanted=", ".join(unassociated),
+                words=f"{count} subnet{' does' if count == 1 else 's do'} not use the route table",
             )
 
     def _subnets(self, context: Context) -> set[str]:
@@ -185,15 +186,15 @@ class RouteTable(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import associate_route_table, create_route, create_route_table
 
-        thing = self.find(context)
-        if thing is None:
+        resource = self.find(context)
+        if resource is None:
             vpc = context.result("aws/vpc")["id"]
-            thing = create_route_table(aws, vpc, self.tags(context), token=context.token)
-        if "0.0.0.0/0" not in {destination for destination, _ in thing.routes}:
-            create_route(aws, thing.id, "0.0.0.0/0", context.result("aws/gateway")["id"])
-        for subnet in sorted(self._subnets(context) - {subnet for _, subnet in thing.associations}):
-            associate_route_table(aws, thing.id, subnet)
-        return self.describe(thing)
+            resource = create_route_table(aws, vpc, self.tags(context), token=context.token)
+        if "0.0.0.0/0" not in {destination for destination, _ in resource.routes}:
+            create_route(aws, resource.id, "0.0.0.0/0", context.result("aws/gateway")["id"])
+        for subnet in sorted(self._subnets(context) - {subnet for _, subnet in resource.associations}):
+            associate_route_table(aws, resource.id, subnet)
+        return self.describe(resource)
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         from meshlab.live.aws.network import delete_route_table, disassociate_route_table
@@ -204,7 +205,7 @@ class RouteTable(AwsOperation):
 
 
 class SecurityGroup(AwsOperation):
-    """The control plane's security group, with exactly the rules of the spec, in and out."""
+    """The control plane's security group, with exactly the spec's inbound and outbound rules."""
 
     name = "aws.security-group"
     kind = "security-group"
@@ -220,45 +221,52 @@ class SecurityGroup(AwsOperation):
     removes = ("ec2:DeleteSecurityGroup",)
 
     def _ways(self, thing: Any) -> tuple[tuple[str, tuple[GroupRule, ...], tuple[GroupRule, ...]], ...]:
-        """Gives for `in` and `out` the rules that are wanted and those that are there; of None, a new group's."""
-        there = (thing.ingress, thing.egress) if thing else ((), _rules([EVERYTHING]))
+        """Return (direction, desired rules, current rules) for each direction. None stands for a new group."""
+        existing = (thing.ingress, thing.egress) if thing else ((), _rules([EVERYTHING]))
         return (
-            ("in", _rules(self.settings["rules"]), there[0]),
-            ("out", _rules(self.settings.get("egress", [EVERYTHING])), there[1]),
+            ("in", _rules(self.settings["rules"]), existing[0]),
+            ("out", _rules(self.settings.get("egress", [EVERYTHING])), existing[1]),
         )
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        for way, rules, held in self._ways(thing):
-            wanted = single_rules(rules)
-            there = single_rules(held)
-            for rule in (_rule(one, way) for one in sorted(wanted - there)):
-                yield Edit(f"{way}bound rule", wanted=rule, words=f"missing {way}bound rule: {rule}")
-            for rule in (_rule(one, way) for one in sorted(there - wanted)):
-                yield Edit(f"{way}bound rule", there=rule, words=f"{way}bound rule not in the spec: {rule}")
+        for direction, rules, current_rules in self._ways(thing):
+            desired = single_rules(rules)
+            existing = single_rules(current_rules)
+            for rule in (_rule(flat_rule, direction) for flat_rule in sorted(desired - existing)):
+                yield Edit(
+                    f"{direction}bound rule", wanted=rule, words=f"missing {direction}bound rule: {rule}"
+                )
+            for rule in (_rule(flat_rule, direction) for flat_rule in sorted(existing - desired)):
+                yield Edit(
+                    f"{direction}bound rule",
+                    there=rule,
+                    words=f"{direction}bound rule not in the spec: {rule}",
+                )
 
     def make(self, context: Context, aws: AwsSession) -> Result:
-        """New rules come before old ones go: nothing that both allow is ever cut."""
+        """Add new rules before revoking old ones, so that traffic allowed by both is never interrupted."""
         from meshlab.live.aws import network
         from meshlab.live.aws.objects import GroupRule
 
-        thing = self.find(context)
+        resource = self.find(context)
         tags = self.tags(context)
-        if thing is None:
+        if resource is None:
             vpc = context.result("aws/vpc")["id"]
-            said = str(self.settings["description"])
-            group = network.create_security_group(aws, vpc, tags["Name"], said, tags)
+            description = str(self.settings["description"])
+            group = network.create_security_group(aws, vpc, tags["Name"], description, tags)
         else:
-            group = thing.id
+            group = resource.id
         calls = {"in": (network.authorize, network.revoke), "out": (network.let_out, network.keep_in)}
-        for way, rules, held in self._ways(thing):
-            (allow, forbid), there = calls[way], single_rules(held)
+        for direction, rules, current_rules in self._ways(resource):
+            authorize, revoke = calls[direction]
+            existing = single_rules(current_rules)
             for rule in rules:
-                peers = tuple(peer for *_, peer in sorted(single_rules((rule,)) - there))
+                peers = tuple(peer for *_, peer in sorted(single_rules((rule,)) - existing))
                 if peers:
-                    allow(aws, group, replace(rule, peers=peers))
-                there |= single_rules((rule,))
-            for protocol, first, last, peer in sorted(there - single_rules(rules)):
-                forbid(aws, group, GroupRule(protocol, first, last, (peer,)))
+                    authorize(aws, group, replace(rule, peers=peers))
+                existing |= single_rules((rule,))
+            for protocol, first, last, peer in sorted(existing - single_rules(rules)):
+                revoke(aws, group, GroupRule(protocol, first, last, (peer,)))
         return {"id": group}
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
@@ -268,20 +276,25 @@ class SecurityGroup(AwsOperation):
 
 
 def single_rules(rules: tuple[GroupRule, ...]) -> set[tuple[str, int, int, str]]:
-    """Gives rules as (protocol, first port, last port, peer), one for each peer, so that sets can be compared."""
-    return {(r.protocol, r.first_port, r.last_port, peer) for r in rules for peer in r.peers}
+    """Return a comparable set with one (protocol, first port, last port, peer) tuple per peer."""
+    return {(rule.protocol, rule.first_port, rule.last_port, peer) for rule in rules for peer in rule.peers}
 
 
 def _rules(said: Iterable[Mapping[str, Any]]) -> tuple[GroupRule, ...]:
     from meshlab.live.aws.objects import GroupRule
 
-    return tuple(GroupRule(r["protocol"], r["first"], r["last"], tuple(r["peers"]), r["why"]) for r in said)
+    return tuple(
+        GroupRule(rule["protocol"], rule["first"], rule["last"], tuple(rule["peers"]), rule["why"])
+        for rule in said
+    )
 
 
 def _rule(rule: tuple[str, int, int, str], way: str) -> str:
     protocol, first, last, peer = rule
     ports = str(first) if first == last else f"{first}-{last}"
-    return f"{'all traffic' if protocol == '-1' else f'{protocol} {ports}'} {'from' if way == 'in' else 'to'} {peer}"
+    traffic = "all traffic" if protocol == "-1" else f"{protocol} {ports}"
+    preposition = "from" if way == "in" else "to"
+    return f"{traffic} {preposition} {peer}"
 
 
 OPERATIONS = (

@@ -43,7 +43,7 @@ def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
         return
     account = _Account(context, settings[Preflight.name])
     try:
-        who = account.identity
+        identity = account.identity
         require_same_account(context)
     except CannotPlan as error:
         problem, _, fix = str(error).rpartition(": ")
@@ -54,11 +54,11 @@ def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
             problem, _, fix = SIGN_IN[error.code].partition(": ")
             yield CheckResult("aws.identity", "fail", problem, fix or "correct the profile in the target")
         else:
-            sure = error.kind in (ErrorKind.DENIED, ErrorKind.UNREACHABLE)
+            is_conclusive = error.kind in (ErrorKind.DENIED, ErrorKind.UNREACHABLE)
             fix = "check the AWS credentials and the network path to AWS"
-            yield CheckResult("aws.identity", "fail" if sure else "unknown", str(error), fix)
+            yield CheckResult("aws.identity", "fail" if is_conclusive else "unknown", str(error), fix)
         return
-    yield CheckResult("aws.identity", "pass", f"{who.arn} in {account.aws.region}")
+    yield CheckResult("aws.identity", "pass", f"{identity.arn} in {account.aws.region}")
     checks = account.checks() | {
         "aws.quota.rules": partial(account.rules, settings["aws.security-group"]),
         "aws.rights": partial(account.rights, settings["aws.launch-template"]),
@@ -76,7 +76,7 @@ def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
 class Preflight(AwsLook):
     """Stop a bring-up before it creates anything if an account check fails, and resolve the AMI.
 
-    Permissions are left to `aws_checks`, where the user can skip a false denial.
+    Permissions are left to `run_aws_checks`, where the user can skip a false denial.
     """
 
     name = "aws.preflight"
@@ -102,12 +102,12 @@ class Preflight(AwsLook):
             )
         account = _Account(context, self.settings)
         with aws_errors(self.step.title):
-            number = account.identity.account
+            account_id = account.identity.account
             results = [check() for check in account.checks().values()]
-        if failed := [f"{one.detail} ({one.fix})" for one in results if one.status == "fail"]:
-            raise StepFailed(f"AWS account {number}: {'; '.join(failed)}")
+        if failed := [f"{result.detail} ({result.fix})" for result in results if result.status == "fail"]:
+            raise StepFailed(f"AWS account {account_id}: {'; '.join(failed)}")
         image = {"image": account.ami.id, "image_name": account.ami.name}
-        return Found({"account": number, "region": account.aws.region, **image})
+        return Found({"account": account_id, "region": account.aws.region, **image})
 
 
 @dataclass
@@ -135,9 +135,13 @@ class _Account:
     @cached_property
     def launches(self) -> bool:
         """Whether an instance still has to be launched or started."""
-        running = [one for one in ours(self.context, "instance") if one.state in ("pending", "running")]
-        alike = [one for one in running if one.type == self.settings["instance_type"]]
-        return len(alike) != self.settings.get("machines")
+        running = [
+            instance
+            for instance in ours(self.context, "instance")
+            if instance.state in ("pending", "running")
+        ]
+        matching = [instance for instance in running if instance.type == self.settings["instance_type"]]
+        return len(matching) != self.settings.get("machines")
 
     def checks(self) -> dict[str, Callable[[], CheckResult]]:
         addresses = int(self.settings.get("addresses", 0))
@@ -155,23 +159,37 @@ class _Account:
         """A zone that already holds our subnet is accepted: the first release did not compare zone ids."""
         from meshlab.live.aws import compute, network
 
-        kind = self.settings["instance_type"]
+        instance_type = self.settings["instance_type"]
         problems = {}
-        here = {zone.name: zone.id for zone in network.zones(self.aws)}
-        offering = compute.zones_offering(self.aws, kind) if self.launches else tuple(here)
-        for name, wanted in self.settings["zones"].items():
-            if name not in here:
-                problems[f"zone {name} does not exist in {self.aws.region}"] = f"use one of {', '.join(here)}"
-            elif wanted and here[name] != wanted and not _completed(self.context, f"aws/subnet-{name}"):
-                called = next((one for one, place in here.items() if place == wanted), "not available")
-                moved = f"{name} has zone ID {here[name]}, but the spec has {wanted}, which is {called} here"
-                problems[moved] = "zone names differ between accounts: correct the name or remove `zone-id`"
+        zone_ids = {zone.name: zone.id for zone in network.zones(self.aws)}
+        offering = compute.zones_offering(self.aws, instance_type) if self.launches else tuple(zone_ids)
+        for name, expected_id in self.settings["zones"].items():
+            if name not in zone_ids:
+                problems[f"zone {name} does not exist in {self.aws.region}"] = (
+                    f"use one of {', '.join(zone_ids)}"
+                )
+            elif (
+                expected_id
+                and zone_ids[name] != expected_id
+                and not _completed(self.context, f"aws/subnet-{name}")
+            ):
+                local_name = next(
+                    (zone_name for zone_name, zone_id in zone_ids.items() if zone_id == expected_id),
+                    "not available",
+                )
+                mismatch = (
+                    f"{name} has zone ID {zone_ids[name]}, but the spec has {expected_id},"
+                    f" which is {local_name} here"
+                )
+                problems[mismatch] = (
+                    "zone names differ between accounts: correct the name or remove `zone-id`"
+                )
             elif name not in offering:
-                problems[f"{kind} is not offered in {name}"] = "choose another instance type or zone"
+                problems[f"{instance_type} is not offered in {name}"] = "choose another instance type or zone"
         if problems:
             fixes = "; ".join(dict.fromkeys(problems.values()))
             return CheckResult("aws.zones", "fail", "; ".join(problems), fixes)
-        return CheckResult("aws.zones", "pass", f"{kind} in {', '.join(self.settings['zones'])}")
+        return CheckResult("aws.zones", "pass", f"{instance_type} in {', '.join(self.settings['zones'])}")
 
     def image(self) -> CheckResult:
         try:
@@ -188,13 +206,16 @@ class _Account:
 
         problems = []
         for needs in self.settings["instance_store"]:
-            sizes = compute.nvme_instance_store(self.aws, kind := needs["instance_type"])
+            instance_type = needs["instance_type"]
+            sizes = compute.nvme_instance_store(self.aws, instance_type)
             if len(sizes) < len(needs["sizes"]) or min(sizes) < max(needs["sizes"]):
-                has, wanted = (
-                    " + ".join(f"{size / 1e9:,.0f} GB" for size in one) for one in (sizes, needs["sizes"])
+                available, required = (
+                    " + ".join(f"{size / 1e9:,.0f} GB" for size in disk_sizes)
+                    for disk_sizes in (sizes, needs["sizes"])
                 )
                 problems.append(
-                    f"{needs['name']} lists {wanted} of data disks, but {kind} has {has or 'no'} NVMe instance storage"
+                    f"{needs['name']} lists {required} of data disks,"
+                    f" but {instance_type} has {available or 'no'} NVMe instance storage"
                 )
         if problems:
             fix = "correct `disks` in the spec, or choose an instance type with that instance storage"
@@ -220,35 +241,43 @@ class _Account:
             return self._quota(quota, 0, 0)
         # Both counts come from one listing: a second one could be staler and count our resources twice.
         existing = find_by(self.aws, kind)
-        own = sum(one.tags.get(TAG) == self.context.cluster for one in existing)
-        return self._quota(quota, wanted - own, len(existing))
+        cluster_count = sum(resource.tags.get(TAG) == self.context.cluster for resource in existing)
+        return self._quota(quota, wanted - cluster_count, len(existing))
 
     def rules(self, group: Mapping[str, Any]) -> CheckResult:
         """The quota applies separately to each direction and IP version; a group reference counts for both."""
         counts = []
         for rules in (group["rules"], group.get("egress", ())):
-            single = {(r["protocol"], r["first"], r["last"], peer) for r in rules for peer in r["peers"]}
-            counts += [sum(other not in peer for *_, peer in single) for other in ":."]
+            flat_rules = {
+                (rule["protocol"], rule["first"], rule["last"], peer)
+                for rule in rules
+                for peer in rule["peers"]
+            }
+            counts += [
+                sum(other_family_separator not in peer for *_, peer in flat_rules)
+                for other_family_separator in ":."
+            ]
         return self._quota("rules", max(counts), 0)
 
     def _quota(self, name: str, needed: float, used: float) -> CheckResult:
         from meshlab.live.aws import compute, rights
 
-        check, (service, code, what) = f"aws.quota.{name}", _QUOTAS[name]
+        check = f"aws.quota.{name}"
+        service, code, label = _QUOTAS[name]
         if needed <= 0:
-            return CheckResult(check, "pass", f"no more {what} are needed")
+            return CheckResult(check, "pass", f"no more {label} are needed")
         try:
             limit = compute.quota(self.aws, service, code)
         except AwsError as error:
             if not rights.may_not_ask(error):
                 raise
-            detail = f"{what}: {needed:g} needed, {used:g} in use, quota not readable ({error.code})"
+            detail = f"{label}: {needed:g} needed, {used:g} in use, quota not readable ({error.code})"
             return CheckResult(check, "unknown", detail, f"check {code} in the Service Quotas console")
-        detail = f"{what}: {needed:g} needed, {used:g} of {limit:g} in use"
+        detail = f"{label}: {needed:g} needed, {used:g} of {limit:g} in use"
         if used + needed <= limit:
             return CheckResult(check, "pass", detail)
-        otherwise = ", or set `elastic-ip: false` in the spec" if name == "addresses" else ""
-        return CheckResult(check, "fail", detail, f"raise the quota {code}{otherwise}")
+        alternative = ", or set `elastic-ip: false` in the spec" if name == "addresses" else ""
+        return CheckResult(check, "fail", detail, f"raise the quota {code}{alternative}")
 
     def rights(self, template: Mapping[str, Any]) -> CheckResult:
         """Check the plan's permissions; a launch is dry-run with the `template` step's settings."""
@@ -272,7 +301,9 @@ def _completed(context: Context, step: str) -> bool:
     if journal is None:
         return False
     life = journal.life()
-    return any(r.life == life and r.kind in SETTLED and r.step == step for r in journal.records())
+    return any(
+        record.life == life and record.kind in SETTLED and record.step == step for record in journal.records()
+    )
 
 
 OPERATIONS = (Preflight,)

@@ -1,4 +1,4 @@
-"""Whether the EC2 machines of a plan will be reached from here: said before anything is made."""
+"""Check, before creating anything, that this host will be able to reach a plan's EC2 machines."""
 
 from __future__ import annotations
 
@@ -10,32 +10,34 @@ from meshlab.provision.systems.aws.firewall import NEVER_PUBLIC, security_rules
 
 
 def insist_on_a_way(draft: Draft, plan: Plan) -> None:
-    """Refuses a plan on a real account whose machines nobody could configure.
+    """Reject a plan for a real account if its machines could not be reached to configure them.
 
     Raises
     ------
     CannotPlan
-        The machines get private addresses in a network that this plan makes, and the target does not say what leads
-        there; or they are reached from the internet, and the firewall lets nobody in from there.
+        The plan creates a VPC for which the target has no `reach` rule, or the target uses public IPs
+        and the firewall allows no public source.
     """
     if not draft.target.real or plan.actions.get("aws/vpc") is not Action.CREATE:
         return
-    said = [rule for rule in draft.target.reach if any(rule.holds_for(m.address) for m in draft.cloud)]
+    reach_rules = [
+        rule for rule in draft.target.reach if any(rule.holds_for(machine.address) for machine in draft.cloud)
+    ]
     names = ", ".join(machine.name for machine in draft.cloud)
     network = next(site.network for site in draft.topology.sites if site.name == draft.cloud[0].site)
-    if not said:
+    if not reach_rules:
         raise CannotPlan(
             f"the {len(draft.cloud)} machines on AWS ({names}) would be unreachable from here: they get private"
             f' addresses in a new VPC. Add a rule for {network} to `reach` in the target file: {{"source": "'
             + network
             + '", "by": "public"}; or use "jump" for an SSH bastion, "private" for a VPN (docs/bring-up.md)'
         )
-    if any(rule.by == "public" for rule in said):
+    if any(rule.by == "public" for rule in reach_rules):
         _insist_on_an_open_door(draft)
 
 
 def _insist_on_an_open_door(draft: Draft) -> None:
-    for port, what in NEVER_PUBLIC.items():
+    for port, api_name in NEVER_PUBLIC.items():
         peers = [
             peer
             for rule in security_rules(draft)
@@ -45,7 +47,7 @@ def _insist_on_an_open_door(draft: Draft) -> None:
         ]
         if all(ipaddress.ip_network(peer).is_private for peer in peers):
             raise CannotPlan(
-                f"the target connects over public IPs, but the firewall allows {what} (tcp {port}) only from"
+                f"the target connects over public IPs, but the firewall allows {api_name} (tcp {port}) only from"
                 f" {', '.join(peers) or 'nowhere'}: add your public IP (such as 198.51.100.7/32) to that rule's"
                 " sources"
             )

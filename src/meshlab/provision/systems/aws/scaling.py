@@ -65,11 +65,11 @@ def _recorded_groups(draft: Draft) -> dict[str, bool]:
 
 def group_steps(draft: Draft) -> None:
     """Add a group for each machine that requests one, and remove the groups that the spec no longer requests."""
-    wanted = grouped_machines(draft.topology)
+    requested = grouped_machines(draft.topology)
     previous: tuple[str, ...] = ()  # one at a time: at most one voter is Pending
-    for machine in (one for one in draft.cloud if one.name in wanted):
+    for machine in (candidate for candidate in draft.cloud if candidate.name in requested):
         subnet = f"aws/subnet-{machine.zone}"
-        used = (f"aws/{machine.name}", _TEMPLATE, subnet)
+        inputs = (f"aws/{machine.name}", _TEMPLATE, subnet)
         draft.add(
             _STEP + machine.name,
             AutoScalingGroup.name,
@@ -78,15 +78,15 @@ def group_steps(draft: Draft) -> None:
             " a voter.",
             CALL,
             *draft.started(machine),
-            *used,
+            *inputs,
             *previous,
-            reads=used,
+            reads=inputs,
             settings={**_settings(draft, machine.name), "subnet": subnet},
             natural_key="group name",
         )
         previous = (_STEP + machine.name,)
     for name, exists in _recorded_groups(draft).items():
-        if exists and name not in wanted:
+        if exists and name not in requested:
             _removal(draft, name, "aws/preflight")
 
 
@@ -168,12 +168,12 @@ class AutoScalingGroup(AwsOperation):
             yield Edit("instances", ", ".join(thing.members) or None, instance or machine)
         if (size := f"{thing.minimum}/{thing.desired}/{thing.maximum}") != "0/1/1":
             yield Edit("minimum/desired/maximum size", size, "0/1/1")
-        for what, actual, step in (
+        for label, actual, step in (
             ("launch template", thing.template, _TEMPLATE),
             ("subnet", thing.subnets, self.settings["subnet"]),
         ):
             if actual != (wanted := context.known(step, "id")):
-                yield Edit(what, actual or None, wanted or step)
+                yield Edit(label, actual or None, wanted or step)
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         name = self.settings["name"]
@@ -187,7 +187,8 @@ class AutoScalingGroup(AwsOperation):
             scaling.create(aws, name, template, subnet, self.tags(context))
         members = group.members if group else {}
         attaching = group is not None and instance in group.pending
-        scaling.suspend(aws, name, (one for one in scaling.SUSPENDED if one != "Launch" or not attaching))
+        processes = (process for process in scaling.SUSPENDED if process != "Launch" or not attaching)
+        scaling.suspend(aws, name, processes)
         if others := set(members) - {instance}:
             self._refuse_unknown(context, others)
             self._detach(context, group, others)
@@ -202,7 +203,9 @@ class AutoScalingGroup(AwsOperation):
                     scaling.attach(aws, name, instance)
             self._until(
                 context,
-                lambda groups: any(instance in one.members and instance not in one.pending for one in groups),
+                lambda groups: any(
+                    instance in listed.members and instance not in listed.pending for listed in groups
+                ),
                 f"{instance} is not attached yet",
             )
         return {"id": name}
@@ -239,8 +242,8 @@ class AutoScalingGroup(AwsOperation):
         """Detaching an instance that meshlab did not launch would leave it running and billed."""
         from meshlab.live.aws.sweep import existing
 
-        own = {one.id for one in ours(context, "instance") if MACHINE in one.tags}
-        if unknown := existing(context.connections.aws, set(members) - own):
+        launched_ids = {instance.id for instance in ours(context, "instance") if MACHINE in instance.tags}
+        if unknown := existing(context.connections.aws, set(members) - launched_ids):
             raise StepFailed(
                 f"Auto Scaling group {self.settings['name']} contains {', '.join(unknown)}, which meshlab did not"
                 " launch: terminate or detach it, then resume",
@@ -251,15 +254,17 @@ class AutoScalingGroup(AwsOperation):
         if pending := group.pending.intersection(ids):
             self._until(
                 context,
-                lambda groups: all(pending.isdisjoint(one.pending) for one in groups),
+                lambda groups: all(pending.isdisjoint(listed.pending) for listed in groups),
                 f"{', '.join(sorted(pending))} cannot be detached while Pending",
             )
-        if attached := [one for one in ids if not group.members[one].startswith(("Detach", "Terminat"))]:
+        leaving = ("Detach", "Terminat")
+        attached = [member for member in ids if not group.members[member].startswith(leaving)]
+        if attached:
             with self._retry_if_stale():
                 scaling.detach(context.connections.aws, group, attached)
         self._until(
             context,
-            lambda groups: all(set(ids).isdisjoint(one.members) for one in groups),
+            lambda groups: all(set(ids).isdisjoint(listed.members) for listed in groups),
             f"{', '.join(sorted(ids))} is not detached yet",
         )
 
@@ -276,11 +281,11 @@ class AutoScalingGroup(AwsOperation):
     def _until(
         self, context: Context, holds: Callable[[list[scaling.ScalingGroup]], bool], status: str
     ) -> None:
-        def look() -> Probe:
+        def check() -> Probe:
             with aws_errors(self.step.title):
                 return Found() if holds(self.find_all(context)) else Absent(status)
 
-        context.wait_until(look, context.target.patience.deletion, self.step.title)
+        context.wait_until(check, context.target.patience.deletion, self.step.title)
 
 
 OPERATIONS = (AutoScalingGroup,)

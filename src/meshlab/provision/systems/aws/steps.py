@@ -1,4 +1,4 @@
-"""AWS' part of the plans: network, firewall, keys, instances and their addresses; their removal and its proof."""
+"""Plan steps that create and delete the AWS network, security group, keys, instances and addresses."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from meshlab.provision.systems.aws.firewall import egress_rules, rules_are_assum
 from meshlab.provision.systems.aws.volume import monthly, system_volume, volume_of
 
 OPERATIONS = {
-    kind.name: kind
-    for part in (preflight, network, keys, sealing, instances, addresses, scaling)
-    for kind in part.OPERATIONS
+    operation.name: operation
+    for module in (preflight, network, keys, sealing, instances, addresses, scaling)
+    for operation in module.OPERATIONS
 }
 INSTANCES = Takes(25.0, 0.4, 1.0)
 TERMINATE = Takes(45.0, 0.4, 1.0)
@@ -46,7 +46,7 @@ _NOT_A_GROUP = (
 
 
 def aws_steps(draft: Draft) -> None:
-    """Adds the steps from an empty account to running machines; nothing where no machine is on AWS."""
+    """Add the steps from an empty account to running instances, if any machine is on AWS."""
     if not draft.cloud:
         return
     _check(draft.cloud)
@@ -54,29 +54,35 @@ def aws_steps(draft: Draft) -> None:
     _network(draft, _preflight(draft))
     _machines(draft)
     scaling.group_steps(draft)
-    # The first step asks for the rights of all.
-    asks = list(rights(draft.steps[first:], OPERATIONS, mending=False))
-    draft.steps[first] = replace(draft.steps[first], settings={**draft.steps[first].settings, "rights": asks})
+    # The preflight step lists the permissions of all AWS steps.
+    iam_actions = list(rights(draft.steps[first:], OPERATIONS, mending=False))
+    draft.steps[first] = replace(
+        draft.steps[first], settings={**draft.steps[first].settings, "rights": iam_actions}
+    )
 
 
 def policy(plan: Plan, region: str) -> dict[str, Any]:
-    """Gives the IAM policy that running a plan takes: on what has the cluster's tag or name, in its region."""
-    naming = (addresses.PrivateName.name, addresses.LeavesName.name)
-    name = next((step.settings["name"] for step in plan if step.operation in naming), "")
+    """Return the IAM policy needed to run a plan, limited to the region and to the cluster's tag or name."""
+    dns_operations = (addresses.PrivateName.name, addresses.LeavesName.name)
+    name = next((step.settings["name"] for step in plan if step.operation in dns_operations), "")
     return document(statements(rights(plan, OPERATIONS), plan.cluster, region, name))
 
 
 def _zones(draft: Draft) -> list[Zone]:
-    return [z for z in draft.topology.of(Zone) if any(m.zone == z.name for m in draft.cloud)]
+    return [
+        zone for zone in draft.topology.of(Zone) if any(machine.zone == zone.name for machine in draft.cloud)
+    ]
 
 
 def _site(draft: Draft) -> Site:
-    return next(s for s in draft.topology.sites if s.name == draft.cloud[0].site)
+    return next(site for site in draft.topology.sites if site.name == draft.cloud[0].site)
 
 
 def _instance_store(draft: Draft) -> list[dict[str, Any]]:
     """Return the data disk sizes of each instance that keeps user volumes on data disks."""
-    local = [w for w in draft.topology.workloads if w.volume == "local" and w.volumes]
+    local = [
+        workload for workload in draft.topology.workloads if workload.volume == "local" and workload.volumes
+    ]
     return [
         {"name": machine.name, "instance_type": machine.instance_type, "sizes": sizes}
         for machine in draft.cloud
@@ -94,12 +100,12 @@ def _preflight(draft: Draft) -> str:
         "Checks zones, AMI, instance type, quotas and permissions before creating anything.",
         CALL,
         settings={
-            "zones": {z.name: z.zone_id for z in _zones(draft)},
+            "zones": {zone.name: zone.zone_id for zone in _zones(draft)},
             "instance_type": machines[0].instance_type,
             "talos": draft.topology.versions.talos,
-            "cores": sum(m.cores for m in machines),
+            "cores": sum(machine.cores for machine in machines),
             "machines": len(machines),
-            "addresses": sum(m.elastic_ip for m in machines),
+            "addresses": sum(machine.elastic_ip for machine in machines),
             "name": own_name(draft),
             **({"instance_store": needs} if (needs := _instance_store(draft)) else {}),
         },
@@ -120,7 +126,7 @@ def _network(draft: Draft, checked: str) -> None:
         settings={"part": "vpc", "cidr": site.network},
         natural_key="tag meshlab:part=vpc",
     )
-    resolving = draft.add(
+    vpc_dns = draft.add(
         "aws/vpc-dns",
         "aws.vpc-dns",
         "Enable DNS in the VPC",
@@ -131,7 +137,7 @@ def _network(draft: Draft, checked: str) -> None:
         settings={"part": "vpc"},
     )
     if name := own_name(draft):
-        endpoint_step(draft, name, vpc, resolving)
+        endpoint_step(draft, name, vpc, vpc_dns)
     subnets = [
         draft.add(
             f"aws/subnet-{zone.name}",
@@ -144,7 +150,11 @@ def _network(draft: Draft, checked: str) -> None:
                 "part": f"subnet-{zone.name}",
                 "zone": zone.name,
                 "cidr": zone.subnet,
-                "public": any(m.public_address and not m.elastic_ip for m in machines if m.zone == zone.name),
+                "public": any(
+                    machine.public_address and not machine.elastic_ip
+                    for machine in machines
+                    if machine.zone == zone.name
+                ),
             },
             natural_key=f"tag meshlab:part=subnet-{zone.name}; VPC and {zone.subnet}",
         )
@@ -194,11 +204,11 @@ def _network(draft: Draft, checked: str) -> None:
 
 def _machines(draft: Draft) -> None:
     machines = draft.cloud
-    checked = "aws/preflight"
+    preflight_step = "aws/preflight"
     group = "aws/security-group"
-    key = disk_key_step(draft, checked)
+    key = disk_key_step(draft, preflight_step)
     volumes = {machine.name: system_volume(machine) for machine in machines}
-    sealed = seal_steps(draft, checked)
+    auto_unseal_steps = seal_steps(draft, preflight_step)
     grouped = scaling.grouped_machines(draft.topology)
     template = draft.add(
         "aws/launch-template",
@@ -208,17 +218,17 @@ def _machines(draft: Draft) -> None:
         " Vault uses KMS auto-unseal).",
         CALL,
         group,
-        checked,
+        preflight_step,
         key,
-        *sealed,
-        reads=(checked, group, key),
+        *auto_unseal_steps,
+        reads=(preflight_step, group, key),
         settings={
             "part": "template",
             "instance_type": machines[0].instance_type,
             **volumes[machines[0].name],
-            # With a role to use, Vault's pods must reach the metadata service: one hop further than the machine.
-            "hop_limit": 2 if sealed else 1,
-            "profile": seal_name(draft) if sealed else None,
+            # To use the instance role, Vault pods must reach the metadata service, which takes one more hop.
+            "hop_limit": 2 if auto_unseal_steps else 1,
+            "profile": seal_name(draft) if auto_unseal_steps else None,
             # Creating a group checks ec2:RunInstances on the bare template, which the IAM policy allows only if tagged.
             **({"tags": {TAG: draft.topology.name}} if grouped else {}),
         },
@@ -226,30 +236,30 @@ def _machines(draft: Draft) -> None:
     )
     launched = [
         draft.add(
-            f"aws/{m.name}",
+            f"aws/{machine.name}",
             "aws.instance",
-            f"Launch {m.name} in {m.zone}",
-            _ATTACHED if m.name in grouped else _NOT_A_GROUP,
+            f"Launch {machine.name} in {machine.zone}",
+            _ATTACHED if machine.name in grouped else _NOT_A_GROUP,
             CALL,
             template,
             key,
             "aws/routes",
-            f"aws/subnet-{m.zone}",
+            f"aws/subnet-{machine.zone}",
             *(["omni/join-token"] if draft.mode == "omni" else []),
             settings={
-                "part": m.name,
-                "machine": m.name,
-                "instance_type": m.instance_type,
-                "subnet": f"aws/subnet-{m.zone}",
-                "address": m.address,
-                **volumes[m.name],
+                "part": machine.name,
+                "machine": machine.name,
+                "instance_type": machine.instance_type,
+                "subnet": f"aws/subnet-{machine.zone}",
+                "address": machine.address,
+                **volumes[machine.name],
                 **({"joins": True} if draft.mode == "omni" else {}),
             },
-            natural_key=f"client token; tag meshlab:part={m.name}",
-            effects=(Effect(m.name, after=State.BOOTING),),
-            cost=_cost(m, _site(draft).region, volume_of(volumes[m.name])),
+            natural_key=f"client token; tag meshlab:part={machine.name}",
+            effects=(Effect(machine.name, after=State.BOOTING),),
+            cost=_cost(machine, _site(draft).region, volume_of(volumes[machine.name])),
         )
-        for m in machines
+        for machine in machines
     ]
     running = draft.add(
         "aws/running",
@@ -267,44 +277,44 @@ def _machines(draft: Draft) -> None:
 
 
 def _check(machines: tuple[Machine, ...]) -> None:
-    kinds = {m.instance_type for m in machines}
-    if len(kinds) != 1 or not all(kinds):
-        raise CannotPlan(f"all EC2 machines need the same instance type, but the spec has {sorted(kinds)}")
-    lost = [m.name for m in machines if not m.zone]
-    if lost:
+    instance_types = {machine.instance_type for machine in machines}
+    if len(instance_types) != 1 or not all(instance_types):
         raise CannotPlan(
-            f"{', '.join(lost)}: set `zone` in the spec; each EC2 machine needs an availability zone"
+            f"all EC2 machines need the same instance type, but the spec has {sorted(instance_types)}"
+        )
+    without_zone = [machine.name for machine in machines if not machine.zone]
+    if without_zone:
+        raise CannotPlan(
+            f"{', '.join(without_zone)}: set `zone` in the spec; each EC2 machine needs an availability zone"
         )
 
 
 def _what_may_be_there(draft: Draft) -> dict[str, Step]:
-    """Gives the steps that make things by their ids; also those of addresses and a zone that the spec has no more."""
-    made = Draft(draft.topology, draft.target, mode=draft.mode)
-    aws_steps(made)
-    for machine in made.cloud:
-        address_step(made, machine)
-    if made.cloud:
-        endpoint_step(made, own_name(made), "aws/vpc")
-    return {step.id: step for step in made.steps}
+    """Return the creation steps by id, including Elastic IPs and a DNS zone that an earlier spec may have had."""
+    creation = Draft(draft.topology, draft.target, mode=draft.mode)
+    aws_steps(creation)
+    for machine in creation.cloud:
+        address_step(creation, machine)
+    if creation.cloud:
+        endpoint_step(creation, own_name(creation), "aws/vpc")
+    return {step.id: step for step in creation.steps}
 
 
 def aws_removal(draft: Draft) -> None:
-    """Adds the steps that take everything on AWS away, in the order in which AWS lets go."""
+    """Add the steps that delete all AWS resources, in dependency order."""
     by_id = _what_may_be_there(draft)
     if draft.copies:
         by_id.pop("aws/vault-key", None)
     before = [step.id for step in draft.steps]
     subnets = [step for step in by_id if step.startswith("aws/subnet-")]
     groups = scaling.group_removals(draft, *before)
-    last = [
-        _remove(
-            draft, by_id[f"aws/{m.name}"], TERMINATE, *([groups.pop(m.name)] if m.name in groups else before)
-        )
-        for m in draft.cloud
-    ]
+    last = []
+    for machine in draft.cloud:
+        needs = [groups.pop(machine.name)] if machine.name in groups else before
+        last.append(_remove(draft, by_id[f"aws/{machine.name}"], TERMINATE, *needs))
     last += groups.values()
     for group in (
-        [*(f"aws/address-{m.name}" for m in draft.cloud), ENDPOINT, "aws/launch-template"],
+        [*(f"aws/address-{machine.name}" for machine in draft.cloud), ENDPOINT, "aws/launch-template"],
         ["aws/vault-role"],
         ["aws/vault-key", DISK_KEY],
         ["aws/security-group"],
@@ -313,15 +323,19 @@ def aws_removal(draft: Draft) -> None:
         subnets,
         ["aws/vpc"],
     ):
-        last = [_remove(draft, by_id[i], CALL, *last) for i in group if i in by_id] or last
+        last = [_remove(draft, by_id[step_id], CALL, *last) for step_id in group if step_id in by_id] or last
 
 
 def remove_instance(draft: Draft, machine: Machine, *needs: str) -> str:
-    """Adds the steps that terminate one machine's instance and give its address back; gives the last one's id."""
+    """Add the steps that terminate an instance and release its Elastic IP. Return the last step's id."""
     by_id = _what_may_be_there(draft)
     group = scaling.group_removals(draft, *needs, only=machine.name).values()
-    ended = _remove(draft, by_id[f"aws/{machine.name}"], TERMINATE, *needs, *group)
-    return _remove(draft, by_id[f"aws/address-{machine.name}"], CALL, ended) if machine.elastic_ip else ended
+    terminated = _remove(draft, by_id[f"aws/{machine.name}"], TERMINATE, *needs, *group)
+    return (
+        _remove(draft, by_id[f"aws/address-{machine.name}"], CALL, terminated)
+        if machine.elastic_ip
+        else terminated
+    )
 
 
 def aws_gone(draft: Draft, remains: Sequence[str] = ()) -> None:
@@ -329,7 +343,7 @@ def aws_gone(draft: Draft, remains: Sequence[str] = ()) -> None:
     if not draft.cloud:
         return
     key = _what_may_be_there(draft).get("aws/vault-key") if draft.copies else None
-    kept = (
+    caution = (
         f"KMS key {key.settings['alias']} is kept and still billed because Vault snapshots need it"
         f" ({', '.join(draft.copies)}). To delete it, remove them from the cluster's `copies` folder and destroy"
         " again"
@@ -347,7 +361,7 @@ def aws_gone(draft: Draft, remains: Sequence[str] = ()) -> None:
         intent="check",
         settings=({"kept": key.settings["alias"]} if key else {})
         | ({"remains": list(remains)} if remains else {}),
-        caution=kept,
+        caution=caution,
     )
 
 
@@ -357,11 +371,11 @@ _UNDONE = re.compile("|".join(_OPPOSITE))
 
 
 def _remove(draft: Draft, step: Step, takes: Takes, *needs: str) -> str:
-    effects = tuple(Effect(e.component, after=State.DOWN) for e in step.effects)
+    effects = tuple(Effect(effect.component, after=State.DOWN) for effect in step.effects)
     draft.add(
         f"{REMOVE}{step.id}",
         step.operation,
-        _UNDONE.sub(lambda made: _OPPOSITE[made[0]], step.title, count=1),
+        _UNDONE.sub(lambda match: _OPPOSITE[match[0]], step.title, count=1),
         "Destroys the instance and all data on its disks, including any etcd and Vault data."
         if step.operation == "aws.instance"
         else "Permanently removes this AWS resource, after those that depend on it.",
@@ -381,14 +395,19 @@ def _remove(draft: Draft, step: Step, takes: Takes, *needs: str) -> str:
 
 
 def _cost(machine: Machine, region: str, volume: Volume) -> Cost:
-    """An instance with its address and its system disk, at the prices of its region where the table has them."""
+    """Return the cost of an instance, its public IP and its root volume, at regional prices where available."""
     table = prices()
-    kind = machine.instance_type
+    instance_type = machine.instance_type
     hourly = table["public-ipv4"].mid if machine.public_address else 0.0
-    stored = monthly(volume, region)
-    row = table.get(priced_in(kind, region), table.get(kind))
+    monthly_storage = monthly(volume, region)
+    row = table.get(priced_in(instance_type, region), table.get(instance_type))
     if row is None:
-        return Cost(hourly, stored, "storage and IP only", f"{kind}: add its price to data/prices.csv")
-    other = priced_in(kind, region) not in table
-    source = f"{row.source}; {PRICED_REGION} price used for {region}" if other else row.source
-    return Cost(hourly + row.mid, stored, source)
+        return Cost(
+            hourly,
+            monthly_storage,
+            "storage and IP only",
+            f"{instance_type}: add its price to data/prices.csv",
+        )
+    uses_fallback_region = priced_in(instance_type, region) not in table
+    source = f"{row.source}; {PRICED_REGION} price used for {region}" if uses_fallback_region else row.source
+    return Cost(hourly + row.mid, monthly_storage, source)

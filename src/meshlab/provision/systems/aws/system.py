@@ -1,4 +1,4 @@
-"""AWS: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Register the AWS operations, plan steps and verification checks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from meshlab.provision.systems.interface import System
 
 
 def _claimed(draft: Draft) -> Any:
-    """Gives the machines that are EC2 instances."""
     return [machine.name for machine in draft.cloud]
 
 

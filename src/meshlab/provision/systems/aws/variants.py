@@ -1,4 +1,4 @@
-"""Designs on AWS that can be simulated and priced, and that no plan makes."""
+"""Reject AWS designs that can be simulated and priced but not provisioned."""
 
 from __future__ import annotations
 
@@ -9,18 +9,12 @@ from meshlab.review.interface import names
 
 
 def insist_on_what_is_made(draft: Draft) -> None:
-    """Refuses a design for which a plan would make something else than it says.
-
-    Raises
-    ------
-    CannotPlan
-        Its instances are behind a NAT gateway, or its Auto Scaling groups cannot be created; says what to write.
-    """
-    if hidden := [machine.name for machine in draft.cloud if not machine.public_address]:
+    """Raise `CannotPlan` if instances need a NAT gateway, or an Auto Scaling group cannot be created as specified."""
+    if private_machines := [machine.name for machine in draft.cloud if not machine.public_address]:
         raise CannotPlan(
-            f"{names(hidden)} cannot reach registries or peers without a public IP: meshlab creates no NAT gateway,"
-            " and KubeSpan cannot connect two sites that are both behind NAT. Set `public-address: true`; the"
-            " firewall keeps the APIs closed"
+            f"{names(private_machines)} cannot reach registries or peers without a public IP: meshlab creates no"
+            " NAT gateway, and KubeSpan cannot connect two sites that are both behind NAT. Set"
+            " `public-address: true`; the firewall keeps the APIs closed"
         )
     if len(groups := scaling_groups(draft.topology)) > 1:
         raise CannotPlan(
@@ -28,14 +22,14 @@ def insist_on_what_is_made(draft: Draft) -> None:
             " its disk and address. Set `provision: true` to create them with replacement suspended, or remove them"
             " from the spec; `meshlab apply` replaces lost instances"
         )
-    for group in (one for one in draft.topology.of(MachineGroup) if one.provision):
+    for group in (candidate for candidate in draft.topology.of(MachineGroup) if candidate.provision):
         if group.technology != "autoscaling-group":
             raise CannotPlan(
                 f"group {group.name}: `provision: true` requires `technology: autoscaling-group`"
             )
-        if others := [name for name in group.machines if draft.topology.machine(name) not in draft.cloud]:
+        if non_ec2 := [name for name in group.machines if draft.topology.machine(name) not in draft.cloud]:
             raise CannotPlan(
-                f"Auto Scaling group {group.name} can hold only EC2 instances: remove {names(others)}"
+                f"Auto Scaling group {group.name} can hold only EC2 instances: remove {names(non_ec2)}"
             )
 
 

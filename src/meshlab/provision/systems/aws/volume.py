@@ -1,4 +1,4 @@
-"""The system disk of an instance: an EBS volume as the spec has it, and what it costs."""
+"""The settings and price of an instance's root EBS volume."""
 
 from __future__ import annotations
 
@@ -17,43 +17,43 @@ SOLD = ("gp3", "io2")
 
 
 def system_volume(machine: Machine) -> dict[str, Any]:
-    """Gives the settings that say what volume an instance gets: its size, and what is not as gp3 comes.
+    """Return the step settings of a machine's root volume: its size and anything that differs from gp3 defaults.
 
-    A spec that says of the system disk only that it is an ssd gets gp3, too; who approves the plan is told.
+    A system disk specified only as ``ssd`` also becomes gp3, which the plan points out.
 
     Raises
     ------
     CannotPlan
-        The spec has a disk that no instance gets from a plan.
+        The machine has more than one EBS volume.
     """
-    system = next((disk for disk in machine.disks if disk.system), DEFAULT)
-    more = [disk.name for disk in machine.disks if disk is not system and disk.medium in SOLD]
-    if more:
+    system_disk = next((disk for disk in machine.disks if disk.system), DEFAULT)
+    extra_volumes = [disk.name for disk in machine.disks if disk is not system_disk and disk.medium in SOLD]
+    if extra_volumes:
         raise CannotPlan(
-            f"{machine.name}: only one EBS volume per instance is supported; remove {', '.join(more)}"
+            f"{machine.name}: only one EBS volume per instance is supported; remove {', '.join(extra_volumes)}"
         )
-    kind = system.medium if system.medium in SOLD else "gp3"
-    iops = system.iops
-    if kind == "io2" and not iops:  # it is sold by them, and none can be made without
+    volume_type = system_disk.medium if system_disk.medium in SOLD else "gp3"
+    iops = system_disk.iops
+    if volume_type == "io2" and not iops:  # io2 requires provisioned IOPS
         iops = round(prices()["io2-provisioned"].mid)
-    throughput = round(system.throughput / MIB) if kind == "gp3" else 0
-    volume = Volume.of(int((system.size or DEFAULT.size) / GIB), kind, iops, throughput)
-    said = {"gib": volume.gib, **({"type": kind} if kind != "gp3" else {}), **volume.bought}
-    return {f"volume_{key}": value for key, value in said.items()}
+    throughput = round(system_disk.throughput / MIB) if volume_type == "gp3" else 0
+    volume = Volume.of(int((system_disk.size or DEFAULT.size) / GIB), volume_type, iops, throughput)
+    settings = {"gib": volume.gib, **({"type": volume_type} if volume_type != "gp3" else {}), **volume.bought}
+    return {f"volume_{key}": value for key, value in settings.items()}
 
 
 def volume_of(settings: Mapping[str, Any]) -> Volume:
-    """Gives the volume that a step's settings say."""
+    """Return the volume that a step's settings describe."""
     iops = int(settings.get("volume_iops", 0))
     throughput = int(settings.get("volume_throughput", 0))
     return Volume.of(int(settings["volume_gib"]), str(settings.get("volume_type", "gp3")), iops, throughput)
 
 
 def monthly(volume: Volume, region: str) -> float:
-    """Gives what a volume costs a month, in US dollars."""
+    """Return the monthly cost of a volume in US dollars."""
     table = prices()
-    stored = table.get(priced_in(volume.type, region), table[volume.type]).mid * volume.gib
+    storage_cost = table.get(priced_in(volume.type, region), table[volume.type]).mid * volume.gib
     if volume.type == "io2":
-        return float(stored + table["io2-iops"].mid * volume.iops)
-    more = {key: max(0, getattr(volume, key) - included) for key, included in INCLUDED.items()}
-    return float(stored + sum(table[f"gp3-{key}"].mid * beyond for key, beyond in more.items()))
+        return float(storage_cost + table["io2-iops"].mid * volume.iops)
+    extras = {key: max(0, getattr(volume, key) - included) for key, included in INCLUDED.items()}
+    return float(storage_cost + sum(table[f"gp3-{key}"].mid * amount for key, amount in extras.items()))

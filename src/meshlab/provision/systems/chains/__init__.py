@@ -1,1 +1,4 @@
-"""The chain nodes: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Provision blockchain nodes (Solana, Ethereum, Tron) and check their health.
+
+Start with `steps`, which adds them to the bring-up plan.
+"""

@@ -1,4 +1,4 @@
-"""Which chain nodes a plan lets begin anew, on a machine that is another one or has another disk, and for how long."""
+"""Warn that a chain node may have to resync after its machine or disk is replaced, and estimate how long."""
 
 from __future__ import annotations
 
@@ -14,41 +14,40 @@ _WAYS = {
     for name, profile in PROFILES.items()
     if profile.block_interval
 }
-"""By role: how long it takes from an empty disk to the tip, and the way that it takes."""
+"""The name of the parameter for the sync time from an empty disk, and a description of the sync method."""
 
 
 def begun_anew(plan: Plan, topology: Topology) -> list[str]:
-    """Says of each chain node whose machine comes into a cluster that stands when it will be in step again."""
+    """Return a resync warning for each chain node whose machine joins an existing cluster."""
     if not _stands(plan, topology):
         return []
-    known = Parameters.defaults()
-    told = []
+    parameters = Parameters.defaults()
+    warnings = []
     for chain in topology.workloads:
         if chain.role not in _WAYS:
             continue
-        quantity, way = _WAYS[chain.role]
-        found = known[quantity]
+        parameter_name, method = _WAYS[chain.role]
+        sync_time = parameters[parameter_name]
         for name, machine in names(chain).items():
             if _comes(plan, machine):
-                took = (
-                    f"{duration(found.value.quantile(0.5))} ({duration(found.low)} to {duration(found.high)})"
-                )
-                told.append(
+                median = duration(sync_time.value.quantile(0.5))
+                estimate = f"{median} ({duration(sync_time.low)} to {duration(sync_time.high)})"
+                warnings.append(
                     f"{name} keeps its data only if its old disk is now in {machine}; otherwise it resyncs in about"
-                    f" {took}, {way}"
+                    f" {estimate}, {method}"
                 )
-    return told
+    return warnings
 
 
 def _comes(plan: Plan, machine: str) -> bool:
-    """Whether a machine gets its configuration first now, or joins Omni."""
-    news = {f"talos/{machine}-config": Action.CREATE, f"omni/{machine}-joined": Action.WAIT}
-    return any(plan.actions.get(step) is action for step, action in news.items())
+    """Return whether the plan configures a machine for the first time, or waits for it to join Omni."""
+    join_actions = {f"talos/{machine}-config": Action.CREATE, f"omni/{machine}-joined": Action.WAIT}
+    return any(plan.actions.get(step) is action for step, action in join_actions.items())
 
 
 def _stands(plan: Plan, topology: Topology) -> bool:
     return any(
         plan.actions.get(step) in (Action.UNCHANGED, Action.ADOPT, Action.CHANGE)
-        for master in topology.control_plane
-        for step in (f"talos/{master.name}-config", f"omni/{master.name}-joined")
+        for node in topology.control_plane
+        for step in (f"talos/{node.name}-config", f"omni/{node.name}-joined")
     )

@@ -1,4 +1,4 @@
-"""What is proven of the chain nodes on the running cluster, claim by claim."""
+"""Verification checks for the chain nodes."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ def chain_nodes(context: Context, subject: Subject) -> Iterator[Claim]:
         return
     kube = context.connections.kubernetes
     with kubernetes_errors("reading the chain nodes"):
-        wrong = trouble(kube, {chain["pod"]: chain["machine"] for chain in subject.parts["chains"]})
-        claims = {c["metadata"]["name"]: c for c in kube.list("v1", "PersistentVolumeClaim", CHAINS)}
-        volumes = {v["metadata"]["name"]: v for v in kube.list("v1", "PersistentVolume")}
-    stand = following(kube, {chain["pod"]: chain["role"] for chain in subject.parts["chains"]})
+        problems = trouble(kube, {chain["pod"]: chain["machine"] for chain in subject.parts["chains"]})
+        claims = {item["metadata"]["name"]: item for item in kube.list("v1", "PersistentVolumeClaim", CHAINS)}
+        volumes = {item["metadata"]["name"]: item for item in kube.list("v1", "PersistentVolume")}
+    sync_status = following(kube, {chain["pod"]: chain["role"] for chain in subject.parts["chains"]})
     for chain in subject.parts["chains"]:
         pod = chain["pod"]
         yield Claim(
             f"{chain['role']} is serving on {chain['machine']}",
-            wrong[pod] or f"{pod} {stand[pod].told()}",
-            not wrong[pod],
+            problems[pod] or f"{pod} {sync_status[pod].told()}",
+            not problems[pod],
         )
         claim = claims.get(f"data-{pod}", {})
         volume = volumes.get(claim.get("spec", {}).get("volumeName", ""), {})
@@ -44,29 +44,31 @@ def chain_nodes(context: Context, subject: Subject) -> Iterator[Claim]:
 
 def _hosts(volume: dict[str, Any]) -> list[str]:
     terms = volume.get("spec", {}).get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or ()
-    return [str(v) for t in terms for e in t.get("matchExpressions", ()) for v in e.get("values", ())]
+    hosts: list[str] = []
+    for term in terms:
+        for expression in term.get("matchExpressions", ()):
+            hosts.extend(map(str, expression.get("values", ())))
+    return hosts
 
 
 def rights(nodes: list[dict[str, str]]) -> set[Right]:
-    """Gives what measuring takes."""
+    """Return the permissions that the checks need."""
     if not nodes:
         return set()
-    asking = (
+    proxy_access = (
         on_kubernetes(
-            "get" if PROFILES[one["role"]].rpc_method == "GET" else "create",
+            "get" if PROFILES[node["role"]].rpc_method == "GET" else "create",
             "pods/proxy",
             CHAINS,
-            door(one["pod"], one["role"]),
+            door(node["pod"], node["role"]),
         )
-        for one in nodes
+        for node in nodes
     )
     volumes = on_kubernetes("list", "persistentvolumeclaims", CHAINS) | on_kubernetes(
         "list", "persistentvolumes"
     )
-    signing_in = on_kubernetes(
-        "create", "serviceaccounts/token", CHAINS, "default"
-    )  # at Vault, where there is one
-    return volumes.union(SEEING_TROUBLE, signing_in, *asking)
+    vault_login = on_kubernetes("create", "serviceaccounts/token", CHAINS, "default")
+    return volumes.union(SEEING_TROUBLE, vault_login, *proxy_access)
 
 
 CLAIMS = (chain_nodes,)

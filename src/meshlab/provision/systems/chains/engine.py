@@ -1,4 +1,4 @@
-"""Another secret for the two clients of each Ethereum node, which read it as they start."""
+"""Rotate the Engine API JWT secret. Ethereum's execution and consensus clients read it only at startup."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from meshlab.provision.systems.talos.cluster_operations import patiently
 
 
 def mark(box: Strongbox) -> str:
-    """Gives what tells one secret from another, and nothing of it."""
+    """Return a hash that identifies the stored secret without revealing it."""
     return hashlib.sha256(box.need(JWT).reveal()).hexdigest()[:16]
 
 
 class NewSecret(Operation):
-    """The strongbox has another secret than the one whose mark is the setting `former`."""
+    """Replace the stored secret if it still has the fingerprint in the setting `former`."""
 
     name = "chains.new-jwt"
     repeatable = True
@@ -37,7 +37,7 @@ class NewSecret(Operation):
 
 
 class Ended(Operation):
-    """A pod has ended in its own time, and its StatefulSet makes another. Settings: `pod`, and its `uid`."""
+    """Delete a pod gracefully, so that its StatefulSet recreates it. Settings: `pod` and its `uid`."""
 
     name = "chains.end-pod"
     repeatable = True
@@ -46,21 +46,21 @@ class Ended(Operation):
         return on_kubernetes("get delete", "pods", NAMESPACE, self.settings["pod"])
 
     def probe(self, context: Context) -> Probe:
-        there = uid_of(context, self.settings["pod"]) == self.settings["uid"]
-        return Absent(f"{self.settings['pod']} has not terminated yet") if there else Found()
+        still_exists = uid_of(context, self.settings["pod"]) == self.settings["uid"]
+        return Absent(f"{self.settings['pod']} has not terminated yet") if still_exists else Found()
 
     def perform(self, context: Context) -> Result:
         with kubernetes_errors(self.step.title):
             context.connections.kubernetes.delete("v1", "Pod", self.settings["pod"], NAMESPACE)
-        patience = context.target.patience.pods_running
-        return context.wait_until(lambda: patiently(lambda: self.probe(context)), patience, self.step.title)
+        timeout_s = context.target.patience.pods_running
+        return context.wait_until(lambda: patiently(lambda: self.probe(context)), timeout_s, self.step.title)
 
 
 def uid_of(context: Context, pod: str) -> str:
-    """Gives which pod has a name now; nothing where none has."""
+    """Return the UID of the named pod; empty if it does not exist."""
     with kubernetes_errors(f"reading pod {pod}"):
-        there = context.connections.kubernetes.find("v1", "Pod", pod, NAMESPACE)
-    return str(there["metadata"]["uid"]) if there else ""
+        live_pod = context.connections.kubernetes.find("v1", "Pod", pod, NAMESPACE)
+    return str(live_pod["metadata"]["uid"]) if live_pod else ""
 
 
 OPERATIONS = (NewSecret, Ended)

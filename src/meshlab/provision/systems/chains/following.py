@@ -1,4 +1,4 @@
-"""How far chain nodes are behind their networks, by the time of their last block, and when they will have caught up."""
+"""Measure how far chain nodes lag, from the time of their latest block, and estimate when they will catch up."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ _TRIES = 3
 
 @dataclass(frozen=True)
 class Following:
-    """Where a node stands.
+    """The sync progress of a chain node.
 
     Parameters
     ----------
-    behind
-        Seconds between its last block and now; None where it does not say.
-    left
-        Seconds until it has caught up at the pace between two looks; None where that is not known, or it falls back.
+    lag_s
+        The age of its latest block; None if it does not report one.
+    remaining_s
+        The time to catch up at the rate between two samples; None if unknown or if the lag is not shrinking.
     """
 
     behind: float | None
@@ -39,13 +39,13 @@ class Following:
         return self.behind is not None and self.behind < FRESH_S
 
     def told(self) -> str:
-        """Gives it in words."""
+        """Return the status as text for the user."""
         if self.behind is None:
             return "sync status unknown"
         if self.in_step:
             return "in sync"
-        when = f"about {duration(self.left)} left" if self.left is not None else "no estimate yet"
-        return f"{duration(self.behind)} behind the chain head, {when}"
+        estimate = f"about {duration(self.left)} left" if self.left is not None else "no estimate yet"
+        return f"{duration(self.behind)} behind the chain head, {estimate}"
 
 
 def following(
@@ -55,29 +55,29 @@ def following(
     sleep: Callable[[float], None] = time.sleep,
     clock: Callable[[], float] = time.monotonic,
 ) -> dict[str, Following]:
-    """Gives where each node stands, by its pod; those that are behind are looked at twice.
+    """Return the sync status by pod. Lagging nodes are sampled twice to estimate their rate.
 
     Parameters
     ----------
     nodes
         The role of each node (``solana``) by its pod.
     """
-    first = {pod: (_behind(kubernetes, pod, role), clock()) for pod, role in nodes.items()}
-    found = {pod: Following(behind) for pod, (behind, _) in first.items()}
-    late = [pod for pod, it in found.items() if it.behind is not None and not it.in_step]
-    if late:
+    first_samples = {pod: (_behind(kubernetes, pod, role), clock()) for pod, role in nodes.items()}
+    statuses = {pod: Following(lag_s) for pod, (lag_s, _) in first_samples.items()}
+    lagging = [pod for pod, status in statuses.items() if status.behind is not None and not status.in_step]
+    if lagging:
         sleep(BETWEEN_LOOKS_S)
-    for pod in late:
-        behind = _behind(kubernetes, pod, nodes[pod])
-        before = first[pod]
-        if behind is not None and before[0] is not None:
-            pace = (before[0] - behind) / (clock() - before[1])
-            found[pod] = Following(behind, behind / pace if pace > 0 else None)
-    return found
+    for pod in lagging:
+        lag_s = _behind(kubernetes, pod, nodes[pod])
+        first_lag_s, first_sampled_at = first_samples[pod]
+        if lag_s is not None and first_lag_s is not None:
+            rate = (first_lag_s - lag_s) / (clock() - first_sampled_at)
+            statuses[pod] = Following(lag_s, lag_s / rate if rate > 0 else None)
+    return statuses
 
 
 def _behind(kubernetes: KubernetesApi, pod: str, role: str) -> float | None:
-    """Gives how long ago a node's last block was, in seconds; None where it does not say, asked three times."""
+    """Return the age of a node's latest block; None if it is unreachable or its reply is malformed."""
     from meshlab.live.kubernetes import KubernetesError
 
     for _ in range(_TRIES):
@@ -92,12 +92,12 @@ def _behind(kubernetes: KubernetesApi, pod: str, role: str) -> float | None:
 
 
 def door(pod: str, role: str) -> str:
-    """Gives the name under which the Kubernetes API passes calls on to a node; RBAC knows it by the same."""
+    """Return the resource name of a node's RPC port in the pod proxy API, which RBAC rules also use."""
     return f"http:{pod}:{CHAINS[role].port}"
 
 
 def _last_block(kubernetes: KubernetesApi, pod: str, role: str) -> float:
-    """Asks a node, through the Kubernetes API, for the Unix time of its last block."""
+    """Return the Unix time of a node's latest block, queried through the Kubernetes API proxy."""
     path = f"/api/v1/namespaces/{NAMESPACE}/pods/{door(pod, role)}/proxy/"
 
     def call(method: str, *parameters: object) -> Any:

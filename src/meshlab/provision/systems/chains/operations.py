@@ -1,4 +1,4 @@
-"""What bring-up does for the chain nodes beyond applying their objects: wait until each serves."""
+"""Wait for chain nodes to serve RPC after their manifests are applied."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from meshlab.provision.systems.permissions import Right
 
 
 class ChainServes(WaitsOnPods, Waiting):
-    """A chain node runs on its own worker and answers; how far behind its network it is, is watched, not waited for."""
+    """Wait until a chain node serves RPC on its assigned worker. It does not have to be in sync."""
 
     name = "chains.serves"
     patience = "chains_ready"
@@ -26,14 +26,14 @@ class ChainServes(WaitsOnPods, Waiting):
         return pod["metadata"]["name"] in self.settings["pods"]
 
     def look(self, context: Context) -> Probe:
-        places = dict(self.settings["pods"])
+        placement = dict(self.settings["pods"])
         baseline = context.known(self.settings.get("baseline", ""), "baseline") or {}
-        workloads = {f"StatefulSet/{NAMESPACE}/{pod.removesuffix('-0')}" for pod in places}
+        workloads = {f"StatefulSet/{NAMESPACE}/{pod.removesuffix('-0')}" for pod in placement}
         if baseline and workloads <= set(baseline["degraded"]):
             return Found({"said": "not awaited: the chain node was not Ready before the reboot"})
         with kubernetes_errors(self.step.title):
-            wrong = list(filter(None, trouble(context.connections.kubernetes, places).values()))
-        return Absent("; ".join(wrong)) if wrong else Found({"places": places})
+            problems = list(filter(None, trouble(context.connections.kubernetes, placement).values()))
+        return Absent("; ".join(problems)) if problems else Found({"places": placement})
 
 
 OPERATIONS = (ChainServes,)

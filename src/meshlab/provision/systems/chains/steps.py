@@ -1,4 +1,4 @@
-"""The chain nodes' part of the plans: one replica each, on the worker that has its disk."""
+"""Plan steps for chain nodes: one replica each, pinned to the worker that has its disk."""
 
 from __future__ import annotations
 
@@ -18,22 +18,22 @@ SERVES = {
     for name, profile in PROFILES.items()
     if profile.block_interval
 }
-"""From the applied objects to a node that answers calls; catching up with its network takes days."""
+"""By role, the time from applying the manifests to serving RPC. The initial sync takes days longer."""
 
 
 def chain_steps(draft: Draft) -> None:
-    """Adds the steps from Ready nodes to chain nodes that serve; nothing where there are none.
+    """Add the steps that deploy the spec's chain nodes, if any, and wait until they serve RPC.
 
     Raises
     ------
     CannotPlan
-        A workload's image is that of a client which meshlab does not know how to start, or not in its mode.
+        A workload has an unsupported client image or mode.
     """
     if not draft.chains():
         return
-    why = "A separate namespace for blockchain nodes, which allows the host ports that their peers use."
-    space = apply(draft, "chains-namespace", chains.namespace(), why, ANSWERS)
-    synced = State.SYNCING if draft.target.real else State.UP
+    reason = "A separate namespace for blockchain nodes, which allows the host ports that their peers use."
+    namespace_step = apply(draft, "chains-namespace", chains.namespace(), reason, ANSWERS)
+    final_state = State.SYNCING if draft.target.real else State.UP
     for workload in draft.chains():
         _insist(workload)
         role = workload.role
@@ -43,10 +43,10 @@ def chain_steps(draft: Draft) -> None:
             f"{workload.name}-service",
             chains.service(role),
             "Gives the blockchain node's RPC endpoint a stable DNS name.",
-            space,
+            namespace_step,
         )
-        reached = "Allows inbound RPC and peer traffic and blocks all other ports."
-        fenced = fence(draft, workload.name, policies.of_chain(role), reached, space)
+        policy_reason = "Allows inbound RPC and peer traffic and blocks all other ports."
+        policy_steps = fence(draft, workload.name, policies.of_chain(role), policy_reason, namespace_step)
         for name, machine in names(workload).items():
             volume = storage.volume(
                 f"{role}-{machine}",
@@ -57,8 +57,8 @@ def chain_steps(draft: Draft) -> None:
             )
             needs = [
                 service,
-                *fenced,
-                *secret_steps(draft, role, name, space),
+                *policy_steps,
+                *secret_steps(draft, role, name, namespace_step),
                 apply(
                     draft,
                     f"{name}-volume",
@@ -84,13 +84,13 @@ def chain_steps(draft: Draft) -> None:
                 SERVES[role],
                 applied,
                 settings={"pods": {f"{name}-0": machine}},
-                effects=(Effect(role, during=State.SYNCING, after=synced),),
+                effects=(Effect(role, during=State.SYNCING, after=final_state),),
             )
 
 
 def secret_steps(draft: Draft, role: str, name: str, before: str) -> list[str]:
-    """Adds the step that makes what a node must keep to itself; nothing for a Tron node."""
-    made = {
+    """Add the step that creates a node's JWT or identity Secret. Tron needs neither."""
+    definition = {
         "ethereum": (
             chains.JWT_SECRET,
             "kubernetes.jwt",
@@ -106,31 +106,32 @@ def secret_steps(draft: Draft, role: str, name: str, before: str) -> list[str]:
             f"solana identity {name}",
         ),
     }.get(role)
-    if made is None:
+    if definition is None:
         return []
-    secret, operation, title, why, kept = made
-    settings = {"name": secret, "namespace": chains.NAMESPACE, "kept": [kept]}
+    secret, operation, title, reason, stored_name = definition
+    settings = {"name": secret, "namespace": chains.NAMESPACE, "kept": [stored_name]}
     step = f"kubernetes/{name}-{'jwt' if role == 'ethereum' else 'identity'}"
-    return [draft.add(step, operation, title, why, APPLY, before, settings=settings)]
+    return [draft.add(step, operation, title, reason, APPLY, before, settings=settings)]
 
 
 def _insist(workload: Workload) -> None:
     name = workload.image.rpartition("/")[2].partition("@")[0].partition(":")[0]
-    known = chains.CHAINS[workload.role].images
-    if name and name not in known:
+    supported = chains.CHAINS[workload.role].images
+    if name and name not in supported:
         raise CannotPlan(
             f"{workload.name}: unsupported {workload.role} image {workload.image}; use an image named"
-            f" {' or '.join(known)}"
+            f" {' or '.join(supported)}"
         )
-    if workload.mode not in ("", own := chains.CHAINS[workload.role].mode):
+    mode = chains.CHAINS[workload.role].mode
+    if workload.mode not in ("", mode):
         raise CannotPlan(
-            f"{workload.name}: {workload.role} nodes can only be provisioned in mode {own}, not"
-            f" {workload.mode}: set `mode: {own}` on this blockchain workload in the spec"
+            f"{workload.name}: {workload.role} nodes can only be provisioned in mode {mode}, not"
+            f" {workload.mode}: set `mode: {mode}` on this blockchain workload in the spec"
         )
 
 
 def _reached(draft: Draft, role: str, machine: str) -> str:
-    """Says what must be open for a Solana node: it asks its network at its start whether it is reached, or ends."""
+    """Return a warning for a Solana node behind NAT, which exits at startup unless its peers can reach it."""
     if role != "solana" or not draft.topology.machine(machine).nat:
         return ""
     return f" {machine} is behind NAT: forward TCP and UDP 8000-8030 to it, or Solana exits at startup."

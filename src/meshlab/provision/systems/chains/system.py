@@ -1,4 +1,4 @@
-"""The chain nodes: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Register the operations, plan steps and verification checks of the chain nodes."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.provision.systems.interface import System
 
 
 def _claimed(draft: Draft) -> Any:
-    """Gives every chain node with its pod and its machine."""
+    """Return the role, pod and machine of every chain node."""
     return [
         {"role": chain.role, "pod": f"{name}-0", "machine": machine}
         for chain in draft.chains()

@@ -1,1 +1,4 @@
-"""The strongbox: the cluster's own secrets, made at the beginning and put aside at the end."""
+"""Generate, rotate and archive a cluster's CAs and credentials in the encrypted secret store.
+
+Start with `steps`. Step ids and operation names call the store ``strongbox``.
+"""

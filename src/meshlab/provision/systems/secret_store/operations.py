@@ -1,4 +1,4 @@
-"""The cluster's authorities and tokens in the strongbox: made, issued, put aside."""
+"""Operations that generate and archive the cluster's CAs and credentials, and record adopted resources."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from meshlab.provision.systems.talos.cluster_operations import renewal
 
 
 class TalosSecrets(Operation):
-    """The cluster's certificate authorities and tokens, made once and kept in the strongbox only."""
+    """Generate the cluster's CAs and tokens once. They are kept only in the secret store."""
 
     name = "strongbox.talos-secrets"
 
     def probe(self, context: Context) -> Probe:
-        kept = context.strongbox.get(TALOS_SECRETS)
-        return Absent() if kept is None else Found({"kept": TALOS_SECRETS})
+        stored = context.strongbox.get(TALOS_SECRETS)
+        return Absent() if stored is None else Found({"kept": TALOS_SECRETS})
 
     def perform(self, context: Context) -> Result:
         from meshlab.live.talos.secrets_bundle import SecretsBundle
@@ -27,18 +27,18 @@ class TalosSecrets(Operation):
 
 
 class AdminTalosconfig(Operation):
-    """An os:admin client certificate of a year, issued by the Talos API's authority; a new one before it ends."""
+    """Issue a one-year os:admin client certificate from the Talos CA, and renew it before it expires."""
 
     name = "strongbox.talosconfig"
 
     def probe(self, context: Context) -> Probe:
-        kept = context.connections.talosconfig
-        if kept is None:
+        stored = context.connections.talosconfig
+        if stored is None:
             return Absent()
-        there = sorted(kept.endpoints)
-        wanted = sorted(self.settings["endpoints"])
-        moved = (Edit("talosconfig endpoint list", there, wanted),) if there != wanted else ()
-        return Found({"kept": TALOSCONFIG}, (*renewal(kept.certificate), *moved))
+        current = sorted(stored.endpoints)
+        desired = sorted(self.settings["endpoints"])
+        endpoint_diff = (Edit("talosconfig endpoint list", current, desired),) if current != desired else ()
+        return Found({"kept": TALOSCONFIG}, (*renewal(stored.certificate), *endpoint_diff))
 
     def perform(self, context: Context) -> Result:
         from meshlab.live.talos.talosconfig import Talosconfig
@@ -52,7 +52,7 @@ class AdminTalosconfig(Operation):
 
 
 class RetireSecrets(Operation):
-    """Moves the secrets of a destroyed cluster out of the way; they are kept, under its number."""
+    """Archive the secrets of a destroyed cluster under its generation number."""
 
     name = "strongbox.retire"
 
@@ -70,7 +70,7 @@ class RetireSecrets(Operation):
 
     @staticmethod
     def _names(context: Context) -> tuple[str, ...]:
-        return tuple(n for n in context.strongbox.names() if not n.startswith("retired/"))
+        return tuple(name for name in context.strongbox.names() if not name.startswith("retired/"))
 
 
 class Adopt(Operation):

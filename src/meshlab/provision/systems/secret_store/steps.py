@@ -1,4 +1,4 @@
-"""The strongbox' part of the plans: the cluster's secrets made at the beginning, put aside at the end."""
+"""Plan steps that generate the cluster's secrets at bring-up and archive them after a destroy."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ STRONGBOX = Takes(0.5, 0.3, 0.5)
 
 
 def strongbox_steps(draft: Draft) -> None:
-    """Adds the steps that make the authorities, and our own credentials for the machines; Omni has its own."""
+    """Add the steps that generate the CAs and an admin talosconfig. In Omni mode, Omni manages both."""
     if draft.mode == "omni":
         return
     secrets = draft.add(
@@ -33,7 +33,7 @@ def strongbox_steps(draft: Draft) -> None:
 
 
 def strongbox_retired(draft: Draft) -> None:
-    """Adds the step that puts the secrets aside, after all that may need them."""
+    """Add the step that archives the secrets, after every step that may need them."""
     draft.add(
         "remove/strongbox",
         "strongbox.retire",

@@ -1,8 +1,7 @@
-"""One certificate authority of a cluster follows another: first in the strongbox, then on each machine.
+"""Rotate a cluster CA: first in the secret store, then on each machine.
 
-The strongbox leads: what it holds is what machines are to have, at every moment. So an interrupted succession goes on
-from there, and a bring-up that comes between gives machines nothing else. Source: siderolabs/talos v1.13.9,
-``pkg/rotate/pki``.
+The secret store is always the source of truth. An interrupted rotation resumes from it, and a bring-up in
+between gives machines the same CAs. Source: siderolabs/talos v1.13.9, ``pkg/rotate/pki``.
 """
 
 from __future__ import annotations
@@ -29,41 +28,45 @@ if TYPE_CHECKING:
     from meshlab.live.talos.secrets_bundle import Authority, SecretsBundle
 
 PARTS: Mapping[str, str] = {"os": "machine", "kubernetes": "cluster"}
-"""The part of a machine's configuration that an authority is in."""
+"""The section of the machine configuration that contains each CA."""
 _TRIAL = timedelta(hours=1)
 
 
 class Turned(Operation):
-    """Makes one turn of a succession in the strongbox, with the credentials that are good from then on.
+    """Advance a CA rotation by one stage in the secret store, and reissue the admin credentials.
 
-    Settings: `authority` (``os`` or ``kubernetes``), `turn` (``accepted``, ``issuing``, ``alone``).
+    Settings: `authority` (``os`` or ``kubernetes``) and `turn`, the stage (``accepted``, ``issuing`` or ``alone``).
     """
 
     name = "strongbox.authority"
 
     def probe(self, context: Context) -> Probe:
-        now = turn_of(context.connections.talos_secrets, self.settings["authority"])
-        return Found({"turn": now}) if now == self.settings["turn"] else Absent(f"CA rotation stage: {now}")
+        stage = turn_of(context.connections.talos_secrets, self.settings["authority"])
+        return (
+            Found({"turn": stage})
+            if stage == self.settings["turn"]
+            else Absent(f"CA rotation stage: {stage}")
+        )
 
     def perform(self, context: Context) -> Result:
-        which = self.settings["authority"]
-        turn = self.settings["turn"]
+        ca_name = self.settings["authority"]
+        stage = self.settings["turn"]
         try:
-            bundle = turned(context.connections.talos_secrets, which, turn)
+            bundle = turned(context.connections.talos_secrets, ca_name, stage)
         except ValueError as error:
             raise StepFailed(f"{self.step.title}: {error}") from None
-        credentials = _talosconfig(context, bundle) if which == "os" else _kubeconfig(context, bundle)
+        credentials = _talosconfig(context, bundle) if ca_name == "os" else _kubeconfig(context, bundle)
         context.strongbox.change({TALOS_SECRETS: bundle.to_yaml(), **credentials})
-        return {"turn": turn}
+        return {"turn": stage}
 
 
 def _talosconfig(context: Context, bundle: SecretsBundle) -> dict[str, Secret[str]]:
     from meshlab.live.talos.talosconfig import Talosconfig
 
-    kept = context.connections.talosconfig
-    assert kept is not None  # the secrets come first, these second
-    own = Talosconfig.issue(bundle, kept.context, endpoints=kept.endpoints, nodes=kept.nodes)
-    return {TALOSCONFIG: own.to_yaml()}
+    stored = context.connections.talosconfig
+    assert stored is not None  # bring-up issues it right after the CAs
+    reissued = Talosconfig.issue(bundle, stored.context, endpoints=stored.endpoints, nodes=stored.nodes)
+    return {TALOSCONFIG: reissued.to_yaml()}
 
 
 def _kubeconfig(context: Context, bundle: SecretsBundle) -> dict[str, Secret[str]]:
@@ -79,20 +82,20 @@ def _kubeconfig(context: Context, bundle: SecretsBundle) -> dict[str, Secret[str
 def _admin(
     context: Context, bundle: SecretsBundle, issuer: Any, trusted: str, lifetime: timedelta
 ) -> Secret[str]:
-    """Gives a kubeconfig as Talos makes it for an administrator, of an authority of our choice."""
+    """Return an admin kubeconfig like the one Talos generates, signed by `issuer`."""
     from meshlab.live.kubeconfig import reissued
     from meshlab.live.talos import pki
 
-    own = pki.issue(
+    key_pair = pki.issue(
         issuer, usage="client", organizations=["system:masters"], common_name="admin", lifetime=lifetime
     )
-    return reissued(context.strongbox.need(KUBECONFIG), trusted, own.certificate, own.key)
+    return reissued(context.strongbox.need(KUBECONFIG), trusted, key_pair.certificate, key_pair.key)
 
 
 class Followed(Operation):
-    """One machine has the authorities that the strongbox names, and speaks with those who have the newest one's word.
+    """Apply the stored CAs to one machine, and wait until it accepts clients signed by the newest CA.
 
-    Settings: `authority`; `address` and `node`, the machine's; `master`, whether it is one.
+    Settings: `authority`; the machine's `address` and `node` name; `master`, whether it is a control-plane node.
     """
 
     name = "strongbox.followed"
@@ -103,8 +106,8 @@ class Followed(Operation):
 
     @property
     def _which(self) -> Authority:
-        which: Authority = self.settings["authority"]
-        return which
+        ca_name: Authority = self.settings["authority"]
+        return ca_name
 
     def probe(self, context: Context) -> Probe:
         if self._wanted(context, self._configuration(context)) is not None:
@@ -113,14 +116,14 @@ class Followed(Operation):
 
     def perform(self, context: Context) -> Result:
         before: dict[str, str] = {}
-        wanted = self._wanted(context, self._configuration(context))
-        if wanted is not None:
+        desired = self._wanted(context, self._configuration(context))
+        if desired is not None:
             before = self._processes(context) if self._which == "kubernetes" else {}
             with talos_errors(self.step.title, changing=True), self._talos(context) as client:
-                client.apply_configuration(wanted, mode="no-reboot")
-        patience = context.target.patience.kubernetes_api
+                client.apply_configuration(desired, mode="no-reboot")
+        timeout_s = context.target.patience.kubernetes_api
         return context.wait_until(
-            lambda: patiently(lambda: self._speaks(context, before)), patience, self.step.title
+            lambda: patiently(lambda: self._speaks(context, before)), timeout_s, self.step.title
         )
 
     def _talos(self, context: Context, **how: Any) -> Any:
@@ -128,29 +131,29 @@ class Followed(Operation):
 
     def _configuration(self, context: Context) -> Secret[str]:
         with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
-            found: Secret[str] = client.machine_configuration()
-            return found
+            config: Secret[str] = client.machine_configuration()
+            return config
 
     def _wanted(self, context: Context, config: Secret[str]) -> Secret[str] | None:
-        """Gives the configuration with the strongbox' authorities in place of its own; None where it has them."""
+        """Return the configuration with the stored CAs; None if it already has them."""
         documents = [document for document in yaml_text.load_all(config.reveal()) if document]
-        part = next(document for document in documents if "machine" in document)[PARTS[self._which]]
-        wanted = authorities(
+        section = next(document for document in documents if "machine" in document)[PARTS[self._which]]
+        desired = authorities(
             context.connections.talos_secrets, self._which, with_key=bool(self.settings["master"])
         )
-        if authorities_in(part) == authorities_in(wanted):
+        if authorities_in(section) == authorities_in(desired):
             return None
-        return with_entries(config, PARTS[self._which], {"acceptedCAs": None, **wanted})
+        return with_entries(config, PARTS[self._which], {"acceptedCAs": None, **desired})
 
     def _speaks(self, context: Context, before: Mapping[str, str]) -> Probe:
-        """Whether it does what its configuration says; `before`: the processes that did not know of it."""
+        """Check that the machine uses its configured CAs. `before` identifies the processes that must restart."""
         if self._which == "os":
             return self._talos_speaks(context)
-        now = self._processes(context)
+        current = self._processes(context)
         programs = ("kubelet", "kube-apiserver") if self.settings["master"] else ("kubelet",)
-        late = [program for program in programs if now.get(program, "") in ("", before.get(program))]
-        if late:
-            return Absent(f"waiting for {' and '.join(late)} to restart")
+        pending = [program for program in programs if current.get(program, "") in ("", before.get(program))]
+        if pending:
+            return Absent(f"waiting for {' and '.join(pending)} to restart")
         with kubernetes_errors(self.step.title):
             node = context.connections.kubernetes.get("v1", "Node", str(self.settings["node"]))
         if not is_true(node, "Ready"):
@@ -165,14 +168,16 @@ class Followed(Operation):
         from meshlab.live.talos.talosconfig import ADMIN_ROLE
 
         bundle = context.connections.talos_secrets
-        kept = context.connections.talosconfig
-        assert kept is not None
+        stored = context.connections.talosconfig
+        assert stored is not None
         address = str(self.settings["address"])
-        own = pki.issue(newest(bundle, "os"), usage="client", organizations=[ADMIN_ROLE], lifetime=_TRIAL)
-        # Who passes calls on shows a certificate of his own, and his turn may not have come.
+        key_pair = pki.issue(
+            newest(bundle, "os"), usage="client", organizations=[ADMIN_ROLE], lifetime=_TRIAL
+        )
+        # A proxying endpoint presents its own certificate, which may not be rotated yet.
         direct = context.target.way_to(address).by != "endpoint"
         trusted = bundle.os.certificate if direct else bundle.trusted("os")
-        config = replace(kept, ca=trusted, certificate=own.certificate, key=own.key)
+        config = replace(stored, ca=trusted, certificate=key_pair.certificate, key=key_pair.key)
         try:
             with context.connections.reach.talos(address, config, timeout_s=LOOK_S) as client:
                 return Found({"version": client.talos_version()})
@@ -182,14 +187,17 @@ class Followed(Operation):
             return Absent(str(error))
 
     def _processes(self, context: Context) -> dict[str, str]:
-        """Gives what the processes that are well can be told by from those that come after them, by program."""
+        """Return, for each healthy program, an identifier that changes when it restarts."""
         with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
             kubelet = client.service_list().get("kubelet")
-            found = {name: str(own.get("containerID", "")) for name, own in own_containers(client).items()}
+            identities = {
+                name: str(container.get("containerID", ""))
+                for name, container in own_containers(client).items()
+            }
         if kubelet is not None and kubelet.state == "Running" and kubelet.health.healthy:
             starts = [event.ts.ToNanoseconds() for event in kubelet.events.events if event.state == "Running"]
-            found["kubelet"] = str(max(starts, default=0))
-        return found
+            identities["kubelet"] = str(max(starts, default=0))
+        return identities
 
     def _api_speaks(self, context: Context) -> Probe:
         from meshlab.live.kubernetes import KubernetesError, Timeouts, connect
@@ -198,23 +206,27 @@ class Followed(Operation):
         bundle = context.connections.talos_secrets
         reach = context.connections.reach
         servers = reach.api_servers([address])
-        if not servers:  # only where their kubeconfig says: nobody can choose a server there
+        if not servers:  # only the kubeconfig's endpoint is reachable, so no server can be selected
             return (
                 Found()
                 if context.connections.api_ready(address)
                 else Absent("the API server is not ready yet")
             )
-        own = _admin(context, bundle, newest(bundle, "kubernetes"), bundle.kubernetes.certificate, _TRIAL)
+        kubeconfig = _admin(
+            context, bundle, newest(bundle, "kubernetes"), bundle.kubernetes.certificate, _TRIAL
+        )
         try:
-            with connect(own, dial=reach.dial, timeouts=Timeouts(3.0, LOOK_S), endpoints=servers) as api:
-                api.get("v1", "Namespace", "kube-system")  # what anybody may ask proves nothing
+            with connect(
+                kubeconfig, dial=reach.dial, timeouts=Timeouts(3.0, LOOK_S), endpoints=servers
+            ) as api:
+                api.get("v1", "Namespace", "kube-system")  # a request that requires authentication
         except KubernetesError as error:
             return Absent(f"the API server is not using the new certificates yet: {error}")
         return Found()
 
 
 def authorities(bundle: SecretsBundle, which: Authority, *, with_key: bool) -> dict[str, Any]:
-    """Gives what a machine's configuration says of an authority: on masters with its key."""
+    """Return the machine configuration entries for a CA. Only control-plane nodes get its key."""
     from meshlab.live.talos.machine_config import accepted
     from meshlab.live.talos.secrets_bundle import pair
 
@@ -223,12 +235,12 @@ def authorities(bundle: SecretsBundle, which: Authority, *, with_key: bool) -> d
 
 
 def authorities_in(part: Mapping[str, Any]) -> tuple[str, str, tuple[str, ...]]:
-    """Gives the certificate and the key that issue, and the certificates that are accepted beside them."""
-    own = part.get("ca") or {}
+    """Return the issuing certificate, its key and the other accepted certificates of a configuration section."""
+    issuing = part.get("ca") or {}
     return (
-        own.get("crt") or "",
-        own.get("key") or "",
-        tuple(one["crt"] for one in part.get("acceptedCAs") or ()),
+        issuing.get("crt") or "",
+        issuing.get("key") or "",
+        tuple(accepted["crt"] for accepted in part.get("acceptedCAs") or ()),
     )
 
 

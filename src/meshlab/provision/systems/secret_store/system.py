@@ -1,4 +1,4 @@
-"""The strongbox: the cluster's own secrets, made at the beginning and put aside at the end."""
+"""Register the operations and plan steps of the secret store."""
 
 from __future__ import annotations
 

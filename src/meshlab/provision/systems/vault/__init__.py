@@ -1,1 +1,4 @@
-"""Vault: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Deploy, initialise, configure and maintain Vault or OpenBao.
+
+Start with `steps` for the bring-up plan and `operations` for init and unseal.
+"""

@@ -1,6 +1,7 @@
-"""A Vault pod serves the newest certificate: it reads it anew when it is told to, and goes on serving meanwhile.
+"""Make a Vault pod reload its TLS certificate without downtime.
 
-Sources: openbao and hashicorp/vault, documentation of the ``tcp`` listener: ``tls_cert_file`` and ``tls_key_file`` are
+Sources: openbao and hashicorp/vault, documentation of the ``tcp`` listener: ``tls_cert_file`` and
+``tls_key_file`` are
 read again on SIGHUP (OpenBao 2.7.2: after 5 ms, and it stays unsealed).
 """
 
@@ -21,34 +22,36 @@ from meshlab.provision.systems.vault.operations import WaitsOnVault
 CONTAINER = "vault"
 FILE = "/vault/tls/tls.crt"
 _MARK = "meshlab/certificate"
-"""An annotation of a pod. The kubelet brings a pod's files up to date at once when one changes, else within minutes."""
+"""Changing an annotation makes the kubelet refresh a pod's mounted files at once, instead of within minutes."""
 
 
 class Certificate(WaitsOnVault):
-    """One pod serves the certificate that is in the strongbox."""
+    """Ensure that one pod serves the certificate in the secret store."""
 
     name = "vault.certificate"
     repeatable = True
 
     def rights(self) -> set[Right]:
-        marking = on_kubernetes("patch", "pods", manifests.NAMESPACE, self.pods[0])
-        return super().rights() | marking | into_pods("exec", manifests.NAMESPACE, self.pods[:1])
+        annotate = on_kubernetes("patch", "pods", manifests.NAMESPACE, self.pods[0])
+        return super().rights() | annotate | into_pods("exec", manifests.NAMESPACE, self.pods[:1])
 
     def probe(self, context: Context) -> Probe:
         from meshlab.live.talos.pki import expiry
 
-        wanted = _newest(context)
+        latest = _newest(context)
         served = self._served(context)
         if not served:
             return Absent(f"{self.pods[0]} is not running yet")
-        if _same(served, wanted):
-            return Found({"until": f"{expiry(served):%Y-%m-%d}"}, due(wanted))
+        if _same(served, latest):
+            return Found({"until": f"{expiry(served):%Y-%m-%d}"}, due(latest))
         end = f"{expiry(served):%Y-%m-%d}"
-        words = f"{self.pods[0]} serves an outdated certificate, which expires on {end}"
-        return Found({}, (Edit("served certificate", f"expires on {end}", "latest certificate", words),))
+        description = f"{self.pods[0]} serves an outdated certificate, which expires on {end}"
+        return Found(
+            {}, (Edit("served certificate", f"expires on {end}", "latest certificate", description),)
+        )
 
     def _served(self, context: Context) -> str:
-        """Gives the certificate that the pod shows; nothing where there is no pod, or one that does not run yet."""
+        """Return the certificate that the pod presents; empty if the pod is missing or not running yet."""
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.kubernetes_streams import certificate
 
@@ -67,30 +70,30 @@ class Certificate(WaitsOnVault):
 
         pod = self.pods[0]
         api = context.connections.kubernetes
-        wanted = _newest(context)
-        there = {
+        latest = _newest(context)
+        pod_reference = {
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": {"name": pod, "namespace": manifests.NAMESPACE},
         }
-        mark = {"metadata": {"annotations": {_MARK: f"{load_certificate(wanted).serial_number:x}"}}}
+        patch = {"metadata": {"annotations": {_MARK: f"{load_certificate(latest).serial_number:x}"}}}
         with kubernetes_errors(self.step.title):
-            api.merge(there, mark)
+            api.merge(pod_reference, patch)
 
-        def serves() -> Probe:
+        def reload_if_outdated() -> Probe:
             served = self._served(context)
-            if _same(served, wanted):
-                return Found({"until": f"{expiry(wanted):%Y-%m-%d}"})
+            if _same(served, latest):
+                return Found({"until": f"{expiry(latest):%Y-%m-%d}"})
             if not served:
                 return Absent(f"{pod} is not running yet")
             with kubernetes_errors(self.step.title):
-                if not _same(run(api, manifests.NAMESPACE, pod, CONTAINER, ["cat", FILE]).decode(), wanted):
+                if not _same(run(api, manifests.NAMESPACE, pod, CONTAINER, ["cat", FILE]).decode(), latest):
                     return Absent(f"the kubelet has not updated the certificate file in {pod} yet")
                 run(api, manifests.NAMESPACE, pod, CONTAINER, ["sh", "-c", "kill -HUP 1"])
             return Absent(f"sent SIGHUP to {pod} to reload its certificate")
 
-        patience = context.target.patience.pods_running
-        return self.wait_until(context, lambda: patiently(serves), patience)
+        timeout_s = context.target.patience.pods_running
+        return self.wait_until(context, lambda: patiently(reload_if_outdated), timeout_s)
 
 
 def _newest(context: Context) -> str:
@@ -98,7 +101,6 @@ def _newest(context: Context) -> str:
 
 
 def _same(one: str, other: str) -> bool:
-    """Whether two texts are the same certificate."""
     try:
         return ssl.PEM_cert_to_DER_cert(one.strip()) == ssl.PEM_cert_to_DER_cert(other.strip())
     except ValueError:

@@ -1,4 +1,4 @@
-"""What a Vault holds that a copy of it does not: secrets that were written since."""
+"""List the secrets that restoring a Vault snapshot would revert or delete."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ if TYPE_CHECKING:
     from meshlab.live.vault import VaultClient
 
 MOST = 1000
-"""So many secrets are looked at: each is a question of its own."""
+"""Each secret takes one request."""
 _VAULTS_OWN = ("system", "identity", "cubbyhole", "agent_registry")
-"""Engines that every Vault has; the last one HashiCorp's 2.0."""
+"""Engines that are always mounted. ``agent_registry`` is specific to HashiCorp Vault 2.0."""
 
 
 def changed_since(client: VaultClient, made: datetime) -> tuple[Edit, ...]:
-    """Gives each secret that was written after a moment, with its version now; and what could not be looked at.
+    """Return the secrets written after `taken_at` with their current versions, and anything that was not checked.
 
-    Only key-value engines of version 2 say when a secret was written; any other engine is named as a whole.
+    Only KV version 2 records modification times, so any other engine is listed as a whole.
     """
     mounts = {
         path: mount
@@ -29,37 +29,37 @@ def changed_since(client: VaultClient, made: datetime) -> tuple[Edit, ...]:
         if isinstance(mount, dict) and mount.get("type") not in (None, *_VAULTS_OWN)
     }
     versioned = [path for path, mount in mounts.items() if (mount.get("options") or {}).get("version") == "2"]
-    as_then = f"contents as of {made:%Y-%m-%d %H:%M:%S} UTC"
+    snapshot_contents = f"contents as of {made:%Y-%m-%d %H:%M:%S} UTC"
     edits = [
-        Edit(path, f"{mount['type']} secrets engine (modification times unknown)", as_then)
+        Edit(path, f"{mount['type']} secrets engine (modification times unknown)", snapshot_contents)
         for path, mount in mounts.items()
         if path not in versioned
     ]
     paths = (name for mount in versioned for name in _secrets(client, f"{mount}metadata/"))
     for path in islice(paths, MOST):
-        told = client.read(path)
-        written = datetime.fromisoformat(str(told["updated_time"]))
+        metadata = client.read(path)
+        written = datetime.fromisoformat(str(metadata["updated_time"]))
         if written > made:
-            first = datetime.fromisoformat(str(told["created_time"])) > made
-            there = f"version {told['current_version']}, written {written:%Y-%m-%d %H:%M:%S} UTC"
-            then = "deleted (created after the snapshot)" if first else as_then
-            edits.append(Edit(path.replace("metadata/", "", 1), there, then))
+            is_new = datetime.fromisoformat(str(metadata["created_time"])) > made
+            current = f"version {metadata['current_version']}, written {written:%Y-%m-%d %H:%M:%S} UTC"
+            restored = "deleted (created after the snapshot)" if is_new else snapshot_contents
+            edits.append(Edit(path.replace("metadata/", "", 1), current, restored))
     if next(paths, None) is not None:
         edits.append(Edit("other secrets", f"not checked beyond the first {MOST}", "as in the snapshot"))
     return tuple(edits)
 
 
 def _secrets(client: VaultClient, folder: str) -> Iterator[str]:
-    """Gives the paths of all secrets below a folder."""
+    """Yield the paths of all secrets below a folder."""
     from meshlab.live.vault import VaultError
 
     try:
-        found: dict[str, Any] = client.read(f"{folder}?list=true")
+        listing: dict[str, Any] = client.read(f"{folder}?list=true")
     except VaultError as error:
-        if error.kind == "not-found":  # an empty folder is none
+        if error.kind == "not-found":  # Vault reports an empty folder as missing
             return
         raise
-    for name in found["keys"]:
+    for name in listing["keys"]:
         if name.endswith("/"):
             yield from _secrets(client, folder + name)
         else:

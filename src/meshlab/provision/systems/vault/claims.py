@@ -1,4 +1,4 @@
-"""What is proven of Vault on the running cluster, claim by claim."""
+"""Verification checks for Vault."""
 
 from __future__ import annotations
 
@@ -33,20 +33,23 @@ def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
     states = {pod: health(context, pod) for pod in subject.parts["vault"]}
     yield Claim(
         f"Vault: {len(states)} pods unsealed, one of them active",
-        ", ".join(f"{pod} {h.code}" for pod, h in states.items()),
-        not any(h.sealed or not h.initialized for h in states.values())
-        and sum(h.active for h in states.values()) == 1,
+        ", ".join(f"{pod} {status.code}" for pod, status in states.items()),
+        not any(status.sealed or not status.initialized for status in states.values())
+        and sum(status.active for status in states.values()) == 1,
     )
     with kubernetes_errors("reading the Vault pods"):
         pods = context.connections.kubernetes.list("v1", "Pod", VAULT)
-    places = {
-        p["metadata"]["name"]: p["spec"].get("nodeName", "") for p in pods if p["metadata"]["name"] in states
+    placement = {
+        item["metadata"]["name"]: item["spec"].get("nodeName", "")
+        for item in pods
+        if item["metadata"]["name"] in states
     }
-    masters = {m["name"] for m in subject.masters}
+    control_plane = {machine["name"] for machine in subject.masters}
     yield Claim(
         "each Vault pod is on a separate control-plane node",
-        ", ".join(f"{pod} on {node}" for pod, node in sorted(places.items())),
-        len(places) == len(states) == len(set(places.values())) and set(places.values()) <= masters,
+        ", ".join(f"{pod} on {node}" for pod, node in sorted(placement.items())),
+        len(placement) == len(states) == len(set(placement.values()))
+        and set(placement.values()) <= control_plane,
     )
     if not keys.has_token(context.target, context.strongbox):
         reason = "the root token was revoked; set vault_token_file in the target"
@@ -54,11 +57,11 @@ def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
         yield Claim.skipped("Vault audit logging is enabled", reason)
         return
     state = autopilot(context, subject.parts["vault"])
-    spare = (len(states) - 1) // 2
+    tolerance = (len(states) - 1) // 2
     yield Claim(
-        f"all Vault replicas in the spec ({len(states)}) vote, with a failure tolerance of {spare}",
+        f"all Vault replicas in the spec ({len(states)}) vote, with a failure tolerance of {tolerance}",
         f"voters {', '.join(state.voters)}; failure tolerance {state.failure_tolerance}",
-        len(state.voters) == len(states) and state.failure_tolerance >= spare and state.healthy,
+        len(state.voters) == len(states) and state.failure_tolerance >= tolerance and state.healthy,
     )
     with active(context, subject.parts["vault"]) as client:
         devices = client.audit_devices()
@@ -83,8 +86,10 @@ def vault_service(context: Context, subject: Subject) -> Iterator[Claim]:
         slices = context.connections.kubernetes.list(
             "discovery.k8s.io/v1", "EndpointSlice", VAULT, labels="kubernetes.io/service-name=vault-active"
         )
-    ends = [one for part in slices for one in part.get("endpoints") or ()]
-    pods = sorted(one["targetRef"]["name"] for one in ends if one["conditions"].get("ready"))
+    endpoints = [endpoint for endpoint_slice in slices for endpoint in endpoint_slice.get("endpoints") or ()]
+    pods = sorted(
+        endpoint["targetRef"]["name"] for endpoint in endpoints if endpoint["conditions"].get("ready")
+    )
     yield Claim(
         "the Service vault-active points to the Vault leader",
         f"endpoints: {', '.join(pods) or 'no pod'}",
@@ -97,22 +102,24 @@ def vault_sign_in(context: Context, subject: Subject) -> Iterator[Claim]:
     if not subject.parts["vault"] or not subject.parts["chains"]:
         return
     api = context.connections.kubernetes
-    asked = {
+    token_request = {
         "apiVersion": "authentication.k8s.io/v1",
         "kind": "TokenRequest",
         "spec": {"expirationSeconds": 600},
     }
     with kubernetes_errors("requesting a service account token"):
-        made = api.request("POST", api.path("v1", "ServiceAccount", CHAINS, "default") + "/token", body=asked)
-    # With no token of ours: it is the pod's own that is tried.
-    with active(context, subject.parts["vault"], _NOBODYS) as client, vault_errors("Vault login"):
-        told = client.answer(
-            "POST", "auth/kubernetes/login", {"role": "chains", "jwt": made["status"]["token"]}
+        issued = api.request(
+            "POST", api.path("v1", "ServiceAccount", CHAINS, "default") + "/token", body=token_request
         )
-        given = json.loads(told.reveal())["auth"]
-        with client.with_token(Secret(given["client_token"], name="Vault token")) as signed_in:
+    # Send no Vault token, so that only the service account's credentials are tested.
+    with active(context, subject.parts["vault"], _NOBODYS) as client, vault_errors("Vault login"):
+        response = client.answer(
+            "POST", "auth/kubernetes/login", {"role": "chains", "jwt": issued["status"]["token"]}
+        )
+        auth = json.loads(response.reveal())["auth"]
+        with client.with_token(Secret(auth["client_token"], name="Vault token")) as signed_in:
             signed_in.revoke_self()
-    policies = sorted(given["policies"])
+    policies = sorted(auth["policies"])
     yield Claim(
         "a chain node's service account can log in to Vault and gets its policy",
         f"policies: {', '.join(policies)}",
@@ -121,7 +128,7 @@ def vault_sign_in(context: Context, subject: Subject) -> Iterator[Claim]:
 
 
 def rights(pods: list[str]) -> set[Right]:
-    """Gives what measuring takes."""
+    """Return the permissions that the checks need."""
     if not pods:
         return set()
     budget = on_kubernetes("get", "poddisruptionbudgets.policy", VAULT, "vault")

@@ -1,4 +1,4 @@
-"""What is configured in a Vault that leads: autopilot, audit, policies, engines, ways to sign in."""
+"""Operations that configure a running Vault: autopilot, audit devices, policies, engines and auth methods."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class Configure(OnVault):
-    """Something configured through the active pod; done again it changes nothing."""
+    """Base class for idempotent configuration through the active pod."""
 
     repeatable = True
 
@@ -49,10 +49,8 @@ class Configure(OnVault):
             }
             existing = [_uid(kind, name) for kind, name in self.names().items() if name in listings[kind]()]
         ownership = context.ownership
-        steps = (
-            self.step.id,
-            self.name.replace(".", "/"),
-        )  # a CA rotation repeats a bring-up step under another id
+        # A CA rotation repeats a bring-up step under another id.
+        steps = (self.step.id, self.name.replace(".", "/"))
         written = any(
             row.step in steps and row.kind in (Kind.INTENT, *SETTLED) and "note" not in row.data
             for row in ownership.current_rows
@@ -63,7 +61,7 @@ class Configure(OnVault):
         raise NotImplementedError
 
     def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
-        """Gives where what is there is not as the plan wants it."""
+        """Yield the settings that differ from the plan."""
         yield from ()
 
     def configure(self, client: VaultClient, context: Context) -> None:
@@ -87,31 +85,31 @@ def _uid(kind: str, name: str) -> str:
 
 
 def writing_policy(name: str) -> set[Right]:
-    """Gives the rights to see whether a policy is there and what it says, and to write it."""
+    """Return the permissions to list policies, and to read and write this one."""
     return on_vault("read", "sys/policy") | on_vault("read update", f"sys/policy/{name}")
 
 
 def of_policy(client: VaultClient, name: str, wanted: str) -> Iterator[Edit]:
-    """Gives the edit of a policy that says something else than it is to."""
-    there = str(client.read(f"sys/policy/{name}")["rules"])
-    if there.split() != wanted.split():
-        yield Edit(f"policy {name}", there, wanted, f"Vault policy {name} differs from the plan")
+    """Yield a difference unless the policy matches `desired`, ignoring white space."""
+    existing = str(client.read(f"sys/policy/{name}")["rules"])
+    if existing.split() != wanted.split():
+        yield Edit(f"policy {name}", existing, wanted, f"Vault policy {name} differs from the plan")
 
 
 def enabling_auth(path: str) -> set[Right]:
-    """Gives the rights to see whether a way to sign in is there, and to enable it."""
+    """Return the permissions to list auth methods and enable one at `path`."""
     return on_vault("read", "sys/auth") | on_vault("update sudo", f"sys/auth/{path}")
 
 
 def _go_duration(seconds: int) -> str:
-    """Gives a time as Go writes it: 90 is ``1m30s``."""
+    """Format seconds as Go does: 90 is ``1m30s``."""
     minutes, rest = divmod(seconds, 60)
     hours, minutes = divmod(minutes, 60)
     return (f"{hours}h" if hours else "") + (f"{minutes}m" if hours or minutes else "") + f"{rest}s"
 
 
 class ConfigureAutopilot(Configure):
-    """Dead servers go by themselves only where the spec says after how long; the group keeps its size.
+    """Set the minimum quorum, and enable dead server cleanup only if the spec gives a delay.
 
     Settings: `min_quorum`; `dead_server_after`, in seconds.
     """
@@ -125,19 +123,19 @@ class ConfigureAutopilot(Configure):
         return True
 
     def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
-        found = client.read("sys/storage/raft/autopilot/configuration")
-        for setting, wanted in self._wanted.items():
-            if (now := found.get(setting)) != wanted:
-                yield Edit(setting, now, wanted)
+        config = client.read("sys/storage/raft/autopilot/configuration")
+        for setting, desired in self._wanted.items():
+            if (actual := config.get(setting)) != desired:
+                yield Edit(setting, actual, desired)
 
     @property
     def _wanted(self) -> dict[str, Any]:
-        after = int(self.settings.get("dead_server_after", 0))
-        wanted: dict[str, Any] = {
+        delay_s = int(self.settings.get("dead_server_after", 0))
+        desired: dict[str, Any] = {
             "min_quorum": int(self.settings["min_quorum"]),
-            "cleanup_dead_servers": bool(after),
+            "cleanup_dead_servers": bool(delay_s),
         }
-        return wanted | ({"dead_server_last_contact_threshold": _go_duration(after)} if after else {})
+        return desired | ({"dead_server_last_contact_threshold": _go_duration(delay_s)} if delay_s else {})
 
     def configure(self, client: VaultClient, context: Context) -> None:
         client.configure_autopilot(
@@ -148,25 +146,25 @@ class ConfigureAutopilot(Configure):
 
 
 class Audit(Configure):
-    """An audit device stands before anything else is configured: a request that none records is not answered."""
+    """Enable audit devices before other configuration. Vault then rejects any request that it cannot log."""
 
     name = "vault.audit"
 
     def rights(self) -> set[Right]:
         devices = ("stdout", "file") if "file" in self.settings else ("stdout",)
-        making = on_vault("update sudo", *(f"sys/audit/{name}" for name in devices))
-        return super().rights() | SEEING_AUDIT | making
+        enable = on_vault("update sudo", *(f"sys/audit/{name}" for name in devices))
+        return super().rights() | SEEING_AUDIT | enable
 
     def there(self, client: VaultClient) -> bool:
         return not self._lacking(client)
 
     def _lacking(self, client: VaultClient) -> dict[str, str]:
-        """Gives the devices that are not there, each with where it writes; of the first, any device will do."""
-        there = client.audit_devices()
-        on_a_volume = "file" in self.settings and "file/" not in there
-        return ({} if there else {"stdout": "stdout"}) | (
-            {"file": self.settings["file"]} if on_a_volume else {}
-        )
+        """Return the file path of each missing device, by name. Any existing device substitutes for stdout."""
+        existing = client.audit_devices()
+        missing = {} if existing else {"stdout": "stdout"}
+        if "file" in self.settings and "file/" not in existing:
+            missing["file"] = self.settings["file"]
+        return missing
 
     def configure(self, client: VaultClient, context: Context) -> None:
         for name, path in self._lacking(client).items():
@@ -174,7 +172,7 @@ class Audit(Configure):
 
 
 class Policy(Configure):
-    """What the chain nodes may read: their own secrets, nothing else."""
+    """Write the policy that lets chain nodes read only their own secrets."""
 
     name = "vault.policy"
 
@@ -195,7 +193,7 @@ class Policy(Configure):
 
 
 class KeyValues(Configure):
-    """A key-value engine, version 2."""
+    """Enable the KV version 2 secrets engine."""
 
     name = "vault.kv"
 
@@ -214,7 +212,7 @@ class KeyValues(Configure):
 
 
 class KubernetesAuth(Configure):
-    """Pods sign in with their service account's token, which the Kubernetes API reviews."""
+    """Let pods log in with their service account token, which Vault checks with the Kubernetes API."""
 
     name = "vault.kubernetes-auth"
 
@@ -222,10 +220,10 @@ class KubernetesAuth(Configure):
         return {"auth method": "kubernetes/"}
 
     def rights(self) -> set[Right]:
-        own = ("auth/kubernetes/config", f"auth/kubernetes/role/{self.settings['role']}")
-        authority = on_kubernetes("get", "configmaps", manifests.NAMESPACE, "kube-root-ca.crt")
+        paths = ("auth/kubernetes/config", f"auth/kubernetes/role/{self.settings['role']}")
+        read_ca = on_kubernetes("get", "configmaps", manifests.NAMESPACE, "kube-root-ca.crt")
         return (
-            super().rights() | enabling_auth("kubernetes") | on_vault("read create update", *own) | authority
+            super().rights() | enabling_auth("kubernetes") | on_vault("read create update", *paths) | read_ca
         )
 
     def there(self, client: VaultClient) -> bool:
@@ -235,13 +233,13 @@ class KubernetesAuth(Configure):
     def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
         from meshlab.live.talos.pki import prints
 
-        known = prints(str(client.read("auth/kubernetes/config").get("kubernetes_ca_cert") or ""))
-        if known and known != prints(self._authority(context)):
-            words = "Vault trusts the wrong Kubernetes CA, so pods cannot log in"
-            yield Edit("Kubernetes CA", "a different CA", "the cluster's CA", words)
+        trusted = prints(str(client.read("auth/kubernetes/config").get("kubernetes_ca_cert") or ""))
+        if trusted and trusted != prints(self._authority(context)):
+            description = "Vault trusts the wrong Kubernetes CA, so pods cannot log in"
+            yield Edit("Kubernetes CA", "a different CA", "the cluster's CA", description)
 
     def _authority(self, context: Context) -> str:
-        """Gives the authorities of Kubernetes that count: ours; else what Kubernetes puts into each namespace."""
+        """Return the Kubernetes CAs from the secret store, or else from the kube-root-ca.crt ConfigMap."""
         if TALOS_SECRETS in context.strongbox:
             return context.connections.talos_secrets.trusted("kubernetes")
         with kubernetes_errors(self.step.title):
@@ -261,7 +259,7 @@ class KubernetesAuth(Configure):
 
 
 class RevokeRoot(OnVault):
-    """Revokes the root token; from then on only the ways in that were configured are left."""
+    """Revoke the root token, leaving only the configured auth methods."""
 
     name = "vault.revoke-root"
 

@@ -1,7 +1,7 @@
-"""Copies of everything that Vault holds: saved sealed, and put back in place of what is there.
+"""Save and restore Vault Raft snapshots.
 
-A copy is encrypted with Vault's own keys, and once more with the strongbox'. Its name says when it was made, and by a
-mark under which keys: those it opens with again.
+A snapshot is encrypted by Vault, and again with the secret store's key. Its name contains its time and the
+fingerprint of the key set that unseals it.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import OnVault, active, health, vault_errors
 
 KNOWN = "sys/policy/meshlab-copy"
-"""Where the name of a copy is written before it is made: who finds it there afterwards reads what the copy held.
+"""A snapshot's name is written here before it is taken, so reading it back verifies a restore.
 
-It is the comment of a policy that allows nothing: every Vault has policies, and a cubbyhole is that of one token.
+The name is a comment in an empty policy, because every Vault has policies and a cubbyhole belongs to one token.
 """
 KNOWN_EARLIER = "cubbyhole/meshlab"
-"""Where copies of an earlier meshlab have it, for the root token."""
+"""The marker's location in snapshots from earlier releases: the root token's cubbyhole."""
 FOR_A_MOMENT = "vault keys for a moment"
-"""Name in the strongbox of the keys of an empty Vault, until a copy is put into it."""
+"""The secret store entry for the keys of an empty Vault, until a snapshot is restored into it."""
 
 
 class Save(OnVault):
-    """Saves what Vault holds, in the cluster's workspace."""
+    """Save a snapshot in the cluster's workspace."""
 
     name = "vault.save"
     repeatable = True
@@ -41,13 +41,13 @@ class Save(OnVault):
         return super().rights() | on_vault("update", KNOWN) | on_vault("read", "sys/storage/raft/snapshot")
 
     def probe(self, context: Context) -> Probe:
-        return Absent()  # each copy is a new one
+        return Absent()  # always take a new snapshot
 
     def perform(self, context: Context) -> Result:
         from meshlab.live.vault.archive import NotASnapshot, examined
 
-        made = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        name = f"vault-{made}-{keys.mark(keys.good(context.strongbox))}"
+        timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        name = f"vault-{timestamp}-{keys.mark(keys.good(context.strongbox))}"
         with active(context, self.pods) as client, vault_errors(self.step.title):
             client.write(KNOWN, {"policy": f"# {name}"})
             size = copies(context).keep(name, client.snapshot())
@@ -63,10 +63,10 @@ class Save(OnVault):
 
 
 class Restore(OnVault):
-    """Puts a copy in place of everything that Vault holds; a Vault that holds nothing is begun for that.
+    """Replace all of Vault's data with a snapshot, initialising Vault first if it is empty.
 
-    Settings: `pods`; the copy: a `copy` by its name, or a `file` and its `sha256`. It takes the root token: the
-    copy may be older than any other.
+    Settings: `pods`, and either `copy` (the name of a saved snapshot) or `file` and its `sha256`. It needs the
+    root token, because the snapshot may predate every other token.
     """
 
     name = "vault.restore"
@@ -76,57 +76,62 @@ class Restore(OnVault):
         return Absent()
 
     def perform(self, context: Context) -> Result:
-        box = context.strongbox
-        name = (
-            keys.find(box, str(self.settings["copy"]).rpartition("-")[2]) if "copy" in self.settings else ""
+        store = context.strongbox
+        key_set_name = (
+            keys.find(store, str(self.settings["copy"]).rpartition("-")[2]) if "copy" in self.settings else ""
         )
         if self._empty(context):
             self._begin(context)
-        elif FOR_A_MOMENT in box:
+        elif FOR_A_MOMENT in store:
             self._fill(context)
         else:
             with active(context, self.pods) as client, vault_errors(self.step.title):
-                client.restore(self._pieces(context), other_keys=name not in ("", keys.INIT_REPLY))
-        if name:
-            keys.back_to(box, name)
+                client.restore(self._pieces(context), other_keys=key_set_name not in ("", keys.INIT_REPLY))
+        if key_set_name:
+            keys.back_to(store, key_set_name)
         return {}
 
     def _empty(self, context: Context) -> bool:
         return not any(health(context, pod).initialized for pod in self.pods)
 
     def _begin(self, context: Context) -> None:
-        """Initialises the first pod with keys that are good until the copy is in it."""
-        box = context.strongbox
-        box.prove_writable()
+        """Initialise the first pod with temporary keys, then restore the snapshot."""
+        store = context.strongbox
+        store.prove_writable()
 
-        def keep(reply: Secret[bytes]) -> None:
-            box.change({FOR_A_MOMENT: reply})
+        def store_keys(reply: Secret[bytes]) -> None:
+            store.change({FOR_A_MOMENT: reply})
 
-        auto = bool(keys.good(box).recovery_keys)
+        auto_unseal = bool(keys.good(store).recovery_keys)
         with vault_errors(self.step.title), context.connections.vault(self.pods[0]) as client:
-            client.initialize(keep, shares=1, threshold=1, auto_unseal=auto)
+            client.initialize(store_keys, shares=1, threshold=1, auto_unseal=auto_unseal)
         self._fill(context)
 
     def _fill(self, context: Context) -> None:
-        """Puts the copy into the Vault that was begun for it; where it is in it already, these keys open nothing."""
+        """Restore into the newly initialised Vault. If it rejects the temporary keys, the restore already happened."""
         from meshlab.live.vault import InitKeys, VaultError
 
         pod = self.pods[0]
-        passing = InitKeys.parse(context.strongbox.need(FOR_A_MOMENT))
+        temporary_keys = InitKeys.parse(context.strongbox.need(FOR_A_MOMENT))
 
-        def leads() -> Probe:
+        def unseal_and_check_leader() -> Probe:
             with vault_errors(self.step.title), context.connections.vault(pod) as client:
                 try:
-                    if client.health().sealed and passing.unseal_keys:
-                        client.unseal(passing.unseal_keys)
+                    if client.health().sealed and temporary_keys.unseal_keys:
+                        client.unseal(temporary_keys.unseal_keys)
                 except VaultError as error:
                     if error.kind == "invalid":
                         return Found()
                     raise
                 return Found() if client.health().active else Absent(f"{pod} is not the leader yet")
 
-        context.wait_until(lambda: patiently(leads), context.target.patience.vault_voters, self.step.title)
-        with vault_errors(self.step.title), context.connections.vault(pod, passing.root_token) as client:
+        context.wait_until(
+            lambda: patiently(unseal_and_check_leader), context.target.patience.vault_voters, self.step.title
+        )
+        with (
+            vault_errors(self.step.title),
+            context.connections.vault(pod, temporary_keys.root_token) as client,
+        ):
             try:
                 client.restore(self._pieces(context), other_keys=True)
             except VaultError as error:
@@ -136,7 +141,7 @@ class Restore(OnVault):
 
     def _pieces(self, context: Context) -> Iterable[bytes]:
         if "copy" in self.settings:
-            return (bytes(piece) for piece in copies(context).read(str(self.settings["copy"])))
+            return (bytes(chunk) for chunk in copies(context).read(str(self.settings["copy"])))
         path = Path(str(self.settings["file"]))
         with path.open("rb") as file:
             if hashlib.file_digest(file, "sha256").hexdigest() != self.settings["sha256"]:
@@ -145,7 +150,7 @@ class Restore(OnVault):
 
 
 class Known(OnVault):
-    """Proves that Vault holds what a copy held: the name that was written into it before it was made."""
+    """Verify a restore by reading back the name that was written before the snapshot was taken."""
 
     name = "vault.known"
 
@@ -153,12 +158,12 @@ class Known(OnVault):
         return Absent()
 
     def perform(self, context: Context) -> Result:
-        wanted = str(self.settings["copy"])
+        expected = str(self.settings["copy"])
         with active(context, self.pods) as client, vault_errors(self.step.title):
-            found = str(client.find(KNOWN).get("rules", "")).removeprefix("# ")
-            found = found or str(client.find(KNOWN_EARLIER).get("copy", ""))
-        said = f"snapshot name recorded in the restored Vault: {found or 'none'}"
-        return {"holds": found == wanted, "said": said}
+            marker = str(client.find(KNOWN).get("rules", "")).removeprefix("# ")
+            marker = marker or str(client.find(KNOWN_EARLIER).get("copy", ""))
+        message = f"snapshot name recorded in the restored Vault: {marker or 'none'}"
+        return {"holds": marker == expected, "said": message}
 
 
 OPERATIONS = (Save, Restore, Known)

@@ -1,4 +1,4 @@
-"""Snapshots on a schedule: Vault's pods may make them, and each has a recent one (`data/vault-keeper.sh`)."""
+"""Allow Vault pods to take scheduled snapshots (`data/vault-keeper.sh`), and check that they do."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ ROLE = "auth/keeper/certs/snapshots"
 POLICY = 'path "sys/storage/raft/snapshot" {\n  capabilities = ["read"]\n}\n'
 NEWEST = "/vault/snapshots/newest"
 LATE_S = 900.0
-"""How much older than the schedule says a snapshot may be: making one takes time, and clocks differ."""
+"""How overdue a snapshot may be, to allow for the time it takes and for clock skew."""
 
 
 class MaySave(Configure):
-    """Who shows a certificate of Vault's own authority may read a snapshot, for ten minutes, and nothing else.
+    """Give holders of a certificate from Vault's CA a ten-minute token that can only read snapshots.
 
-    Only Vault's pods have one, and they have raft's data anyway.
+    Only Vault's pods have such a certificate, and they already have the Raft data.
     """
 
     name = "vault.may-save"
@@ -41,8 +41,8 @@ class MaySave(Configure):
         return {"policy": "snapshots", "auth method": "keeper/"}
 
     def rights(self) -> set[Right]:
-        own = writing_policy("snapshots") | enabling_auth("keeper") | on_vault("read create update", ROLE)
-        return super().rights() | own
+        setup = writing_policy("snapshots") | enabling_auth("keeper") | on_vault("read create update", ROLE)
+        return super().rights() | setup
 
     def there(self, client: VaultClient) -> bool:
         return (
@@ -69,7 +69,7 @@ def _authority(context: Context) -> str:
 
 
 class Saved(WaitsOnPods, Waiting):
-    """Each pod has a snapshot that is as young as the schedule says: one that stopped without a word is drift."""
+    """Check that each pod has a recent snapshot, so that a schedule that has stopped shows up as drift."""
 
     name = "vault.saved"
     patience = "pods_running"
@@ -84,11 +84,13 @@ class Saved(WaitsOnPods, Waiting):
     def look(self, context: Context) -> Probe:
         newest = {}
         for pod in self.settings["pods"]:
-            made, _, newest[pod] = self._newest(context, pod).partition(" ")
-            if not made.isdigit():
+            timestamp, _, newest[pod] = self._newest(context, pod).partition(" ")
+            if not timestamp.isdigit():
                 return Absent(f"{pod} has no snapshot yet")
-            if (age := time.time() - int(made)) > self.settings["every_s"] + LATE_S:
-                return Absent(f"the latest snapshot of {pod} is {age / 3600:.1f} h old; check the pod's log")
+            if (age_s := time.time() - int(timestamp)) > self.settings["every_s"] + LATE_S:
+                return Absent(
+                    f"the latest snapshot of {pod} is {age_s / 3600:.1f} h old; check the pod's log"
+                )
         return Found({"newest": newest})
 
     def _newest(self, context: Context, pod: str) -> str:
@@ -97,14 +99,14 @@ class Saved(WaitsOnPods, Waiting):
 
         with kubernetes_errors(self.step.title):
             try:
-                said = run(
+                output = run(
                     context.connections.kubernetes, manifests.NAMESPACE, pod, CONTAINER, ["cat", NEWEST]
                 )
             except KubernetesError as error:
                 if error.code not in (400, 404):
                     raise
                 return ""
-        return said.decode(errors="replace").strip()[:200]
+        return output.decode(errors="replace").strip()[:200]
 
 
 OPERATIONS = (MaySave, Saved)

@@ -1,7 +1,7 @@
-"""Vault's keys in the strongbox: those that are good, those that are to come, and earlier ones.
+"""Vault's key sets in the secret store: current, pending (during a rekey) and previous.
 
-Earlier keys open nothing that is up to date. A pod that was away while the keys changed still asks for them, and so
-does one that starts on a snapshot of their time (OpenBao 2.7.2).
+Previous keys cannot unseal current data. They are still needed by a pod that was down during a rekey, or that
+starts from a snapshot taken under them (OpenBao 2.7.2).
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ if TYPE_CHECKING:
     from meshlab.live.vault import InitKeys
 
 INIT_REPLY = "vault init reply"
-"""Name in the strongbox of the bytes that init answered: the only copy of the keys. Later ones have the same form."""
+"""The entry with the raw init response, the only copy of the keys. Later key sets use the same format."""
 TO_COME = "vault keys to come"
 EARLIER = "vault earlier keys"
 SEAL_TO_COME = "vault seal to come"
-"""There from before the first pod starts with another seal until all of that is over."""
+"""This entry exists from before the first pod restarts with a new seal until the migration ends."""
 ROOT_REVOKED = "vault root token revoked"
 
 
 def token(target: Target, box: Strongbox) -> Secret[str]:
-    """Gives the token with which Vault is asked: the one that the target names, else the root token.
+    """Return the target's Vault token, or else the root token.
 
     Raises
     ------
@@ -42,7 +42,7 @@ def token(target: Target, box: Strongbox) -> Secret[str]:
     """
     if _has_bound_client(target):
         return BOUND_VAULT_TOKEN
-    root = good(box).root_token  # before there is that one, there is no Vault to ask
+    root = good(box).root_token  # raises if Vault has not been initialised
     if not target.vault_token_file:
         return root
     hint = "check vault_token_file in the target; `meshlab plan --policy` lists the token's permissions"
@@ -53,7 +53,7 @@ def token(target: Target, box: Strongbox) -> Secret[str]:
 
 
 def has_token(target: Target, box: Strongbox) -> bool:
-    """Whether there is a token to ask with, once Vault is initialised."""
+    """Return whether a token is available once Vault is initialised."""
     return _has_bound_client(target) or bool(target.vault_token_file) or ROOT_REVOKED not in box
 
 
@@ -62,21 +62,21 @@ def _has_bound_client(target: Target) -> bool:
 
 
 def good(box: Strongbox) -> InitKeys:
-    """Gives the keys that open Vault."""
+    """Return the key set that unseals Vault now."""
     return _parsed(box, INIT_REPLY)
 
 
 def sets(box: Strongbox) -> list[InitKeys]:
-    """Gives all sets of keys, the one first that most probably opens a pod."""
+    """Return all key sets: current, pending, then previous ones from newest to oldest."""
     return [_parsed(box, name) for name in _names(box)]
 
 
 def shares(box: Strongbox) -> list[tuple[Secret[str], ...]]:
-    """Gives the unseal shares of all sets that have any, in that order; none where Vault unseals itself."""
-    known = sets(box)
-    if known and known[0].recovery_keys:  # earlier shares are of another seal then
+    """Return the unseal shares of each key set, in the order of `list_key_sets`; empty with auto-unseal."""
+    key_sets = sets(box)
+    if key_sets and key_sets[0].recovery_keys:  # any previous shares belong to a different seal
         return []
-    return [tuple(one.unseal_keys) for one in known if one.unseal_keys]
+    return [tuple(key_set.unseal_keys) for key_set in key_sets if key_set.unseal_keys]
 
 
 def _names(box: Strongbox) -> list[str]:
@@ -85,36 +85,39 @@ def _names(box: Strongbox) -> list[str]:
 
 
 def keep_to_come(box: Strongbox, keys: Sequence[Secret[str]], made_by: str) -> None:
-    """Keeps new keys beside the good ones; `made_by` is the client token of who made them."""
-    told = _told(box, INIT_REPLY)
+    """Store new shares next to the current ones. `made_by` is the client token of the rekey attempt."""
+    reply = _told(box, INIT_REPLY)
     encoded = [key.reveal() for key in keys]
-    plain = [base64.b64decode(key).hex() for key in encoded]
-    which = "recovery_keys" if told.get("recovery_keys_base64") else "keys"
-    new = told | {which: plain, f"{which}_base64": encoded, "made_by": made_by}
+    hex_keys = [base64.b64decode(key).hex() for key in encoded]
+    field = "recovery_keys" if reply.get("recovery_keys_base64") else "keys"
+    new = reply | {field: hex_keys, f"{field}_base64": encoded, "made_by": made_by}
     box.change({TO_COME: Secret(json.dumps(new), name=TO_COME)})
 
 
 def they_came(box: Strongbox) -> None:
-    """Makes the keys that were to come the good ones, and these earlier ones, at once."""
+    """Atomically make the pending keys current and archive the old ones."""
     box.change({_next_earlier(box): box.need(INIT_REPLY), INIT_REPLY: box.need(TO_COME), TO_COME: None})
 
 
 def migrated(box: Strongbox) -> None:
-    """Makes the unseal keys recovery keys, or these unseal keys again: the shares themselves stay the same."""
-    told = _told(box, INIT_REPLY)
-    new = told | {"migrations": max(known.migrations for known in sets(box)) + 1}
-    for one, other in (("keys", "recovery_keys"), ("recovery_keys", "keys")):
-        new |= {one: told.get(other) or [], f"{one}_base64": told.get(f"{other}_base64") or []}
+    """Relabel unseal keys as recovery keys, or the reverse. The shares themselves do not change."""
+    reply = _told(box, INIT_REPLY)
+    new = reply | {"migrations": max(key_set.migrations for key_set in sets(box)) + 1}
+    for destination, source in (("keys", "recovery_keys"), ("recovery_keys", "keys")):
+        new |= {
+            destination: reply.get(source) or [],
+            f"{destination}_base64": reply.get(f"{source}_base64") or [],
+        }
     box.change(
         {_next_earlier(box): box.need(INIT_REPLY), INIT_REPLY: Secret(json.dumps(new), name=INIT_REPLY)}
     )
 
 
 def same_seal(box: Strongbox, name: str) -> bool:
-    """Whether what was stored under a set of keys opens with the seal of now: not so under a key given up."""
-    then = _parsed(box, name)
-    now = good(box)
-    return then.migrations == now.migrations or not (then.recovery_keys or now.recovery_keys)
+    """Return whether the current seal can open data saved under a key set. It cannot if a KMS key was retired."""
+    stored = _parsed(box, name)
+    current = good(box)
+    return stored.migrations == current.migrations or not (stored.recovery_keys or current.recovery_keys)
 
 
 def _next_earlier(box: Strongbox) -> str:
@@ -122,13 +125,13 @@ def _next_earlier(box: Strongbox) -> str:
 
 
 def maker(box: Strongbox, name: str = INIT_REPLY) -> str:
-    """Gives who made some keys; nobody where they are those of the init."""
+    """Return the client token of the rekey that created a key set; empty for the initial keys."""
     return str(_told(box, name).get("made_by", "")) if name in box else ""
 
 
 def _told(box: Strongbox, name: str) -> dict[str, Any]:
-    found: dict[str, Any] = json.loads(box.need(name).reveal())
-    return found
+    reply: dict[str, Any] = json.loads(box.need(name).reveal())
+    return reply
 
 
 def _parsed(box: Strongbox, name: str) -> InitKeys:
@@ -138,17 +141,17 @@ def _parsed(box: Strongbox, name: str) -> InitKeys:
 
 
 def mark(known: InitKeys) -> str:
-    """Gives eight digits by which a set of keys is known again, and which tell nothing of them."""
+    """Return eight hex digits that identify a key set without revealing it."""
     shares = sorted(key.reveal() for key in (*known.unseal_keys, *known.recovery_keys))
     return hashlib.sha256(("\n".join(shares) + "\n" * known.migrations).encode()).hexdigest()[:8]
 
 
 def find(box: Strongbox, marked: str) -> str:
-    """Gives the name of a set in the strongbox by its mark; nothing where there is none."""
+    """Return the entry name of the key set with this fingerprint, or an empty string."""
     return next((name for name in _names(box) if mark(_parsed(box, name)) == marked), "")
 
 
 def back_to(box: Strongbox, name: str) -> None:
-    """Makes an earlier set the good one, and the good one an earlier one, at once."""
+    """Atomically swap a previous key set with the current one."""
     if name != INIT_REPLY:
         box.change({name: box.need(INIT_REPLY), INIT_REPLY: box.need(name)})

@@ -1,4 +1,4 @@
-"""Vault while somebody else reboots its machines: each pod is unsealed as soon as it is back."""
+"""Keep Vault unsealed while Omni reboots its machines during an upgrade."""
 
 from __future__ import annotations
 
@@ -10,46 +10,46 @@ from meshlab.provision.systems.vault.operations import OnVault, health, offer, v
 
 
 class KeptUnsealed(OnVault):
-    """Unseals each pod that is sealed, again and again, until Omni has upgraded every machine.
+    """Unseal every pod that restarts, until Omni has upgraded all machines.
 
-    Settings: `pods`, and those of `Following`.
+    Settings: `pods`, plus those of the operation that waits for the Omni upgrade.
     """
 
     name = "vault.kept-unsealed"
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        going_on = Following(self.step).look(context)
-        if not isinstance(going_on, Found):
-            return going_on
+        upgrade = Following(self.step).look(context)
+        if not isinstance(upgrade, Found):
+            return upgrade
         sealed = [pod for pod in self.pods if self._sealed(context, pod)]
         return Absent(f"sealed or unreachable: {', '.join(sealed)}") if sealed else Found()
 
     def _sealed(self, context: Context, pod: str) -> bool:
-        """Whether a pod does not serve yet; one that is still starting does not answer."""
+        """Return whether a pod is sealed, uninitialised or not responding."""
         try:
-            now = health(context, pod)
+            status = health(context, pod)
         except StepFailed:
             return True
-        return now.sealed or not now.initialized
+        return status.sealed or not status.initialized
 
     def perform(self, context: Context) -> Result:
-        shamir = keys.shares(context.strongbox)
+        share_sets = keys.shares(context.strongbox)
         unsealed = []
 
         def unseal() -> str:
             for pod in self.pods:
                 try:
-                    if shamir and health(context, pod).sealed:
+                    if share_sets and health(context, pod).sealed:
                         with vault_errors(self.step.title), context.connections.vault(pod) as client:
-                            opened = offer(client, shamir)
-                        if opened:
+                            is_unsealed = offer(client, share_sets)
+                        if is_unsealed:
                             context.say(f"unsealed {pod}")
                             unsealed.append(pod)
                 except StepFailed:
-                    continue  # it is still starting, or on its way out
-            away = [pod for pod in self.pods if self._sealed(context, pod)]
-            return f"{', '.join(away)} sealed or unreachable" if away else ""
+                    continue  # the pod is starting or terminating
+            unavailable = [pod for pod in self.pods if self._sealed(context, pod)]
+            return f"{', '.join(unavailable)} sealed or unreachable" if unavailable else ""
 
         follow(self.step, context, unseal)
         return {"unsealed": unsealed}

@@ -1,4 +1,4 @@
-"""What bring-up does on Vault: init once, unseal each, wait for three voters."""
+"""Core Vault operations: initialise once, unseal and restart pods, and wait for a leader and voters."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ _NO_LEADER = (
 
 @contextmanager
 def vault_errors(what: str) -> Iterator[None]:
-    """Turns a Vault error into what the executor does about it."""
+    """Convert Vault and port-forward errors into a `StepFailed` with the appropriate reaction."""
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.live.vault import VaultError
 
@@ -67,51 +67,51 @@ def vault_errors(what: str) -> Iterator[None]:
     try:
         yield
     except VaultError as error:
-        silent = error.kind == "unreachable"
-        raise StepFailed(f"{what}: {error}", reactions.get(error.kind, "stop"), silent=silent) from None
+        unreachable = error.kind == "unreachable"
+        raise StepFailed(f"{what}: {error}", reactions.get(error.kind, "stop"), silent=unreachable) from None
     except KubernetesError as error:
         raise StepFailed(f"{what}: {error}", "retry", silent=unanswered(error.status)) from None
 
 
 def health(context: Context, pod: str) -> Health:
-    """Gives a pod's health; a pod that does not answer is a StepFailed to retry."""
+    """Return a pod's health. Raise a retryable `StepFailed` if it does not respond."""
 
-    def ask() -> Health:
+    def fetch() -> Health:
         with vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
             return client.health()
 
-    return context.shared(f"health of {pod}", ask)
+    return context.shared(f"health of {pod}", fetch)
 
 
 @contextmanager
 def active(context: Context, pods: list[str], token: Secret[str] | None = None) -> Iterator[VaultClient]:
-    """Gives a client of the active pod, with this token or else the target's.
+    """Yield a client for the active pod, using `token` or else the target's token.
 
     Raises
     ------
     StepFailed
-        None is active now, or the one that is could not be asked.
+        No reachable pod is active.
     """
     if token is None:
         token = keys.token(context.target, context.strongbox)
-    unasked = False
+    any_unreachable = False
     for pod in pods:
         try:
-            found = health(context, pod).active
+            is_active = health(context, pod).active
         except StepFailed as error:
-            unasked = unasked or error.silent
+            any_unreachable = any_unreachable or error.silent
             continue
-        if found:
+        if is_active:
             with vault_errors(f"calling {pod}"), context.connections.vault(pod, token) as client:
                 yield client
             return
-    if unasked:
+    if any_unreachable:
         raise StepFailed("no reachable Vault pod is active", "retry", silent=True)
     raise StepFailed("no Vault pod is active", "retry")
 
 
 def asking(pods: Iterable[str]) -> set[Right]:
-    """Gives the rights on Kubernetes without which no word reaches these pods."""
+    """Return the Kubernetes permissions needed to connect to these pods."""
     return into_pods("portforward", manifests.NAMESPACE, pods)
 
 
@@ -120,7 +120,7 @@ SEEING_AUDIT = frozenset(on_vault("read sudo", "sys/audit"))
 
 
 class OnVault(Operation):
-    """Something done on the pods that its settings name."""
+    """An operation on the Vault pods in the setting `pods`."""
 
     def rights(self) -> set[Right]:
         return asking(self.settings["pods"])
@@ -140,7 +140,7 @@ class WaitsOnVault(WaitsOnPods, OnVault):
 
 
 class Listening(WaitsOnVault, Waiting):
-    """Every Vault pod answers, sealed or not."""
+    """Wait until every Vault pod responds, sealed or not."""
 
     name = "vault.listening"
     patience = "pods_running"
@@ -151,47 +151,48 @@ class Listening(WaitsOnVault, Waiting):
 
 
 class Storage(Apply):
-    """Names the folder of Vault's data; only an init that begins anew changes it, so another one is no difference."""
+    """Create the ConfigMap that names Vault's data directory. A repeated init changes it, which is not drift."""
 
     name = "vault.storage"
 
     def probe(self, context: Context) -> Probe:
-        found = super().probe(context)
-        return Found(found.result) if isinstance(found, Found) else found
+        outcome = super().probe(context)
+        return Found(outcome.result) if isinstance(outcome, Found) else outcome
 
 
 class Init(WaitsOnVault):
-    """Initialises Vault once in the cluster's life.
+    """Initialise Vault, once per cluster.
 
-    The keys exist only in one HTTP reply. So: refused where the journal, the strongbox or any pod says it happened;
-    the strongbox is proved writable before the call; and the reply's bytes are in it before anybody reads them.
+    The keys exist only in one HTTP response. So the call is refused if the journal, the secret store or any pod
+    shows an earlier init. The store is tested for writability first, and the response is stored before it is
+    parsed.
 
-    Where a runner was killed while it waited for that reply, nobody has the keys, and so nobody has put anything into
-    this Vault: it begins anew in another folder of its volumes. The first one stays where it is.
+    If a runner was killed while waiting for the response, the keys are lost and Vault cannot contain any
+    secrets yet. It is then initialised again in a new data directory, and the old one is left in place.
     """
 
     name = "vault.init"
     founds = "hashicorp"
 
     def rights(self) -> set[Right]:
-        anew = on_kubernetes("delete", "pods", manifests.NAMESPACE, *self.pods)
-        return super().rights() | anew | on_object(APPLYING, manifests.storage())
+        delete_pods = on_kubernetes("delete", "pods", manifests.NAMESPACE, *self.pods)
+        return super().rights() | delete_pods | on_object(APPLYING, manifests.storage())
 
     def probe(self, context: Context) -> Probe:
-        kept = INIT_REPLY in context.strongbox
-        if not kept:
+        has_keys = INIT_REPLY in context.strongbox
+        if not has_keys:
             context.insist(*self.step.reads)
-        states, silent = self._states(context)
-        if kept and any(states.values()):
-            self._insist_on_its_seal(context, next(pod for pod, there in states.items() if there))
+        states, connection_error = self._states(context)
+        if has_keys and any(states.values()):
+            self._insist_on_its_seal(context, next(pod for pod, initialized in states.items() if initialized))
             return Found({"pods": self.pods})
         if any(states.values()):
             if self._lost(context):
                 return Absent(_ANSWER_LOST)
             return Unclear(_NOT_OURS)
-        if silent:
-            return Unreachable(silent)
-        if kept:
+        if connection_error:
+            return Unreachable(connection_error)
+        if has_keys:
             return Unclear(
                 "the secret store has Vault keys, but no pod is initialised: Vault's volumes were wiped or replaced."
                 " Restore them, or destroy the cluster before initialising Vault again"
@@ -199,37 +200,37 @@ class Init(WaitsOnVault):
         return Absent("no Vault pod is initialised")
 
     def _insist_on_its_seal(self, context: Context, pod: str) -> None:
-        """Insists that Vault has the seal of the spec.
+        """Raise `StepFailed` unless Vault uses the seal in the spec.
 
-        A pod that starts with another one than its data has opens neither by itself nor by its keys, until somebody
-        migrates it (OpenBao and Vault, "Seal migration"): told now, and not when the first pod starts anew.
+        A pod whose configured seal differs from its data's cannot be unsealed until it is migrated (OpenBao and
+        Vault, "Seal migration"). Without this check, that would surface only at the next restart.
         """
         if keys.SEAL_TO_COME in context.strongbox:
             raise StepFailed(f"{HALF_WAY}; nothing was changed", "needs-you")
         with vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
-            there = client.seal().kind
-        if there != (wanted := str(self.settings["seal"])):
+            actual = client.seal().kind
+        if actual != (wanted := str(self.settings["seal"])):
             raise StepFailed(
-                f"Vault uses the {there} seal, but the spec has `seal: {wanted}`, which would leave restarted pods"
-                f" sealed. Nothing was changed: set `seal: {there}`, or run `meshlab apply --migrate-seal`",
+                f"Vault uses the {actual} seal, but the spec has `seal: {wanted}`, which would leave restarted pods"
+                f" sealed. Nothing was changed: set `seal: {actual}`, or run `meshlab apply --migrate-seal`",
                 "needs-you",
             )
 
     def _states(self, context: Context) -> tuple[dict[str, bool], str]:
-        """Gives which pods that answer are initialised, and why one did not answer."""
+        """Return whether each responding pod is initialised, and the last error from any other pod."""
         states = {}
-        silent = ""
+        connection_error = ""
         for pod in self.pods:
             try:
                 states[pod] = health(context, pod).initialized
             except StepFailed as error:
-                silent = str(error)
-        return states, silent
+                connection_error = str(error)
+        return states, connection_error
 
     def _lost(self, context: Context, *, acting: bool = False) -> bool:
-        """Whether this life's journal tells of an init that was begun, and nobody knows how it ended.
+        """Return whether the journal has an init with an unknown outcome since the last destroy.
 
-        When this step is `acting` that was found out before: the open intent is its own.
+        While `performing`, the open intent is this attempt's own, so only a loss that was already recorded counts.
         """
         journal = context.journal
         if journal is None:
@@ -238,122 +239,126 @@ class Init(WaitsOnVault):
         rows = [row for row in journal.records() if row.step == self.step.id and row.life == life]
         if any(row.kind in SETTLED for row in rows):
             return False
-        found_out = any(row.kind is Kind.NEVER_HAPPENED and row.text == _ANSWER_LOST for row in rows)
-        return found_out or (not acting and open_intent(rows) is not None)
+        loss_recorded = any(row.kind is Kind.NEVER_HAPPENED and row.text == _ANSWER_LOST for row in rows)
+        return loss_recorded or (not acting and open_intent(rows) is not None)
 
     def _begin_anew(self, context: Context) -> None:
-        """Gives Vault an empty folder: pods that start again use it."""
+        """Restart all pods with a new, empty data directory."""
         api = context.connections.kubernetes
         with kubernetes_errors(self.step.title):
-            there = api.read(manifests.storage()) or manifests.storage(0)
-            number = int(str(there["data"]["folder"]).rpartition("-")[2]) + 1
+            config_map = api.read(manifests.storage()) or manifests.storage(0)
+            number = int(str(config_map["data"]["folder"]).rpartition("-")[2]) + 1
             api.apply(manifests.storage(number))
             for pod in self.pods:
                 api.delete("v1", "Pod", pod, manifests.NAMESPACE)
 
     def _when_all_answer(self, context: Context, *, empty: bool = False) -> bool:
-        """Waits until each pod answers (and none is initialised any more), and says whether one is initialised."""
+        """Wait until all pods respond and, with `empty`, none is initialised. Return whether any is initialised."""
 
-        def answers() -> Probe:
-            states, silent = self._states(context)
-            begun = any(states.values())
-            if silent or (empty and begun):
-                return Absent(silent or "Vault pods are restarting with an empty data directory")
-            return Found({"initialised": begun})
+        def check() -> Probe:
+            states, connection_error = self._states(context)
+            initialized = any(states.values())
+            if connection_error or (empty and initialized):
+                return Absent(connection_error or "Vault pods are restarting with an empty data directory")
+            return Found({"initialised": initialized})
 
-        patience = context.target.patience.pods_running
-        return bool(self.wait_until(context, answers, patience)["initialised"])
+        timeout_s = context.target.patience.pods_running
+        return bool(self.wait_until(context, check, timeout_s)["initialised"])
 
     def perform(self, context: Context) -> Result:
         context.strongbox.prove_writable()
-        # An attempt before this one may have been cut off between its calls: pods may just be starting again.
-        anew = self._lost(context, acting=True)
+        # If an earlier attempt was interrupted, the pods may still be restarting.
+        reinitialize = self._lost(context, acting=True)
         if self._when_all_answer(context):
-            if not anew:
+            if not reinitialize:
                 raise StepFailed(f"{self.step.title}: {_NOT_OURS}", "needs-you")
             self._begin_anew(context)
             self._when_all_answer(context, empty=True)
 
-        def keep(reply: Secret[bytes]) -> None:
-            with suppress(JournalError):  # a full disk is no reason to drop the keys; another runner is
+        def store_keys(reply: Secret[bytes]) -> None:
+            # discard the keys if another runner took over, but not if the disk is full
+            with suppress(JournalError):
                 permission.insist()
-            context.strongbox.put(INIT_REPLY, reply, replace=anew)
+            context.strongbox.put(INIT_REPLY, reply, replace=reinitialize)
 
         shares = int(self.settings["shares"])
         threshold = int(self.settings["threshold"])
-        auto = self.settings["seal"] != "shamir"
+        auto_unseal = self.settings["seal"] != "shamir"
         with vault_errors(self.step.title), context.connections.vault(self.pods[0]) as client:
-            client.initialize(keep, shares=shares, threshold=threshold, auto_unseal=auto)
+            client.initialize(store_keys, shares=shares, threshold=threshold, auto_unseal=auto_unseal)
         return {"pods": self.pods, "shares": shares, "threshold": threshold}
 
     def never_happened(self, context: Context) -> bool:
-        # The probe said Absent: every pod answered that it is not initialised, and the strongbox holds no reply.
+        # Absent means that every pod reported being uninitialised and that no keys are stored.
         return True
 
 
 class Unseal(WaitsOnVault):
-    """Unseals one pod with the threshold of keys; with auto-unseal it only waits."""
+    """Unseal one pod with the stored key shares. With auto-unseal, only wait."""
 
     name = "vault.unseal"
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
         try:
-            now = health(context, self.pods[0])
+            status = health(context, self.pods[0])
         except StepFailed as error:
             return Unreachable(str(error)) if error.silent else Absent(str(error))
-        if now.initialized and not now.sealed:
+        if status.initialized and not status.sealed:
             return Found({"pod": self.pods[0]})
-        return Absent("sealed") if now.initialized else Absent("the pod has not joined Raft yet", _NO_LEADER)
+        return (
+            Absent("sealed") if status.initialized else Absent("the pod has not joined Raft yet", _NO_LEADER)
+        )
 
     def perform(self, context: Context) -> Result:
         pod = self.pods[0]
-        shamir = keys.shares(context.strongbox)
+        share_sets = keys.shares(context.strongbox)
 
-        def unsealed() -> Probe:
-            if shamir:
+        def try_unseal() -> Probe:
+            if share_sets:
                 try:
                     with vault_errors(self.step.title), context.connections.vault(pod) as client:
-                        offer(client, shamir)
+                        offer(client, share_sets)
                 except StepFailed as error:
-                    # A pod that has not yet heard of the leader's init takes no keys; it is asked again.
+                    # A pod rejects keys until it has learned of the init from the leader, so retry.
                     return Absent(str(error), "" if error.silent else _NO_LEADER)
             return self.probe(context)
 
-        return self.wait_until(context, unsealed, context.target.patience.vault_voters)
+        return self.wait_until(context, try_unseal, context.target.patience.vault_voters)
 
 
 def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
-    """Submits unseal keys, set after set, to a pod that is sealed, and says whether it is unsealed then.
+    """Try each set of shares on a sealed pod, and return whether it ends up unsealed.
 
-    A pod that joins a group knows its keys from the leader only, and takes a wrong one for good: it waits with its
-    state locked until the leader agrees, and answers no other unseal before it is started anew (OpenBao 2.7.2,
-    `unsealWithRaft`). So a pod is offered nothing before it knows what it asks for, then only sets of so many shares,
-    and of each no share more than it takes: another could be the first of a next key.
+    A joining pod cannot check a key itself. Given a wrong one, it holds its state lock while waiting for the
+    leader, and ignores further unseal requests until restarted (OpenBao 2.7.2, `unsealWithRaft`). So nothing is
+    sent before the pod has its seal configuration, and only sets with the matching number of shares are tried.
+    No more than the threshold is sent, because an extra share could start another attempt.
 
-    Explains what a pod without data says of a cipher (vault issue 25360).
+    A hint is added to the misleading cipher error of a pod without data (vault issue 25360).
     """
     from meshlab.live.vault import VaultError
 
-    now = client.health()
-    if now.initialized and not now.sealed:
+    status = client.health()
+    if status.initialized and not status.sealed:
         return True
-    threshold, asked = client.asks_for()
-    if not asked:
+    threshold, share_count = client.asks_for()
+    if not share_count:
         raise VaultError("not-initialised", f"{client.name} has no seal configuration from the leader yet")
-    fitting = [shares for shares in sets if len(shares) == asked]
-    if not fitting:
+    candidates = [shares for shares in sets if len(shares) == share_count]
+    if not candidates:
         raise VaultError(
             "failed",
-            f"{client.name} uses {asked} key shares; no stored key set has that number, so meshlab cannot unseal it",
+            f"{client.name} uses {share_count} key shares; no stored key set has that number,"
+            " so meshlab cannot unseal it",
         )
     try:
-        for number, shares in enumerate(fitting, 1):
+        for number, shares in enumerate(candidates, 1):
             client.forget_keys()
             try:
                 return client.unseal(shares[:threshold])
             except VaultError as error:
-                if error.kind != "invalid" or number == len(fitting):
+                if error.kind != "invalid" or number == len(candidates):
                     raise
     except VaultError as error:
         if error.kind == "unknown-outcome":
@@ -365,7 +370,7 @@ def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
 
 
 class Restart(WaitsOnVault):
-    """Starts one pod anew, on the same volume; it comes back sealed where people have the keys."""
+    """Restart one pod on the same volume. With Shamir keys it comes back sealed."""
 
     name = "vault.restart"
     repeatable = True
@@ -374,31 +379,33 @@ class Restart(WaitsOnVault):
         return super().rights() | on_kubernetes("get delete", "pods", manifests.NAMESPACE, self.pods[0])
 
     def probe(self, context: Context) -> Probe:
-        return Absent()  # it is for what the pod reads as it starts
+        return Absent()  # always restart, so that the pod rereads its startup files
 
     def perform(self, context: Context) -> Result:
         pod = self.pods[0]
         api = context.connections.kubernetes
 
-        def uid() -> str:
+        def get_uid() -> str:
             with kubernetes_errors(self.step.title):
-                there = api.find("v1", "Pod", pod, manifests.NAMESPACE)
-            return str(there["metadata"]["uid"]) if there is not None else ""
+                live_pod = api.find("v1", "Pod", pod, manifests.NAMESPACE)
+            return str(live_pod["metadata"]["uid"]) if live_pod is not None else ""
 
-        before = uid()
+        old_uid = get_uid()
         with kubernetes_errors(self.step.title):
             api.delete("v1", "Pod", pod, manifests.NAMESPACE)
 
-        def back() -> Probe:
-            if uid() in ("", before):
+        def check_restarted() -> Probe:
+            if get_uid() in ("", old_uid):
                 return Absent(f"{pod} has not restarted yet")
             return Found({"code": health(context, pod).code})
 
-        return self.wait_until(context, lambda: patiently(back), context.target.patience.pods_running)
+        return self.wait_until(
+            context, lambda: patiently(check_restarted), context.target.patience.pods_running
+        )
 
 
 class Leads(OnVault, Waiting):
-    """One of the pods leads: Vault answers."""
+    """Wait until one of the pods is active."""
 
     name = "vault.leads"
     patience = "vault_voters"
@@ -409,7 +416,7 @@ class Leads(OnVault, Waiting):
 
 
 class Voters(WaitsOnVault, Waiting):
-    """Autopilot has promoted every pod to a voter: before that, losing the leader loses the quorum for good."""
+    """Wait until autopilot has made every pod a voter. Until then, losing the leader loses quorum permanently."""
 
     name = "vault.voters"
     patience = "vault_voters"
@@ -432,7 +439,7 @@ class Voters(WaitsOnVault, Waiting):
 
 
 def autopilot(context: Context, pods: list[str]) -> Autopilot:
-    """Gives autopilot's view, asked of the active pod."""
+    """Return the autopilot state from the active pod."""
     with active(context, pods) as client, vault_errors("reading Vault autopilot state"):
         return client.autopilot()
 

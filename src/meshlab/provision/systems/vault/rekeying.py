@@ -1,4 +1,4 @@
-"""New unseal keys for Vault: in the strongbox before they are good, beside the old ones until they are."""
+"""Rekey Vault safely: new shares are stored next to the old ones before they take effect."""
 
 from __future__ import annotations
 
@@ -18,48 +18,48 @@ if TYPE_CHECKING:
 
 
 class Rekey(OnVault):
-    """Gives Vault new shares of its key. Settings: `pods`, `shares`, `threshold`.
+    """Replace Vault's key shares. Settings: `pods`, `shares`, `threshold`.
 
-    Vault makes the new ones and goes on to take the old ones until it is shown the new ones again. So they are put into
-    the strongbox, and shown from there. Whenever a runner ends on the way, the strongbox holds those that are good; the
-    next one finds out which they are, and goes on from there.
+    Vault accepts the old shares until the new ones are submitted for verification. The new ones are stored
+    first and verified from the store. So wherever a run is interrupted, the store has the valid set, and the
+    next run determines which one that is.
     """
 
     name = "vault.rekey"
     repeatable = True
 
     def rights(self) -> set[Right]:
-        """Under the paths of both servers and both seals: which of them there are is asked of Vault itself."""
+        """Cover the paths of Vault and OpenBao and of both seal types, which are only detected at run time."""
         from meshlab.live.vault.rekeying import OF_RECOVERY, OF_UNSEALING
 
         calls = {"init": "read update delete sudo", "update": "update sudo", "verify": "read update sudo"}
         paths = (*OF_UNSEALING, *OF_RECOVERY)
-        return (
-            super()
-            .rights()
-            .union(*(on_vault(calls[one], f"{path}/{one}") for path in paths for one in calls))
-        )
+        permissions = super().rights()
+        for path in paths:
+            for call, capabilities in calls.items():
+                permissions |= on_vault(capabilities, f"{path}/{call}")
+        return permissions
 
     def probe(self, context: Context) -> Probe:
-        return Absent()  # each change of keys is a new one
+        return Absent()  # always rekey
 
     def perform(self, context: Context) -> Result:
         from meshlab.live.vault import VaultError
         from meshlab.live.vault.rekeying import Rekeying
 
-        box = context.strongbox
-        box.prove_writable()
+        store = context.strongbox
+        store.prove_writable()
         with active(context, self.pods) as client, vault_errors(self.step.title):
-            work = Rekeying(client, recovery=bool(keys.good(box).recovery_keys))
+            rekey = Rekeying(client, recovery=bool(keys.good(store).recovery_keys))
             try:
-                self._tidied(context, work)
-                if keys.maker(box) != context.token:
-                    self._changed(context, work)
+                self._tidied(context, rekey)
+                if keys.maker(store) != context.token:
+                    self._changed(context, rekey)
             except VaultError as error:
-                if error.kind != "invalid" or work.begun().nonce:
+                if error.kind != "invalid" or rekey.begun().nonce:
                     raise
-                why = "the Vault leader changed, which cancelled the rekey"
-                raise StepFailed(f"{self.step.title}: {error}; {why}", "retry") from None
+                reason = "the Vault leader changed, which cancelled the rekey"
+                raise StepFailed(f"{self.step.title}: {error}; {reason}", "retry") from None
         shares = int(self.settings["shares"])
         threshold = int(self.settings["threshold"])
         return {
@@ -69,36 +69,36 @@ class Rekey(OnVault):
         }
 
     def _changed(self, context: Context, work: Rekeying) -> None:
-        box = context.strongbox
+        store = context.strongbox
         work.begin(int(self.settings["shares"]), int(self.settings["threshold"]))
-        keys.keep_to_come(box, work.make(keys.good(box).shares), context.token)
-        work.show(keys.sets(box)[1].shares)
-        keys.they_came(box)
+        keys.keep_to_come(store, work.make(keys.good(store).shares), context.token)
+        work.show(keys.sets(store)[1].shares)
+        keys.they_came(store)
 
     def _tidied(self, context: Context, work: Rekeying) -> None:
-        """Ends what an earlier attempt left: then it is known which keys are good, and no change of them is begun."""
-        box = context.strongbox
-        begun = work.begun()
-        if keys.TO_COME not in box:
-            if begun.nonce and not self._tried_before(context):
+        """Finish or cancel an interrupted rekey, so that the valid keys are known and no rekey is in progress."""
+        store = context.strongbox
+        status = work.begun()
+        if keys.TO_COME not in store:
+            if status.nonce and not self._tried_before(context):
                 raise StepFailed(
-                    f"{self.step.title}: another rekey is in progress ({begun.given} shares submitted): wait for it,"
+                    f"{self.step.title}: another rekey is in progress ({status.given} shares submitted): wait for it,"
                     " or cancel it (`bao operator rotate-keys -cancel`, `vault operator rekey -cancel`)",
                     "needs-you",
                 )
-            if begun.nonce:
+            if status.nonce:
                 work.cancel()
             return
-        to_come = keys.sets(box)[1].shares
-        came = begun.waits and _shown(work, to_come)
-        if not came:
-            if begun.nonce:
+        pending_shares = keys.sets(store)[1].shares
+        in_effect = status.waits and _shown(work, pending_shares)
+        if not in_effect:
+            if status.nonce:
                 work.cancel()
-            came = work.good(to_come)
-        if came:
-            keys.they_came(box)
-        elif work.good(keys.good(box).shares):
-            box.change({keys.TO_COME: None})
+            in_effect = work.good(pending_shares)
+        if in_effect:
+            keys.they_came(store)
+        elif work.good(keys.good(store).shares):
+            store.change({keys.TO_COME: None})
         else:
             raise StepFailed(
                 f"{self.step.title}: Vault rejected the old and new key shares; both sets are kept in the secret store",
@@ -106,19 +106,19 @@ class Rekey(OnVault):
             )
 
     def _tried_before(self, context: Context) -> bool:
-        """Whether the journal tells of an attempt before this one that did not end."""
+        """Return whether the journal has an earlier attempt that did not complete."""
         if context.journal is None:
             return False
         life = context.journal.life()
-        open_ones = 0
+        open_intents = 0
         for row in context.journal.records():
             if row.step == self.step.id and row.life == life:
-                open_ones = 0 if row.kind in SETTLED else open_ones + (row.kind is Kind.INTENT)
-        return open_ones > 1  # one is that of this attempt
+                open_intents = 0 if row.kind in SETTLED else open_intents + (row.kind is Kind.INTENT)
+        return open_intents > 1  # this attempt has an open intent too
 
 
 def _shown(work: Rekeying, new: Sequence[Secret[str]]) -> bool:
-    """Shows new keys to a Vault that waits for some, and says whether they are those."""
+    """Submit shares to a rekey that awaits verification, and return whether Vault accepts them."""
     from meshlab.live.vault import VaultError
 
     try:

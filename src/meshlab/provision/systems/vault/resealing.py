@@ -1,7 +1,7 @@
-"""Vault gets another seal while it serves: pod after pod starts with it, and the first of them that leads migrates.
+"""Migrate Vault's seal online: pods restart with the new seal in turn, and the first to lead migrates the data.
 
-Source: "Seal migration" in the documentation of Vault (since 1.5.1) and of OpenBao. Each step looks where the pods are
-and goes on from there, so that it does not matter where a runner ended, nor who leads by then.
+Source: "Seal migration" in the documentation of Vault (since 1.5.1) and of OpenBao. Each step starts from the
+pods' actual state, so it tolerates interrupted runs and leader changes.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ if TYPE_CHECKING:
     from meshlab.live.vault import Seal
 
 _WRITTEN = "cubbyhole/meshlab-follows"
-"""Where something is written for the standbys to follow."""
+"""The path of a test write that standbys must replicate."""
 
 
 def seal_of(context: Context, pod: str) -> Seal:
-    """Gives a pod's seal; a pod that does not say is a StepFailed to retry."""
+    """Return a pod's seal status. Raise a retryable `StepFailed` if it does not respond."""
     with vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
         return client.seal()
 
 
 class UnderWay(Operation):
-    """The strongbox says that pods may have different seals: no other plan touches their configuration or keys then."""
+    """Record that pods may have different seals, so that no other plan changes their configuration or keys."""
 
     name = "vault.under-way"
     repeatable = True
@@ -60,18 +60,19 @@ class UnderWay(Operation):
 
 
 class StartAnew(WaitsOnVault):
-    """One pod runs as its StatefulSet says now, is open, and has all that the leader has.
+    """Restart one pod from the current StatefulSet template, unseal it and wait until it has caught up.
 
-    Settings: `pods`, all of them; `pod`; `migrates`, the seal that the StatefulSet's pods are started to take, if any.
+    Settings: `pods`, all pods; `pod`, the one to restart; `migrates`, the seal that the template migrates to,
+    if any.
     """
 
     name = "vault.start-anew"
     repeatable = True
 
     def rights(self) -> set[Right]:
-        anew = on_kubernetes("get delete", "pods", manifests.NAMESPACE, self._pod)
-        following = SEEING_VOTERS | on_vault("create update", _WRITTEN)
-        return super().rights() | anew | following | on_vault("update sudo", "sys/step-down")
+        restart = on_kubernetes("get delete", "pods", manifests.NAMESPACE, self._pod)
+        replication_test = SEEING_VOTERS | on_vault("create update", _WRITTEN)
+        return super().rights() | restart | replication_test | on_vault("update sudo", "sys/step-down")
 
     def watches(self, pod: Pod) -> bool:
         return bool(pod["metadata"]["name"] == self._pod)
@@ -85,23 +86,23 @@ class StartAnew(WaitsOnVault):
         return [pod for pod in self.pods if pod != self._pod]
 
     def probe(self, context: Context) -> Probe:
-        return Absent()  # whether it follows is known after a write only
+        return Absent()  # only a write can show that the pod replicates
 
     def perform(self, context: Context) -> Result:
         if self._of_before(context):
-            if not self._sealed(context):  # a sealed one is missed by nobody, and may be why nobody leads
+            if not self._sealed(context):  # a sealed pod adds nothing to quorum, and may be why it is lost
                 self._followed_by(context, self._others)
                 self._hand_over(context)
             with kubernetes_errors(self.step.title):
                 context.connections.kubernetes.delete("v1", "Pod", self._pod, manifests.NAMESPACE)
 
-        def made() -> Probe:
-            there = self._there(context)
-            if there is None or self._of_before(context) or there["metadata"].get("deletionTimestamp"):
+        def check_restarted() -> Probe:
+            live_pod = self._there(context)
+            if live_pod is None or self._of_before(context) or live_pod["metadata"].get("deletionTimestamp"):
                 return Absent(f"{self._pod} has not restarted yet")
             return self._answers(context)
 
-        self.wait_until(context, lambda: patiently(made), context.target.patience.pods_running)
+        self.wait_until(context, lambda: patiently(check_restarted), context.target.patience.pods_running)
         self._followed_by(context, [self._pod])
         return {}
 
@@ -110,14 +111,14 @@ class StartAnew(WaitsOnVault):
             return context.connections.kubernetes.find("v1", "Pod", self._pod, manifests.NAMESPACE)
 
     def _of_before(self, context: Context) -> bool:
-        there = self._there(context)
-        if there is None:
+        live_pod = self._there(context)
+        if live_pod is None:
             return False
-        migrates = (there["metadata"].get("annotations") or {}).get(manifests.MIGRATES, "")
-        return bool(migrates != self.settings["migrates"])
+        target_seal = (live_pod["metadata"].get("annotations") or {}).get(manifests.MIGRATES, "")
+        return bool(target_seal != self.settings["migrates"])
 
     def _sealed(self, context: Context) -> bool:
-        """Whether the pod says that it is sealed; one that says nothing may be serving."""
+        """Return whether the pod reports being sealed. An unreachable pod may still be serving."""
         try:
             return health(context, self._pod).sealed
         except StepFailed:
@@ -133,62 +134,61 @@ class StartAnew(WaitsOnVault):
         return Found()
 
     def _hand_over(self, context: Context) -> None:
-        """Lets another pod lead where this one does; once, for the next call would be passed on to that one."""
+        """Step down if this pod leads. The call is not repeated, because it would be forwarded to the new leader."""
         with active(context, self.pods) as client:
             if client.name != self._pod:
                 return
             client.step_down()
 
-        def another() -> Probe:
+        def check_new_leader() -> Probe:
             with active(context, self._others):
                 return Found()
 
         try:
-            self._wait(context, another)
+            self._wait(context, check_new_leader)
         except StepFailed as error:
             raise StepFailed(str(error), "retry") from None
         self._followed_by(context, self._others)
 
     def _followed_by(self, context: Context, pods: list[str]) -> None:
-        """Waits until these pods vote and have what is written now: "healthy" is also who ended 10 s ago."""
-        written: list[int] = []
+        """Wait until these pods vote and have replicated a new write. Autopilot calls a dead pod healthy for 10 s."""
+        write_index: list[int] = []
 
-        def follow() -> Probe:
-            closed = [
-                why for pod in self.pods if (why := _open(context, pod, str(self.settings["migrates"])))
-            ]
+        def check_replicated() -> Probe:
+            outcomes = (_open(context, pod, str(self.settings["migrates"])) for pod in self.pods)
+            seal_problems = [problem for problem in outcomes if problem]
             try:
                 with active(context, self.pods) as client:
-                    if not written:
+                    if not write_index:
                         client.write(_WRITTEN, {"step": self.step.id})
-                        written.append(int(client.read("sys/leader")["raft_committed_index"]))
+                        write_index.append(int(client.read("sys/leader")["raft_committed_index"]))
                     servers = client.autopilot().servers
             except StepFailed as error:
                 if error.reaction in ("stop", "needs-you"):
                     raise
-                return Absent("; ".join([*closed, str(error)]))
-            follows = {
+                return Absent("; ".join([*seal_problems, str(error)]))
+            caught_up = {
                 server.node
                 for server in servers
-                if server.status == "leader" or (server.status == "voter" and server.index >= written[0])
+                if server.status == "leader" or (server.status == "voter" and server.index >= write_index[0])
             }
-            late = [pod for pod in pods if pod not in follows]
+            lagging = [pod for pod in pods if pod not in caught_up]
             return (
-                Absent("; ".join([*closed, f"pods behind the leader: {', '.join(late)}"]))
-                if late
+                Absent("; ".join([*seal_problems, f"pods behind the leader: {', '.join(lagging)}"]))
+                if lagging
                 else Found()
             )
 
-        self._wait(context, follow)
+        self._wait(context, check_replicated)
 
     def _wait(self, context: Context, look: Callable[[], Probe]) -> None:
         self.wait_until(context, lambda: patiently(look), context.target.patience.vault_voters)
 
 
 def _open(context: Context, pod: str, migrates: str) -> str:
-    """Gives a sealed pod what it asks for; says why it is not known to be open, nothing where it is.
+    """Unseal a pod if needed. Return the reason if it may still be sealed, otherwise an empty string.
 
-    The word to migrate is given only for the seal that this step `migrates` to.
+    The migrate flag is sent only to a pod that is migrating to `target_seal`.
     """
     try:
         with vault_errors(f"unsealing {pod}"), context.connections.vault(pod) as client:
@@ -208,7 +208,7 @@ def _open(context: Context, pod: str, migrates: str) -> str:
 
 
 class Migrated(WaitsOnVault, Waiting):
-    """Every pod's data has the seal `seal`: none needs the former one any more."""
+    """Wait until every pod has migrated to the setting `seal` and no longer needs the old seal."""
 
     name = "vault.migrated"
     patience = "vault_voters"
@@ -222,7 +222,7 @@ class Migrated(WaitsOnVault, Waiting):
 
 
 class Shares(Operation):
-    """The strongbox keeps the shares as what they are under the seal `seal`: unseal keys, or recovery keys."""
+    """Store the shares as unseal keys or recovery keys, whichever the setting `seal` uses."""
 
     name = "vault.shares"
     repeatable = True

@@ -14,12 +14,13 @@ _FIX = "use a HashiCorp Vault or OpenBao 2.6 image, or set `seal: shamir`"
 def kms_support(workload: Workload) -> CheckResult:
     """Decide from an image's name and tag whether it has the ``awskms`` seal built in."""
     name, version = image(workload.image)
-    last = workload.image.rpartition("/")[2]
-    newest = last in (name, f"{name}:latest", f"{name}:2")
-    if "bao" in name and (newest or version >= (2, 7)):
+    name_and_tag = workload.image.rpartition("/")[2]
+    has_floating_tag = name_and_tag in (name, f"{name}:latest", f"{name}:2")
+    if "bao" in name and (has_floating_tag or version >= (2, 7)):
         detail = f"{workload.image} lacks the awskms seal (a plugin since OpenBao 2.7)"
         return CheckResult("vault.seal", "fail", detail, _FIX)
-    if version if "bao" in name else "vault" in name:
+    is_recognized = bool(version) if "bao" in name else "vault" in name
+    if is_recognized:
         return CheckResult("vault.seal", "pass", f"{workload.image} has the awskms seal built in")
     detail = f"the name and tag of {workload.image} do not show whether it has the awskms seal"
     return CheckResult("vault.seal", "unknown", detail, _FIX)

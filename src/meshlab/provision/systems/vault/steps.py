@@ -1,4 +1,4 @@
-"""Vault's part of the plans: from its namespace to voters that are unsealed and audited."""
+"""Plan steps for Vault, from its namespace to an unsealed and audited Raft cluster."""
 
 from __future__ import annotations
 
@@ -28,32 +28,32 @@ _LOCKED_OUT = (
     " unless configured to (`enable_unauthenticated_access`, `disable_unauthed_generate_root_endpoints`)"
 )
 _LOCKS_MEMORY = ("vault", (2, 0, 1))
-"""The one image whose program has `cap_ipc_lock` set on its file (hashicorp/vault issue 31919; 2.0.2 takes it back)."""
+"""The only image whose binary has `cap_ipc_lock` set (hashicorp/vault issue 31919; reverted in 2.0.2)."""
 
 
 def is_openbao(draft: Draft, workload: Workload) -> bool:
-    """Whether Vault's pods are OpenBao's, which they are unless their image or `versions` names HashiCorp's.
+    """Return whether the pods run OpenBao, which is the default unless the image or `versions` names Vault.
 
     Raises
     ------
     CannotPlan
-        `versions` does, and the image is one of OpenBao.
+        `versions` names HashiCorp Vault, but the image is OpenBao.
     """
     name = image(workload.image)[0]
-    said = draft.topology.versions.vault
-    if "bao" in name and said != "openbao":
-        raise CannotPlan(f"`versions.vault` is {said}, but {workload.image} is OpenBao: make them match")
-    return "bao" in name or ("vault" not in name and said == "openbao")
+    product = draft.topology.versions.vault
+    if "bao" in name and product != "openbao":
+        raise CannotPlan(f"`versions.vault` is {product}, but {workload.image} is OpenBao: make them match")
+    return "bao" in name or ("vault" not in name and product == "openbao")
 
 
 def lacks_kms(workload: Workload) -> str:
-    """Says why the workload's image cannot have the seal of AWS KMS; nothing where it can."""
+    """Return why the workload's image cannot use the AWS KMS seal; empty if no problem is known."""
     support = kms_support(workload)
     return str(support) if support.status == "fail" else ""
 
 
 def configured(draft: Draft, workload: Workload, *, leaves_kms: bool = False) -> vault.Manifest:
-    """Gives the servers' configuration, as the ConfigMap that their pods mount."""
+    """Return the ConfigMap with the server configuration."""
     group = _group(draft, workload)
     text = vault.configuration(
         workload.replicas,
@@ -69,18 +69,18 @@ def configured(draft: Draft, workload: Workload, *, leaves_kms: bool = False) ->
 
 
 def pod_set(draft: Draft, workload: Workload) -> vault.Manifest:
-    """Gives the StatefulSet of the servers."""
+    """Return the StatefulSet of the Vault servers."""
     openbao = is_openbao(draft, workload)
-    keeper = Keeper.of(workload)
-    return vault.stateful_set(workload.replicas, openbao=openbao, keeper=keeper, **size(workload))
+    maintenance = Keeper.of(workload)
+    return vault.stateful_set(workload.replicas, openbao=openbao, keeper=maintenance, **size(workload))
 
 
 def _group(draft: Draft, workload: Workload) -> RaftGroup | None:
-    return next((one for one in draft.topology.raft_groups if one.name == workload.group), None)
+    return next((group for group in draft.topology.raft_groups if group.name == workload.group), None)
 
 
 def unseal_again(draft: Draft, pods: list[str], why: str, *needs: str, after: str = "") -> list[str]:
-    """Adds a step for each pod that unseals it where it is sealed, and gives them; `after` ends their names."""
+    """Add a step for each pod that unseals it if needed, and return their ids."""
     return [
         draft.add(
             f"vault/unseal-{pod}{after}",
@@ -96,7 +96,7 @@ def unseal_again(draft: Draft, pods: list[str], why: str, *needs: str, after: st
 
 
 def sign_in(pods: list[str]) -> dict[str, Any]:
-    """Gives what pods may do that sign in at Vault, and who says that they are themselves."""
+    """Return the step settings for the Kubernetes auth method and the chain nodes' role."""
     return {
         "pods": pods,
         "role": "chains",
@@ -107,17 +107,17 @@ def sign_in(pods: list[str]) -> dict[str, Any]:
 
 
 def multiplier(group: RaftGroup) -> int:
-    """Gives the `performance_multiplier` by which Vault has the raft times of the spec.
+    """Return the `performance_multiplier` that gives Vault the spec's Raft timeouts.
 
     Raises
     ------
     CannotPlan
-        No Vault has such times: it multiplies 1 s, 1 s and 0.5 s by one whole number, 10 at most
-        (documentation of their raft storage).
+        No value does. Vault multiplies 1 s, 1 s and 0.5 s by one integer of at most 10
+        (Raft storage documentation).
     """
-    times = round(group.heartbeat)
-    if 1 <= times <= 10 and (group.heartbeat, group.election, group.lease) == (times, times, times / 2):
-        return times
+    factor = round(group.heartbeat)
+    if 1 <= factor <= 10 and (group.heartbeat, group.election, group.lease) == (factor, factor, factor / 2):
+        return factor
     raise CannotPlan(
         f"{group.name}: heartbeat {group.heartbeat:g} s, election {group.election:g} s and lease {group.lease:g} s"
         " are for simulation only: Vault requires N, N and N/2 s, with N from 1 to 10 (for example"
@@ -126,27 +126,31 @@ def multiplier(group: RaftGroup) -> int:
 
 
 def _kept_volumes(draft: Draft, workload: Workload) -> list[str]:
-    """Adds the volumes for the audit log and for snapshots, with their classes; gives the volumes' steps."""
+    """Add the audit and snapshot volumes and their storage classes. Return the volumes' step ids."""
     added = []
-    for name, mib in Keeper.of(workload).volumes.items():
-        of = vault.class_of(name)
-        called = f"{workload.role}-{name}"
-        sort = apply(
+    for name, size_mib in Keeper.of(workload).volumes.items():
+        class_name = vault.class_of(name)
+        prefix = f"{workload.role}-{name}"
+        class_step = apply(
             draft,
-            f"{called}-class",
-            storage.storage_class(of),
+            f"{prefix}-class",
+            storage.storage_class(class_name),
             "A dedicated StorageClass keeps other PersistentVolumeClaims off these volumes.",
             ANSWERS,
         )
         added += [
             apply(
                 draft,
-                f"{called}-{machine}",
+                f"{prefix}-{machine}",
                 storage.volume(
-                    f"{called}-{machine}", machine=machine, path=f"/var/mnt/{called}", storage=mib, of=of
+                    f"{prefix}-{machine}",
+                    machine=machine,
+                    path=f"/var/mnt/{prefix}",
+                    storage=size_mib,
+                    of=class_name,
                 ),
                 "Uses a separate volume so that filling it cannot affect Vault's Raft data or etcd.",
-                sort,
+                class_step,
                 *volumes_ready(draft, machine),
             )
             for machine in workload.machines
@@ -155,7 +159,7 @@ def _kept_volumes(draft: Draft, workload: Workload) -> list[str]:
 
 
 def _snapshots(draft: Draft, workload: Workload, audited: str) -> list[str]:
-    """Adds the steps by which the pods save snapshots, if the spec wants any; gives the one that takes the token."""
+    """Add the steps for scheduled snapshots, if specified. Return the ids of those that need a Vault token."""
     if not workload.snapshot_storage:
         return []
     pods = vault.pods(workload.replicas)
@@ -182,7 +186,7 @@ def _snapshots(draft: Draft, workload: Workload, audited: str) -> list[str]:
 
 
 def vault_steps(draft: Draft) -> None:
-    """Adds the steps from Ready nodes to a Vault that votes and is audited; nothing where there is none."""
+    """Add the steps that deploy, initialise, unseal and configure Vault, if the spec has one."""
     workload = draft.vault()
     if workload is None:
         return
@@ -204,7 +208,7 @@ def vault_steps(draft: Draft) -> None:
     replicas = workload.replicas
     pods = vault.pods(replicas)
     sizes = size(workload)
-    space = apply(
+    namespace_step = apply(
         draft,
         "vault-namespace",
         vault.namespace(),
@@ -214,12 +218,12 @@ def vault_steps(draft: Draft) -> None:
     accounts = [
         apply(
             draft,
-            f"vault-{m['kind'].lower()}-{m['metadata']['name']}",
-            m,
+            f"vault-{manifest['kind'].lower()}-{manifest['metadata']['name']}",
+            manifest,
             "Lets Vault review service account tokens and label its active pod.",
-            space,
+            namespace_step,
         )
-        for m in vault.accounts()
+        for manifest in vault.accounts()
     ]
     tls = draft.add(
         "kubernetes/vault-tls",
@@ -227,7 +231,7 @@ def vault_steps(draft: Draft) -> None:
         "Create Vault's TLS certificate and Secret",
         "All client and Raft traffic uses TLS, with a dedicated CA for Vault.",
         APPLY,
-        space,
+        namespace_step,
         settings={
             "name": vault.TLS_SECRET,
             "namespace": vault.NAMESPACE,
@@ -238,13 +242,13 @@ def vault_steps(draft: Draft) -> None:
         natural_key=f"Secret {vault.NAMESPACE}/{vault.TLS_SECRET}",
     )
     group = _group(draft, workload)
-    removed_after = group.dead_server_after if group else 0.0
+    dead_server_after_s = group.dead_server_after if group else 0.0
     config = apply(
         draft,
         "vault-config",
         configured(draft, workload),
         "Configures Vault's Raft storage, TLS and the peers to join. Contains no secrets.",
-        space,
+        namespace_step,
     )
     folder = draft.add(
         "kubernetes/vault-storage",
@@ -253,26 +257,26 @@ def vault_steps(draft: Draft) -> None:
         "If initialisation is interrupted before the unseal keys are saved, meshlab can initialise the"
         " still empty Vault again in a new directory, without wiping a volume.",
         APPLY,
-        space,
+        namespace_step,
         settings={"manifest": vault.storage()},
         natural_key=f"ConfigMap {vault.NAMESPACE}/vault-storage",
     )
     services = [
         apply(
             draft,
-            f"vault-service-{m['metadata']['name']}",
-            m,
+            f"vault-service-{manifest['metadata']['name']}",
+            manifest,
             "Gives Vault pods DNS names for their peers and routes clients only to pods that can serve.",
-            space,
+            namespace_step,
         )
-        for m in vault.services(openbao=is_openbao(draft, workload))
+        for manifest in vault.services(openbao=is_openbao(draft, workload))
     ]
     budget = apply(
         draft,
         "vault-budget",
         vault.disruption_budget(),
         "Limits node drains to evicting one Vault pod at a time.",
-        space,
+        namespace_step,
     )
     volumes = [
         apply(
@@ -300,7 +304,11 @@ def vault_steps(draft: Draft) -> None:
         folder,
         budget,
         *fence(
-            draft, workload.name, policies.of_vault(), "Allows Raft traffic only between Vault pods.", space
+            draft,
+            workload.name,
+            policies.of_vault(),
+            "Allows Raft traffic only between Vault pods.",
+            namespace_step,
         ),
         *accounts,
         *services,
@@ -326,16 +334,16 @@ def vault_steps(draft: Draft) -> None:
         settings={"pods": pods},
         effects=(Effect("vault", after=State.SEALED),),
     )
-    before = listening
+    previous = listening
     for pod in pods:
-        before = draft.add(
+        previous = draft.add(
             f"vault/certificate-{pod}",
             "vault.certificate",
             f"Ensure {pod} serves the latest certificate",
             "Vault reloads its certificate on SIGHUP, without downtime or sealing.",
             CERTIFICATE,
             tls,
-            before,
+            previous,
             settings={"pods": [pod]},
         )
     init = draft.add(
@@ -368,19 +376,19 @@ def vault_steps(draft: Draft) -> None:
         )
         for pod in pods
     ]
-    settled = draft.add(
+    autopilot = draft.add(
         "vault/autopilot",
         "vault.autopilot",
         "Configure Vault autopilot",
         "Disables automatic removal of dead Vault servers and sets the minimum number of voters."
-        if not removed_after
+        if not dead_server_after_s
         else "Removes dead Vault servers after the delay in the spec, keeping at least the set number of voters.",
         CALL,
         *unsealed,
         settings={
             "pods": pods,
             "min_quorum": replicas,
-            **({"dead_server_after": removed_after} if removed_after else {}),
+            **({"dead_server_after": dead_server_after_s} if dead_server_after_s else {}),
         },
     )
     voters = draft.add(
@@ -389,7 +397,7 @@ def vault_steps(draft: Draft) -> None:
         f"Wait for {replicas} Vault voters",
         "New Vault pods are non-voters for at least 10 s. Losing the leader in that time loses quorum permanently.",
         VOTERS,
-        settled,
+        autopilot,
         settings={"pods": pods},
         effects=(Effect("vault", after=State.UP),),
     )
@@ -399,7 +407,7 @@ def vault_steps(draft: Draft) -> None:
         "Enable Vault audit logging",
         "Audit logging is enabled first so that the remaining Vault configuration is audited.",
         CALL,
-        settled,
+        autopilot,
         settings={"pods": pods, **({"file": AUDIT_FILE} if workload.audit_storage else {})},
     )
     common = {"pods": pods}
@@ -430,7 +438,7 @@ def vault_steps(draft: Draft) -> None:
         policy,
         settings=sign_in(pods),
     )
-    saving = _snapshots(draft, workload, audit)
+    snapshot_steps = _snapshots(draft, workload, audit)
     if draft.revoke_root:
         draft.add(
             "vault/revoke-root",
@@ -441,7 +449,7 @@ def vault_steps(draft: Draft) -> None:
             voters,
             engine,
             auth,
-            *saving,
+            *snapshot_steps,
             settings=common,
             caution=_LOCKED_OUT,
         )

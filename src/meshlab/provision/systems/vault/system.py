@@ -1,4 +1,4 @@
-"""Vault: what its steps do, its part of the plans, how long they take, what is proven of it."""
+"""Register Vault's operations, plan steps and verification checks."""
 
 from __future__ import annotations
 
@@ -22,7 +22,6 @@ from meshlab.provision.systems.vault.steps import vault_steps
 
 
 def _claimed(draft: Draft) -> Any:
-    """Gives the names of the pods."""
     workload = draft.vault()
     return pods(workload.replicas) if workload else []
 

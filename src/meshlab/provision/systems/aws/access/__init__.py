@@ -1,1 +1,4 @@
-"""Who may read and do what on AWS: keys, the role of Vault's pods, and the rights of a run."""
+"""AWS access control: KMS keys, the IAM role for Vault auto-unseal, and the permissions of a run.
+
+Start with `policy`, which builds a plan's IAM policy.
+"""

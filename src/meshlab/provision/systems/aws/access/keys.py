@@ -1,4 +1,4 @@
-"""Keys of KMS: the one of the masters' disks, and the one that unseals Vault."""
+"""The KMS keys for control-plane disks and for Vault auto-unseal."""
 
 from __future__ import annotations
 
@@ -20,22 +20,22 @@ if TYPE_CHECKING:
 DISK_KEY = "aws/disk-key"
 GOING = "PendingDeletion"
 DAYS = 30
-"""How long a key that is to go can still be had back; the longest that AWS offers."""
+"""How long a scheduled key deletion can be cancelled. This is the maximum that AWS allows."""
 
 
 def alias_of(cluster: str, what: str) -> str:
-    """Gives the alias of a cluster's key for ``disks`` or for ``vault``."""
+    """Return the alias of a cluster's key. `purpose` is ``disks`` or ``vault``."""
     return f"alias/{cluster}-{what}"
 
 
 def key_cost() -> Cost:
-    """Gives what a key costs."""
+    """Return the monthly cost of one KMS key."""
     row = prices()["kms-key"]
     return Cost(per_month=row.mid, source=row.source)
 
 
 def disk_key_step(draft: Draft, *needs: str) -> str:
-    """Adds the key that the masters' disks are encrypted with, and gives the step's id."""
+    """Add the step that creates the key for control-plane disks, and return its id."""
     alias = alias_of(draft.topology.name, "disks")
     return draft.add(
         DISK_KEY,
@@ -51,13 +51,14 @@ def disk_key_step(draft: Draft, *needs: str) -> str:
 
 
 class Key(AwsOperation):
-    """A KMS key with an alias. CreateKey has no token: the alias finds it, or the tag after a lost reply.
+    """A KMS key with an alias. CreateKey has no client token, so it is found by alias, or by tag after a lost reply.
 
-    A key that has the alias is in use, whatever its state, since we take the alias away before we give a key up. What
-    was encrypted with it no other key opens, so it is made to serve again and never replaced.
+    meshlab removes the alias before deleting a key, so a key with the alias is in use, whatever its state. No
+    other key can decrypt its data, so it is re-enabled and never replaced.
     """
 
     describes: ClassVar[str]
+    """The key's description, with ``{}`` for the cluster name."""
     looks = ("kms:DescribeKey", "kms:ListAliases", "kms:ListKeys", "kms:ListResourceTags")
     makes = ("kms:CreateKey", "kms:TagResource", "kms:CreateAlias", "kms:EnableKeyRotation")
     mends = ("kms:CancelKeyDeletion", "kms:EnableKey")
@@ -67,9 +68,9 @@ class Key(AwsOperation):
         from meshlab.live.aws import keys
 
         aws = context.connections.aws
-        named = keys.key(aws, str(self.settings["alias"]))
-        if named is not None:
-            return [named]
+        aliased_key = keys.key(aws, str(self.settings["alias"]))
+        if aliased_key is not None:
+            return [aliased_key]
         tags = resource_tags(context.cluster, str(self.settings["part"]))
         return [key for key in keys.keys_tagged(aws, tags) if key.state != GOING]
 
@@ -95,17 +96,17 @@ class Key(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys
 
-        thing = self.find(context)
-        if thing is None:
-            made = keys.create_key(aws, self.describes.format(context.cluster), self.tags(context))
-            thing = self.only(made, context)
-        if thing.state != "Enabled":
-            keys.revive(aws, thing)
-        # The alias last: with it the key counts as made.
-        keys.enable_rotation(aws, thing.id)
-        if self.settings["alias"] not in thing.aliases:
-            keys.create_alias(aws, str(self.settings["alias"]), thing.id)
-        return self.describe(thing)
+        resource = self.find(context)
+        if resource is None:
+            created = keys.create_key(aws, self.describes.format(context.cluster), self.tags(context))
+            resource = self.only(created, context)
+        if resource.state != "Enabled":
+            keys.revive(aws, resource)
+        # Create the alias last: it marks the key as complete.
+        keys.enable_rotation(aws, resource.id)
+        if self.settings["alias"] not in resource.aliases:
+            keys.create_alias(aws, str(self.settings["alias"]), resource.id)
+        return self.describe(resource)
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         from meshlab.live.aws import keys
@@ -113,12 +114,12 @@ class Key(AwsOperation):
         if self.settings["alias"] in thing.aliases:
             gone(lambda: keys.delete_alias(aws, str(self.settings["alias"])))
         if thing.state != GOING:
-            # The approved plan names this step, and what goes with the key.
+            # The approved plan includes this step and warns of the data that is lost with the key.
             keys.schedule_key_deletion(aws, thing.id, days=DAYS, approved_key=thing.id)
 
 
 class DiskKey(Key):
-    """The key of the masters' disks."""
+    """The key that encrypts control-plane disks."""
 
     name = "aws.disk-key"
     describes = "encrypts the disks of {}"

@@ -90,18 +90,22 @@ def _simulate(aws: AwsSession, identity: Identity, needed: Sequence[Statement]) 
 
     answers: dict[str, list[bool | None]] = {}
     try:
-        if not (who := rights.principal(aws, identity)):
+        if not (principal := rights.principal(aws, identity)):
             return None
         for statement in needed:
             resources = [arn.replace(":*:", f":{identity.account}:", 1) for arn in statement.resources]
             is_global = statement.actions[0].startswith(("iam:", "route53:"))
             keys = {key: values[0] for key, values in statement.conditions.items()}
             keys["aws:RequestedRegion"] = aws.global_region if is_global else aws.region
-            found = rights.simulate(aws, who, statement.actions, resources, keys, condition_keys())
-            for action, allowed in found.items():
+            simulated = rights.simulate(aws, principal, statement.actions, resources, keys, condition_keys())
+            for action, allowed in simulated.items():
                 answers.setdefault(action, []).append(allowed)
     except AwsError as error:
         if rights.may_not_ask(error):
             return None
         raise
-    return {action: all(each) for action, each in answers.items() if False in each or all(each)}
+    return {
+        action: all(decisions)
+        for action, decisions in answers.items()
+        if False in decisions or all(decisions)
+    }

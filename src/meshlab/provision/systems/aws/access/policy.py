@@ -1,6 +1,6 @@
-"""What the credentials of a run must be allowed to do on AWS: the IAM policy for exactly one plan.
+"""Build the least-privilege IAM policy for one plan.
 
-Which resources and condition keys an action has: AWS, "Service Authorization Reference".
+Source for each action's resources and condition keys: AWS, "Service Authorization Reference".
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _MADE = {
     "ec2:AllocateAddress": ("elastic-ip",),
     "ec2:RunInstances": ("instance", "volume", "network-interface"),
 }
-"""What each call makes. CreateVpc stands apart: by a VPC among these, a subnet could be made in anybody's."""
+"""CreateVpc has its own statement: with VPCs among these resources, a subnet could be created in any VPC."""
 _KINDS = ("vpc", *(kind for kinds in _MADE.values() for kind in kinds))
 _FROM_NOTHING = [
     "ec2:CreateVpc",
@@ -50,7 +50,7 @@ _THROUGH_EC2 = ["kms:CreateGrant", "kms:GenerateDataKeyWithoutPlaintext", "kms:D
 
 @dataclass(frozen=True)
 class Statement:
-    """Some actions that are allowed on some resources, where each condition key has one of its values."""
+    """An IAM Allow statement. Each condition key must have one of its listed values."""
 
     name: str
     actions: tuple[str, ...]
@@ -58,8 +58,8 @@ class Statement:
     conditions: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives it in IAM's own words."""
-        said: dict[str, Any] = {
+        """Return the statement in IAM's JSON format."""
+        statement: dict[str, Any] = {
             "Sid": self.name,
             "Effect": "Allow",
             "Action": list(self.actions),
@@ -67,31 +67,31 @@ class Statement:
         }
         for key, values in self.conditions.items():
             operator = "ForAllValues:StringEquals" if key.startswith("route53:") else "StringEquals"
-            said.setdefault("Condition", {}).setdefault(operator, {})[key] = list(values)
-        return said
+            statement.setdefault("Condition", {}).setdefault(operator, {})[key] = list(values)
+        return statement
 
 
 def rights(steps: Iterable[Step], kinds: Mapping[str, Any], *, mending: bool = True) -> tuple[str, ...]:
-    """Gives the actions that some steps may call, by name; what they look at included.
+    """Return the sorted IAM actions that these steps may call, including reads.
 
     Parameters
     ----------
-    kinds
-        The operations by their names.
-    mending
-        Whether also those that only put right what somebody has changed.
+    operations
+        Operation classes by name.
+    include_repairs
+        Whether to include actions that are needed only to repair drift.
     """
-    found: set[str] = set()
+    actions: set[str] = set()
     for step in steps:
-        kind = kinds.get(step.operation, object)
-        if issubclass(kind, (AwsOperation, AwsLook)):
-            found |= calls.actions(kind, step, mending=mending)
-    return tuple(sorted(found))
+        operation = kinds.get(step.operation, object)
+        if issubclass(operation, (AwsOperation, AwsLook)):
+            actions |= calls.actions(operation, step, mending=mending)
+    return tuple(sorted(actions))
 
 
 def document(statements: Iterable[Statement]) -> dict[str, Any]:
-    """Gives statements as a policy of IAM."""
-    return {"Version": "2012-10-17", "Statement": [one.to_dict() for one in statements]}
+    """Wrap statements in an IAM policy document."""
+    return {"Version": "2012-10-17", "Statement": [statement.to_dict() for statement in statements]}
 
 
 def split_policy(policy: Mapping[str, Any]) -> list[dict[str, Any]]:
@@ -117,19 +117,16 @@ def lease_statement(cluster: str, region: str) -> Statement:
 
 
 def statements(actions: Collection[str], cluster: str, region: str, name: str = "") -> list[Statement]:
-    """Gives the statements that allow these actions on what is the cluster's, as far as AWS can tell that.
+    """Return statements that allow these actions, limited to the cluster's resources where IAM supports that.
 
-    Parameters
-    ----------
-    name
-        The endpoint's name, where a record of it is made.
+    `name` is the endpoint's DNS name, if the plan creates a record for it.
     """
-    return [one for one in _all_statements(actions, cluster, region, name) if one.actions]
+    return [statement for statement in _all_statements(actions, cluster, region, name) if statement.actions]
 
 
 def condition_keys() -> set[str]:
     """Return the condition keys that the policy of any plan may use."""
-    return {key for one in _all_statements((), "", "", "") for key in one.conditions}
+    return {key for statement in _all_statements((), "", "", "") for key in statement.conditions}
 
 
 def _all_statements(actions: Collection[str], cluster: str, region: str, name: str) -> tuple[Statement, ...]:
@@ -142,34 +139,41 @@ def _all_statements(actions: Collection[str], cluster: str, region: str, name: s
 
 
 def _among(actions: Collection[str], *patterns: str) -> tuple[str, ...]:
-    return tuple(sorted(one for one in actions if any(fnmatchcase(one, pattern) for pattern in patterns)))
+    return tuple(
+        sorted(action for action in actions if any(fnmatchcase(action, pattern) for pattern in patterns))
+    )
 
 
 def _of_ec2(actions: Collection[str], cluster: str, region: str) -> Iterator[Statement]:
     def arns(*kinds: str) -> tuple[str, ...]:
         return tuple(f"arn:aws:ec2:{region}:*:{kind}/*" for kind in kinds)
 
-    tagged = {f"aws:RequestTag/{TAG}": (cluster,)}
-    ours = {f"aws:ResourceTag/{TAG}": (cluster,)}
+    request_tagged = {f"aws:RequestTag/{TAG}": (cluster,)}
+    resource_tagged = {f"aws:ResourceTag/{TAG}": (cluster,)}
     listings = _among(actions, *_LISTINGS, "tag:*")
-    making = _among(actions, *_MADE)
+    create_actions = _among(actions, *_MADE)
     yield Statement("List", listings, ("*",), {"aws:RequestedRegion": (region,)})
-    yield Statement("MakeVpc", _among(actions, "ec2:CreateVpc"), arns("vpc"), tagged)
-    yield Statement("MakeWithOurTag", making, arns(*(kind for one in making for kind in _MADE[one])), tagged)
-    as_made = tuple(one.partition(":")[2] for one in _among(actions, "ec2:CreateVpc", *_MADE))
+    yield Statement("MakeVpc", _among(actions, "ec2:CreateVpc"), arns("vpc"), request_tagged)
     yield Statement(
-        "TagAsItIsMade", _among(actions, "ec2:CreateTags"), arns(*_KINDS), {"ec2:CreateAction": as_made}
+        "MakeWithOurTag",
+        create_actions,
+        arns(*(kind for action in create_actions for kind in _MADE[action])),
+        request_tagged,
     )
-    rest = tuple(one for one in _among(actions, "ec2:*") if one not in (*listings, *_FROM_NOTHING))
-    yield Statement("WorkOnWhatHasOurTag", rest, arns(*_KINDS), ours)
+    create_calls = tuple(action.partition(":")[2] for action in _among(actions, "ec2:CreateVpc", *_MADE))
+    yield Statement(
+        "TagAsItIsMade", _among(actions, "ec2:CreateTags"), arns(*_KINDS), {"ec2:CreateAction": create_calls}
+    )
+    rest = tuple(action for action in _among(actions, "ec2:*") if action not in (*listings, *_FROM_NOTHING))
+    yield Statement("WorkOnWhatHasOurTag", rest, arns(*_KINDS), resource_tagged)
     images = tuple(f"arn:aws:ec2:{region}::{kind}/*" for kind in ("image", "snapshot"))
     yield Statement("BootFromAnImage", _among(actions, "ec2:RunInstances"), images)
 
 
 def _of_keys(actions: Collection[str], cluster: str, region: str) -> Iterator[Statement]:
-    """A key's tag counts for rights only after up to five minutes (KMS developer guide, "ABAC for AWS KMS").
+    """Yield the KMS statements. Setting up a new key cannot be conditional on its tag, but deleting one is.
 
-    So nothing that is done to a new key can depend on it; giving a key up does.
+    A tag takes up to five minutes to affect authorization (KMS developer guide, "ABAC for AWS KMS").
     """
     keys = (f"arn:aws:kms:{region}:*:key/*",)
     tagged = {f"aws:RequestTag/{TAG}": (cluster,)}
@@ -177,21 +181,23 @@ def _of_keys(actions: Collection[str], cluster: str, region: str) -> Iterator[St
         "MakeKey", _among(actions, "kms:CreateKey"), ("*",), tagged | {"aws:RequestedRegion": (region,)}
     )
     yield Statement("TagKey", _among(actions, "kms:TagResource"), keys, tagged)
-    fresh = ("kms:DescribeKey", "kms:ListResourceTags", "kms:EnableKeyRotation", "kms:CreateAlias")
-    yield Statement("SetKeyUp", _among(actions, *fresh), keys)
-    aliases = (f"arn:aws:kms:{region}:*:{alias_of(cluster, what)}" for what in ("disks", "vault"))
+    setup_actions = ("kms:DescribeKey", "kms:ListResourceTags", "kms:EnableKeyRotation", "kms:CreateAlias")
+    yield Statement("SetKeyUp", _among(actions, *setup_actions), keys)
+    aliases = (f"arn:aws:kms:{region}:*:{alias_of(cluster, purpose)}" for purpose in ("disks", "vault"))
     yield Statement("NameKey", _among(actions, "kms:CreateAlias", "kms:DeleteAlias"), tuple(aliases))
-    through = {"kms:ViaService": (f"ec2.{region}.amazonaws.com",)}
-    yield Statement("EncryptDisks", _among(actions, *_THROUGH_EC2), keys, through)
-    old = ("kms:DeleteAlias", "kms:*KeyDeletion", "kms:EnableKey")
-    yield Statement("DecideOnOurKeys", _among(actions, *old), keys, {f"aws:ResourceTag/{TAG}": (cluster,)})
+    via_ec2 = {"kms:ViaService": (f"ec2.{region}.amazonaws.com",)}
+    yield Statement("EncryptDisks", _among(actions, *_THROUGH_EC2), keys, via_ec2)
+    lifecycle_actions = ("kms:DeleteAlias", "kms:*KeyDeletion", "kms:EnableKey")
+    yield Statement(
+        "DecideOnOurKeys", _among(actions, *lifecycle_actions), keys, {f"aws:ResourceTag/{TAG}": (cluster,)}
+    )
 
 
 def _of_groups(actions: Collection[str], cluster: str, region: str) -> Iterator[Statement]:
     """An account's first group also creates the service-linked role of Auto Scaling."""
     service = "autoscaling.amazonaws.com"
     groups = f"arn:aws:autoscaling:{region}:*:autoScalingGroup:*:autoScalingGroupName/{cluster}/*"
-    changes = tuple(one for one in _among(actions, "autoscaling:*") if ":Describe" not in one)
+    changes = tuple(action for action in _among(actions, "autoscaling:*") if ":Describe" not in action)
     yield Statement("ScalingGroups", changes, (groups,))
     role = f"arn:aws:iam::*:role/aws-service-role/{service}/AWSServiceRoleForAutoScaling"
     yield Statement("ScalingRole", _among(actions, LINKED_ROLE), (role,), {"iam:AWSServiceName": (service,)})
@@ -199,20 +205,24 @@ def _of_groups(actions: Collection[str], cluster: str, region: str) -> Iterator[
 
 def _global(actions: Collection[str], cluster: str, name: str) -> Iterator[Statement]:
     role, profile = (f"arn:aws:iam::*:{kind}/{cluster}-vault" for kind in ("role", "instance-profile"))
-    of_profile = _among(actions, "iam:*InstanceProfile")
-    passing = _among(actions, "iam:PassRole")
-    of_role = tuple(
-        one for one in _among(actions, "iam:*") if one not in (*of_profile, *passing, LINKED_ROLE)
+    profile_actions = _among(actions, "iam:*InstanceProfile")
+    pass_role = _among(actions, "iam:PassRole")
+    role_actions = tuple(
+        action
+        for action in _among(actions, "iam:*")
+        if action not in (*profile_actions, *pass_role, LINKED_ROLE)
     )
-    yield Statement("VaultRole", of_role, (role,))
-    yield Statement("VaultProfile", of_profile, (profile,))
-    yield Statement("PassVaultRole", passing, (role,), {"iam:PassedToService": ("ec2.amazonaws.com",)})
+    yield Statement("VaultRole", role_actions, (role,))
+    yield Statement("VaultProfile", profile_actions, (profile,))
+    yield Statement("PassVaultRole", pass_role, (role,), {"iam:PassedToService": ("ec2.amazonaws.com",)})
     zones = ("arn:aws:route53:::hostedzone/*",)
     change = "route53:ChangeResourceRecordSets"
-    anywhere = _among(actions, "route53:ListHostedZones", "route53:CreateHostedZone")
-    yield Statement("ListAndMakeZones", anywhere, ("*",))
+    unscoped = _among(actions, "route53:ListHostedZones", "route53:CreateHostedZone")
+    yield Statement("ListAndMakeZones", unscoped, ("*",))
     yield Statement(
-        "Zone", tuple(a for a in _among(actions, "route53:*") if a not in (*anywhere, change)), zones
+        "Zone",
+        tuple(action for action in _among(actions, "route53:*") if action not in (*unscoped, change)),
+        zones,
     )
-    only = {f"{change}NormalizedRecordNames": (name,), f"{change}RecordTypes": ("A",)}
-    yield Statement("EndpointRecord", _among(actions, change) if name else (), zones, only)
+    record_conditions = {f"{change}NormalizedRecordNames": (name,), f"{change}RecordTypes": ("A",)}
+    yield Statement("EndpointRecord", _among(actions, change) if name else (), zones, record_conditions)

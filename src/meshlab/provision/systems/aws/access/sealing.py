@@ -1,4 +1,4 @@
-"""What Vault needs on AWS to unseal itself: a key of its own, and a role of the masters that may use it and no more."""
+"""The AWS resources for Vault auto-unseal: a KMS key, and an instance role that may only use that key."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ _TAKEN_BACK = {
 
 
 def seal_name(draft: Draft) -> str:
-    """Gives the name of the role, of the instance profile and, after ``alias/``, of the key."""
+    """Return the name shared by the role, the instance profile and (after ``alias/``) the key."""
     return f"{draft.topology.name}-vault"
 
 
 def seal_steps(draft: Draft, *needs: str) -> list[str]:
-    """Adds the key and the role where Vault is sealed with KMS, and gives the steps' ids."""
+    """Add the key and the role if Vault uses the KMS seal. Return the step ids that instances must depend on."""
     vault = draft.vault()
     return [_key_and_role(draft, *needs)] if vault is not None and vault.seal == "awskms" else []
 
 
 def access_steps(draft: Draft, *needs: str) -> list[str]:
-    """Adds key and role for machines that run already, and gives the steps by which each gets the role."""
+    """Add the key and the role for running instances. Return the ids of the steps that attach the role."""
     role = _key_and_role(draft, *needs)
     return [
         draft.add(
@@ -60,12 +60,12 @@ def access_steps(draft: Draft, *needs: str) -> list[str]:
 
 
 def access_removal(draft: Draft, *needs: str) -> str:
-    """Adds the steps that take back what `access_steps` makes, the last first; gives the last one."""
-    made = Draft(draft.topology, draft.target, mode=draft.mode)
-    access_steps(made)
-    for step in reversed(made.steps):
+    """Add the steps that undo `add_unseal_access_steps`, in reverse order. Return the last step's id."""
+    creation = Draft(draft.topology, draft.target, mode=draft.mode)
+    access_steps(creation)
+    for step in reversed(creation.steps):
         title, caution = _TAKEN_BACK[step.operation]
-        undone = replace(
+        removal = replace(
             step,
             id=REMOVE + step.id,
             title=title.format(**step.settings),
@@ -75,8 +75,8 @@ def access_removal(draft: Draft, *needs: str) -> str:
             reads=(),
             caution=caution,
         )
-        draft.steps.append(undone)
-        needs = (undone.id,)
+        draft.steps.append(removal)
+        needs = (removal.id,)
     return needs[0]
 
 
@@ -108,7 +108,7 @@ def _key_and_role(draft: Draft, *needs: str) -> str:
 
 
 class SealRole(AwsOperation):
-    """A role with its one policy, in an instance profile of the same name; found by that name."""
+    """The auto-unseal role, its policy and an instance profile of the same name. They are found by name."""
 
     name = "aws.seal-role"
     repeatable = True
@@ -131,10 +131,10 @@ class SealRole(AwsOperation):
 
     def resources(self, context: Context) -> list[LiveResource]:
         with aws_errors(self.step.title):
-            return [self.classify(thing, context) for thing in self._role_and_profile(context)]
+            return [self.classify(resource, context) for resource in self._role_and_profile(context)]
 
     def find_all(self, context: Context) -> list[Any]:
-        return [thing for thing in self._role_and_profile(context) if thing.kind == "role"]
+        return [resource for resource in self._role_and_profile(context) if resource.kind == "role"]
 
     def _role_and_profile(self, context: Context) -> list[IamEntity]:
         from meshlab.live.aws import keys
@@ -162,10 +162,10 @@ class SealRole(AwsOperation):
         if self.find(context) is None:
             keys.create_role(aws, name, tags)
         keys.allow_unseal(aws, name, context.result("aws/vault-key")["arn"])
-        held = keys.roles_in_profile(aws, name)
-        if held is None:
+        profile_roles = keys.roles_in_profile(aws, name)
+        if profile_roles is None:
             keys.create_instance_profile(aws, name, tags)
-        if not held:  # also where an attempt before this one was cut off between the two
+        if not profile_roles:  # also if an earlier attempt was interrupted between these two calls
             keys.put_role_in_profile(aws, name, name)
         return {"id": name}
 
@@ -179,7 +179,7 @@ class SealRole(AwsOperation):
 
 
 class SealAccess(AwsOperation):
-    """The pods of an instance that runs may use the role: it has the profile, and they reach the metadata service."""
+    """Let a running instance's pods use the role: attach the instance profile and raise the metadata hop limit."""
 
     name = "aws.seal-access"
     kind = "instance"
@@ -191,13 +191,19 @@ class SealAccess(AwsOperation):
     def find_all(self, context: Context) -> list[Any]:
         from meshlab.live.aws import keys
 
-        running = [one for one in super().find_all(context) if one.state != "shutting-down"]
-        found = [
-            SimpleNamespace(id=one.id, tags=one.tags, access=keys.access(context.connections.aws, one.id))
-            for one in running
+        running = [instance for instance in super().find_all(context) if instance.state != "shutting-down"]
+        instances = [
+            SimpleNamespace(
+                id=instance.id, tags=instance.tags, access=keys.access(context.connections.aws, instance.id)
+            )
+            for instance in running
         ]
-        ours = self.settings["name"]
-        return [one for one in found if self.step.intent != "remove" or one.access.profile == ours]
+        profile_name = self.settings["name"]
+        return [
+            instance
+            for instance in instances
+            if self.step.intent != "remove" or instance.access.profile == profile_name
+        ]
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         if thing.access.profile != self.settings["name"]:
@@ -208,24 +214,25 @@ class SealAccess(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys
 
-        thing = self.find(context)
+        resource = self.find(context)
         name = str(self.settings["name"])
-        if thing is None:
+        if resource is None:
             raise StepFailed(f"{self.step.title}: instance not found; run `meshlab apply` first")
-        if thing.access.profile not in ("", name):
+        if resource.access.profile not in ("", name):
             raise StepFailed(
-                f"{self.step.title}: {thing.id} already has instance profile {thing.access.profile} (limit: one)",
+                f"{self.step.title}: {resource.id} already has instance profile {resource.access.profile} (limit: one)",
                 "needs-you",
             )
-        keys.set_hops(aws, thing.id, 2)
-        if not thing.access.profile:
-            keys.give_profile(aws, thing.id, name)
-        return self.describe(thing)
+        keys.set_hops(aws, resource.id, 2)
+        if not resource.access.profile:
+            keys.give_profile(aws, resource.id, name)
+        return self.describe(resource)
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         from meshlab.live.aws import keys
 
-        keys.set_hops(aws, thing.id, 1)  # first: by the profile it is known that something is left to do
+        # first, because an attached profile is what marks the removal as unfinished
+        keys.set_hops(aws, thing.id, 1)
         keys.take_profile(aws, thing.access.association)
 
 
