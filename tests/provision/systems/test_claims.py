@@ -1,4 +1,4 @@
-"""What is proven of a running cluster is what its design says, and not what the reference cluster has."""
+"""Verification checks take their expectations from the spec, not from the reference cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from support.message_values import values
 
 
 def etcd_claim(monkeypatch: pytest.MonkeyPatch, places: list[str], voters: int) -> Any:
-    """The claim on etcd's voters, for masters in these places, of whom so many vote."""
+    """Run the etcd voter check for nodes in these locations, of which the first `voters` vote."""
     members = [SimpleNamespace(hostname=f"m{n}", is_learner=n >= voters) for n in range(len(places))]
     monkeypatch.setattr(claims, "etcd_members", lambda context, address, insist: members)
     status = SimpleNamespace(etcd_status=lambda: SimpleNamespace(leader=1))
@@ -32,14 +32,14 @@ def etcd_claim(monkeypatch: pytest.MonkeyPatch, places: list[str], voters: int) 
 
 
 def test_masters_of_one_hall_need_no_zones_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An imported Omni template names no places: its cluster came up, and `apply` failed for want of zones."""
-    claim = etcd_claim(monkeypatch, ["hall", "hall", "hall"], voters=3)
-    assert (values(claim.claim), claim.holds) == (["3"], True)
+    """An imported Omni template has no zones, which must not fail verification."""
+    result = etcd_claim(monkeypatch, ["hall", "hall", "hall"], voters=3)
+    assert (values(result.claim), result.holds) == (["3"], True)
 
 
 def test_masters_of_three_zones_are_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
-    claim = etcd_claim(monkeypatch, ["a", "b", "c"], voters=3)
-    assert (claim.claim, claim.holds) == ("etcd has 3 voters, one per zone", True)
+    result = etcd_claim(monkeypatch, ["a", "b", "c"], voters=3)
+    assert (result.claim, result.holds) == ("etcd has 3 voters, one per zone", True)
 
 
 def test_a_learner_is_no_voter(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -58,9 +58,9 @@ def test_vault_needs_the_failure_tolerance_that_its_replica_count_allows(
     monkeypatch.setattr(vault_claims, "autopilot", lambda *_: state)
     monkeypatch.setattr(vault_claims, "health", MagicMock())
     checks = vault_claims.vault_group(MagicMock(), Subject([], {"vault": pods}))
-    assert next(one for one in checks if "tolerance" in one.claim).holds is holds
+    assert next(check for check in checks if "tolerance" in check.claim).holds is holds
 
 
 def test_another_version_than_the_designs_is_named_with_its_place() -> None:
-    claim = versions_claim("node", "Kubernetes", "v1.36.2", {"a": "v1.36.2", "b": "v1.36.3", "c": ""})
-    assert not claim.holds and claim.measured == "1 of 3; b v1.36.3, c unknown"
+    result = versions_claim("node", "Kubernetes", "v1.36.2", {"a": "v1.36.2", "b": "v1.36.3", "c": ""})
+    assert not result.holds and result.measured == "1 of 3; b v1.36.3, c unknown"

@@ -44,14 +44,14 @@ def server(argv: Sequence[str], log: Path, http: requests.Session, url: str) -> 
     """Run a program until the block ends; enter it once `url` responds with 200."""
     with log.open("w") as output, subprocess.Popen(argv, stdout=output, stderr=output) as process:
 
-        def serves() -> bool:
+        def is_serving() -> bool:
             assert process.poll() is None, log.read_text()
             with suppress(requests.ConnectionError):
                 return http.get(url, timeout=PATIENCE_S).status_code == 200
             return False
 
         try:
-            until(serves, url)
+            until(is_serving, url)
             yield
         finally:
             process.kill()
@@ -70,13 +70,13 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fre
         root = Path(folder)
         url = f"http://127.0.0.1:{rpc}"
 
-        def local(words: Sequence[str]) -> list[str]:
+        def localize(words: Sequence[str]) -> list[str]:
             moved = (word.replace("/data/", f"{root}/").replace("/jwt/", f"{root}/") for word in words)
             return [word.replace("0.0.0.0", "127.0.0.1") for word in moved]
 
-        def ready() -> bool:
+        def is_ready() -> bool:
             path = f"{Path(geth).parent}{os.pathsep}{os.environ['PATH']}"
-            command = local(container["readinessProbe"]["exec"]["command"])
+            command = localize(container["readinessProbe"]["exec"]["command"])
             done = subprocess.run(
                 command, env={"PATH": path, "HOME": folder}, timeout=PATIENCE_S, check=False
             )
@@ -96,11 +96,13 @@ def test_geth_accepts_the_generated_flags_and_probes(http: requests.Session, fre
             dumped = subprocess.run([geth, "--dev", "dumpgenesis"], capture_output=True, check=True)
             genesis = json.loads(dumped.stdout) | {"timestamp": hex(int(time.time() + PATIENCE_S))}
             (root / "genesis.json").write_text(json.dumps(genesis))
-            subprocess.run(local([geth, "--datadir", "/data/geth", "init", "/data/genesis.json"]), check=True)
+            subprocess.run(
+                localize([geth, "--datadir", "/data/geth", "init", "/data/genesis.json"]), check=True
+            )
         startup = url + container["startupProbe"]["httpGet"]["path"]
-        with server([geth, *local(container["args"]), *isolated], root / "log", http, startup):
+        with server([geth, *localize(container["args"]), *isolated], root / "log", http, startup):
             until((root / "geth/geth.ipc").exists, "the IPC socket")
-            assert ready() is fresh
+            assert is_ready() is fresh
             service = {"Host": "ethereum.chains.svc"}
             proxy: Any = SimpleNamespace(
                 request=lambda *_, body: http.post(url, json=body, headers=service).json()

@@ -1,4 +1,4 @@
-"""The image and seal checks, and registry credentials on their way to the nodes."""
+"""The image and seal checks, and the delivery of registry credentials to nodes."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def registry() -> Iterator[Registry]:
 
 
 def checked(cluster: Topology, target: Target, image: str, role: str = "solana") -> CheckResult:
-    workload = next(one for one in cluster.workloads if one.role == role)
+    workload = next(candidate for candidate in cluster.workloads if candidate.role == role)
     draft = Draft(cluster.with_component(replace(workload, image=image)), target)
     results = images.image_checks(context(target), draft)
     assert "canary" not in repr(results)
-    return next(one for one in results if one.subject == image)
+    return next(candidate for candidate in results if candidate.subject == image)
 
 
 @pytest.mark.parametrize(
@@ -71,9 +71,9 @@ def test_references_are_normalised(image: str, parts: tuple[str, str, str]) -> N
     "image", ["", "a/Upper:1", "https://r.example/a", "a:", "r.example/../a", "a@sha256:1"]
 )
 def test_invalid_references_are_refused(image: str) -> None:
-    with pytest.raises(RegistryError) as refused:
+    with pytest.raises(RegistryError) as caught:
         ImageReference.parse(image)
-    assert refused.value.kind == "invalid"
+    assert caught.value.kind == "invalid"
 
 
 @pytest.mark.parametrize(
@@ -128,12 +128,12 @@ def test_an_unreachable_registry_is_unknown(cluster: Topology, target: Target) -
     assert checked(cluster, target, image).status == "unknown"
 
 
-@pytest.mark.parametrize(("given", "status"), [("", "fail"), (ROTATED, "fail"), (PASSWORD, "pass")])
+@pytest.mark.parametrize(("password", "status"), [("", "fail"), (ROTATED, "fail"), (PASSWORD, "pass")])
 def test_a_private_image_needs_its_login(
-    cluster: Topology, target: Target, tmp_path: Path, given: str, status: str
+    cluster: Topology, target: Target, tmp_path: Path, password: str, status: str
 ) -> None:
     with serving(PASSWORD) as private:
-        target = replace(target, registry_auth_file=given and auth_file(tmp_path, private.host, given))
+        target = replace(target, registry_auth_file=password and auth_file(tmp_path, private.host, password))
         assert checked(cluster, target, private.push("agave:v4", "amd64")).status == status
 
 
@@ -167,13 +167,13 @@ def test_remote_registries_are_for_real_targets_only(
     offline: str,
     looked_up: bool,
 ) -> None:
-    asked: list[ImageReference] = []
-    monkeypatch.setattr(images, "architectures", lambda image, *_, **__: asked.append(image) or {"amd64"})
+    queried: list[ImageReference] = []
+    monkeypatch.setattr(images, "architectures", lambda image, *_, **__: queried.append(image) or {"amd64"})
     monkeypatch.setenv(images.OFFLINE, offline)
     target = Target("t", tmp_path, real=real, aws_endpoint=aws)
     results = images.image_checks(context(target), Draft(cluster, target))
-    assert bool(asked) is looked_up
-    assert {one.status for one in results} == {"pass" if looked_up else "unknown"}
+    assert bool(queried) is looked_up
+    assert {result.status for result in results} == {"pass" if looked_up else "unknown"}
     assert checked(cluster, target, "localhost:5000/agave:v4").status == ("unknown" if looked_up else "pass")
 
 
@@ -183,10 +183,10 @@ def test_every_image_in_the_plan_is_required(cluster: Topology, tmp_path: Path) 
     manifests = [
         step.settings.get("manifest", {}) for step in plan_bringup(cluster, target, "direct", looked=False)
     ]
-    pods = [one["spec"]["template"]["spec"] for one in manifests if one.get("kind") == "StatefulSet"]
-    planned = {one["image"] for pod in pods for one in (*pod["containers"], *pod.get("initContainers", ()))}
+    pods = [item["spec"]["template"]["spec"] for item in manifests if item.get("kind") == "StatefulSet"]
+    planned = {item["image"] for pod in pods for item in (*pod["containers"], *pod.get("initContainers", ()))}
     assert len(planned) == 5 and planned <= required.keys()
-    assert {one.rpartition("/")[2].partition(":")[0] for one in required.keys() - planned} == {
+    assert {item.rpartition("/")[2].partition(":")[0] for item in required.keys() - planned} == {
         *("installer", "kubelet", "etcd", "coredns", "flannel", "pause", "busybox"),
         *("kube-proxy", "kube-apiserver", "kube-scheduler", "kube-controller-manager"),
     }
@@ -206,9 +206,9 @@ def test_every_image_in_the_plan_is_required(cluster: Topology, tmp_path: Path) 
 )
 def test_an_unusable_auth_file_is_named_but_not_quoted(tmp_path: Path, text: str) -> None:
     (path := tmp_path / "auth.json").write_text(text)
-    with pytest.raises(InputError, match=r"auth\.json") as refused:
+    with pytest.raises(InputError, match=r"auth\.json") as caught:
         read_logins(str(path))
-    assert "canary" not in str(refused.value)
+    assert "canary" not in str(caught.value)
 
 
 def test_the_auth_file_is_relative_to_the_target_and_survives_saving(tmp_path: Path) -> None:
@@ -220,7 +220,7 @@ def test_the_auth_file_is_relative_to_the_target_and_survives_saving(tmp_path: P
 
 
 def passwords(config: ConfigView | None) -> list[str]:
-    return [one["password"] for one in config.documents_of("RegistryAuthConfig")] if config else []
+    return [document["password"] for document in config.documents_of("RegistryAuthConfig")] if config else []
 
 
 def assert_masked_drift(probe: Probe) -> None:
@@ -235,7 +235,7 @@ def test_logins_reach_a_node_directly_and_rotate_unseen(
     plan = plan_bringup(cluster, target, looked=False)
     assert "canary" not in json.dumps(plan.to_dict())
 
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await single_control_plane.looked(step, context, Found, lambda probe: not probe.differs)
         assert passwords(site.site.machines["master-2"].config) == [PASSWORD]
         auth_file(tmp_path, "r.example", ROTATED)
@@ -243,7 +243,7 @@ def test_logins_reach_a_node_directly_and_rotate_unseen(
         await call(operation_for(step).perform, context)
         assert passwords(site.site.machines["master-2"].config) == [ROTATED]
 
-    single_control_plane.told(tmp_path, target, plan["talos/master-2-config"], story)
+    single_control_plane.told(tmp_path, target, plan["talos/master-2-config"], scenario)
 
 
 @pytest.mark.long
@@ -253,7 +253,7 @@ def test_logins_reach_nodes_through_omni_and_leave_with_the_cluster(
     target = replace(target, registry_auth_file=auth_file(tmp_path, "r.example", PASSWORD))
     step = asking_for(cluster, target, "master-1", "worker-1")
 
-    def story(here: Joined, context: Context) -> None:
+    def scenario(here: Joined, context: Context) -> None:
         operation_for(step).perform(context)
         until(
             lambda: passwords(here.master.config) == passwords(here.worker.config) == [PASSWORD], "the login"
@@ -261,9 +261,9 @@ def test_logins_reach_nodes_through_omni_and_leave_with_the_cluster(
         auth_file(tmp_path, "r.example", ROTATED)
         assert_masked_drift(operation_for(step).probe(context))
         operation_for(replace(step, intent="remove")).undo(context)
-        assert not any("canary" in one.spec.data for one in here.client.resources(types.CONFIG_PATCH))
+        assert not any("canary" in patch.spec.data for patch in here.client.resources(types.CONFIG_PATCH))
 
-    with_omni(tmp_path, target, story)
+    with_omni(tmp_path, target, scenario)
 
 
 @pytest.mark.parametrize(
@@ -282,7 +282,7 @@ def test_the_kms_seal_is_refused_for_an_image_without_it(
     cluster: Topology, target: Target, image: str, status: str
 ) -> None:
     sealed = cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms", image=image))
-    assert [one.status for one in seal_checks(context(target), Draft(sealed, target))] == [status]
+    assert [result.status for result in seal_checks(context(target), Draft(sealed, target))] == [status]
     if status == "fail":
         with pytest.raises(CannotPlan, match="awskms"):
             plan_bringup(sealed, target, looked=False)
@@ -307,6 +307,6 @@ def test_files_written_by_docker_login(cluster, target, tmp_path, hosts, status)
     file = tmp_path / "config.json"
     file.write_text(json.dumps({"auths": {host: {"username": "u", "password": host} for host in hosts}}))
     target = replace(target, registry_auth_file=str(file))
-    found = images.image_checks(context(target), Draft(cluster, target))[0]
-    assert (found.id, found.status) == ("image.credentials", status)
+    result = images.image_checks(context(target), Draft(cluster, target))[0]
+    assert (result.id, result.status) == ("image.credentials", status)
     assert [login.password.reveal() for login in read_logins(str(file)).values()] == hosts[:1]

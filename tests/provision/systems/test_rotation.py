@@ -1,4 +1,4 @@
-"""One certificate authority follows another on running machines: nobody is locked out, and the old one ends."""
+"""CA rotation on running machines keeps access throughout and invalidates the old credentials."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ machines:
 
 
 async def done(steps: Sequence[Step], context: Context) -> None:
-    """Does steps as a run does; the last one is looked at before and after."""
+    """Perform the steps in order, probing the last one before and after."""
     operation = None
     for step in steps:
         operation = operation_for(step)
@@ -61,10 +61,12 @@ async def planned(site: Cluster, target: Target, of: Of) -> list[Step]:
 def test_a_new_authority_of_talos_ends_the_old_credentials_and_nothing_else(
     tmp_path: Path, target: Target
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 83) as site:
             (master,) = await site.control_planes(1)
-            await until(lambda: (s := master.services.get("apid")) and s.state == "Running", "apid")
+            await until(
+                lambda: (service := master.services.get("apid")) and service.state == "Running", "apid"
+            )
             with opened(target, "small") as context:
                 keys = {TALOS_SECRETS: shared_bundle().to_yaml(), TALOSCONFIG: site.talosconfig.to_yaml()}
                 context.strongbox.change(keys)
@@ -78,22 +80,22 @@ def test_a_new_authority_of_talos_ends_the_old_credentials_and_nothing_else(
                     *("alone", "alone-worker-1", "alone-master-1"),
                 ]
                 await done(steps[:5], context)
-                assert await call(site.client(21).talos_version)  # by the old credentials
-                again = await planned(site, target, "talos")  # as after a run that somebody gave up
-                assert [step.id for step in again] == [step.id for step in steps[3:]]
+                assert await call(site.client(21).talos_version)  # the old credentials still work
+                replanned = await planned(site, target, "talos")  # as after an abandoned run
+                assert [step.id for step in replanned] == [step.id for step in steps[3:]]
                 await done(steps[5:], context)
                 for host in (11, 21):
-                    with pytest.raises(TalosError) as refused:
+                    with pytest.raises(TalosError) as caught:
                         await call(site.client(host).talos_version)
-                    assert refused.value.distrust
+                    assert caught.value.distrust
                     with context.connections.talos(site.address(host)) as client:
                         assert "acceptedCAs" not in (await call(client.machine_configuration)).reveal()
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 def nodes(context: Context) -> list[str]:
-    """The nodes of the cluster; none while the API does not answer."""
+    """Return the node names; empty while the API is unreachable."""
     try:
         return [node["metadata"]["name"] for node in context.connections.kubernetes.list("v1", "Node")]
     except KubernetesError:
@@ -104,12 +106,14 @@ def nodes(context: Context) -> list[str]:
 def test_a_new_authority_of_kubernetes_reaches_every_kubelet_and_api_server(
     tmp_path: Path, target: Target
 ) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with cluster(tmp_path, shared_bundle(), 84) as site:
             places = {"master-1": site.address(11), "worker-1": site.address(21)}
             async with with_kubernetes(site, places):
                 (master,) = await site.control_planes(1)
-                await until(lambda: (s := master.services.get("apid")) and s.state == "Running", "apid")
+                await until(
+                    lambda: (service := master.services.get("apid")) and service.state == "Running", "apid"
+                )
                 await call(site.client(11).bootstrap)
                 await site.worker()
                 old = await call(site.client(11).kubeconfig)
@@ -126,14 +130,14 @@ def test_a_new_authority_of_kubernetes_reaches_every_kubelet_and_api_server(
                     with connect(old, dial=loopback) as api, pytest.raises(KubernetesError):
                         await call(api.list, "v1", "Node")
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 class Pods:
     """A Kubernetes API that rolls a DaemonSet and a Deployment out as soon as their templates change."""
 
-    def __init__(self, told: str) -> None:
-        self.told = told
+    def __init__(self, ca_certificate: str) -> None:
+        self.ca_certificate = ca_certificate
         self.there = {
             "DaemonSet": {
                 "kube-proxy": {"desiredNumberScheduled": 3, "updatedNumberScheduled": 3, "numberAvailable": 3}
@@ -143,7 +147,7 @@ class Pods:
         self.templates: dict[str, dict[str, Any]] = {"kube-proxy": {}, "coredns": {}}
 
     def get(self, *_: str) -> dict[str, Any]:
-        return {"data": {"ca.crt": self.told}}
+        return {"data": {"ca.crt": self.ca_certificate}}
 
     def list(self, _: str, kind: str, namespace: str) -> list[dict[str, Any]]:
         return [
@@ -172,6 +176,6 @@ def test_the_systems_pods_start_anew_once_for_an_authority(target: Target) -> No
         assert operation.probe(live) == Absent("rollout pending: coredns, kube-proxy")
         operation.perform(live)
         assert operation.probe(live) == Found()
-        next_one = turned(turned(bundle, "kubernetes", "accepted"), "kubernetes", "issuing")
-        live.connections.talos_secrets = next_one  # type: ignore[misc]
+        rotated = turned(turned(bundle, "kubernetes", "accepted"), "kubernetes", "issuing")
+        live.connections.talos_secrets = rotated  # type: ignore[misc]
         assert isinstance(operation.probe(live), Absent)

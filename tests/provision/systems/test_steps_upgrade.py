@@ -1,4 +1,4 @@
-"""The steps of an upgrade: another Talos beside the running one, one that does not boot, images, pods that leave."""
+"""Upgrade steps: installing and booting Talos, failed boots, image tags and node drains."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def upgrade(cluster: Topology, target: Target) -> Plan:
 
 
 def noted(context: Context, plan: Plan, step: Step) -> Context:
-    """A context whose words are in the journal, as in a run."""
+    """Return a context that writes progress messages to the journal, as a run does."""
     journal = context.journal
     assert journal is not None
     journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
@@ -58,7 +58,7 @@ def noted(context: Context, plan: Plan, step: Step) -> Context:
 def test_a_talos_is_installed_beside_the_running_one_and_booted_after(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan
 ) -> None:
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         machine = site.site.machines["master-2"]
         install, boot, name = (
@@ -73,7 +73,7 @@ def test_a_talos_is_installed_beside_the_running_one_and_booted_after(
         await call(operation_for(name).perform, context)
         assert (await call(text_at, site.client(21), INSTALLER)).endswith("installer:v1.13.9")
 
-    told(tmp_path, target, configure, story, talos="v1.13.7")
+    told(tmp_path, target, configure, scenario, talos="v1.13.7")
 
 
 def test_a_machine_keeps_the_extensions_of_its_disk_image(
@@ -81,7 +81,7 @@ def test_a_machine_keeps_the_extensions_of_its_disk_image(
 ) -> None:
     extensions = Extensions(("iscsi-tools",), "a1" * 32)
 
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         machine = site.site.machines["master-2"]
         for kind in ("install", "upgrade"):
@@ -95,7 +95,7 @@ def test_a_machine_keeps_the_extensions_of_its_disk_image(
         assert machine.talos_version == "v1.13.9"
         assert await call(read_extensions, site.client(21)) == extensions
 
-    told(tmp_path, target, configure, story, talos="v1.13.7", extensions=extensions)
+    told(tmp_path, target, configure, scenario, talos="v1.13.7", extensions=extensions)
 
 
 def test_apply_stages_a_change_that_would_reboot_a_worker(
@@ -103,7 +103,7 @@ def test_apply_stages_a_change_that_would_reboot_a_worker(
 ) -> None:
     plan = plan_bringup(cluster, target, looked=False)
 
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         configure = moved(plan["talos/worker-1-config"], site.address(22))
         configure.settings["node"]["user_volumes"] = []
@@ -117,13 +117,13 @@ def test_apply_stages_a_change_that_would_reboot_a_worker(
         result = await call(operation_for(configure).perform, context)
         assert result["staged"] and worker.boots == 1
 
-    told(tmp_path, target, plan["talos/master-2-config"], story)
+    told(tmp_path, target, plan["talos/master-2-config"], scenario)
 
 
 def test_a_talos_that_was_never_published_ends_the_upgrade_before_anything_stops(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan
 ) -> None:
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         install = moved(upgrade["talos/install-master-2"], site.address(21))
         mistyped = replace(install, settings={**install.settings, "version": "v1.13.99"})
@@ -131,38 +131,43 @@ def test_a_talos_that_was_never_published_ends_the_upgrade_before_anything_stops
             await call(operation_for(mistyped).perform, context)
         assert failed.value.reaction == "stop" and site.site.machines["master-2"].boots == 1
 
-    told(tmp_path, target, configure, story, talos="v1.13.7")
+    told(tmp_path, target, configure, scenario, talos="v1.13.7")
 
 
 def test_a_machine_that_is_silent_leaves_every_step_of_an_upgrade_open_in_words(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan
 ) -> None:
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         boot = upgrade["talos/upgrade-master-2"]
         reboot = replace(boot, operation=Reboot.name)
         context = noted(context, upgrade, boot)
         context.say(f"{Reboot.NOTE}an earlier one")
-        for one in (boot, reboot, upgrade["talos/install-master-2"], upgrade["talos/installer-master-2"]):
+        for upgrade_step in (
+            boot,
+            reboot,
+            upgrade["talos/install-master-2"],
+            upgrade["talos/installer-master-2"],
+        ):
             with pytest.raises(StepFailed, match="no response from"):
-                await call(operation_for(moved(one, site.address(99))).probe, context)
+                await call(operation_for(moved(upgrade_step, site.address(99))).probe, context)
 
-    told(tmp_path, target, configure, story, talos="v1.13.7")
+    told(tmp_path, target, configure, scenario, talos="v1.13.7")
 
 
 def test_a_talos_that_does_not_boot_ends_the_upgrade_until_somebody_asks_again(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         boot = moved(upgrade["talos/upgrade-master-2"], site.address(21))
-        heard = noted(context, upgrade, boot)  # nothing was installed: the machine comes back as it was
+        journaled = noted(context, upgrade, boot)  # nothing was installed, so the old version boots
         with pytest.raises(StepFailed, match=r"v1\.13\.9 failed to boot .* v1\.13\.7") as caught:
-            await call(operation_for(boot).perform, heard)
+            await call(operation_for(boot).perform, journaled)
         assert caught.value.reaction == "stop"
-        assert absent(await call(operation_for(boot).probe, heard)) == ["v1.13.7"]
+        assert absent(await call(operation_for(boot).probe, journaled)) == ["v1.13.7"]
 
-    told(tmp_path, target, configure, story, talos="v1.13.7")
+    told(tmp_path, target, configure, scenario, talos="v1.13.7")
 
 
 def test_a_talos_of_1_12_installs_another_one_as_it_reboots(
@@ -173,17 +178,17 @@ def test_a_talos_of_1_12_installs_another_one_as_it_reboots(
     older = replace(cluster, versions=replace(cluster.versions, talos="v1.12.11", kubernetes="v1.35.4"))
     configure = plan_bringup(older, target, looked=False)["talos/master-2-config"]
 
-    async def story(site: Cluster, context: Context, step: Step) -> None:
+    async def scenario(site: Cluster, context: Context, step: Step) -> None:
         await looked(step, context, Found)
         install, boot = (
             moved(upgrade[f"talos/{kind}-master-2"], site.address(21)) for kind in ("install", "upgrade")
         )
-        found = await call(operation_for(install).probe, context)
-        assert isinstance(found, Found) and "during the reboot" in found.result["said"]
+        outcome = await call(operation_for(install).probe, context)
+        assert isinstance(outcome, Found) and "during the reboot" in outcome.result["said"]
         await call(operation_for(boot).perform, noted(context, upgrade, boot))
         assert site.site.machines["master-2"].talos_version == "v1.13.9"
 
-    told(tmp_path, target, configure, story, talos="v1.12.11")
+    told(tmp_path, target, configure, scenario, talos="v1.12.11")
 
 
 @pytest.mark.parametrize(("members", "expected"), [(1, Found), (3, Absent)])
@@ -195,7 +200,7 @@ def test_a_sole_etcd_member_keeps_its_leadership(upgrade: Plan, members: int, ex
 
 
 def test_a_dead_master_is_taken_out_of_etcd_by_the_others(tmp_path: Path, target: Target) -> None:
-    async def story() -> None:
+    async def scenario() -> None:
         async with talos_site.cluster(tmp_path / "site", shared_bundle(), SUBNET + 5) as site:
             masters = await site.control_planes(3)
             await until(
@@ -205,14 +210,14 @@ def test_a_dead_master_is_taken_out_of_etcd_by_the_others(tmp_path: Path, target
             for machine in masters:
                 await machine.wait_for("running", PATIENCE_S)
             await masters[2].power_off()
-            gone = {"address": site.address(13), "control_plane": [site.address(12), site.address(11)]}
+            settings = {"address": site.address(13), "control_plane": [site.address(12), site.address(11)]}
             step = Step(
                 id="talos/member-m3",
                 system="talos",
                 title="Take it out",
                 why="",
                 operation="talos.member",
-                settings=gone,
+                settings=settings,
                 intent="remove",
             )
             with opened(target, "hybrid") as context:
@@ -222,7 +227,7 @@ def test_a_dead_master_is_taken_out_of_etcd_by_the_others(tmp_path: Path, target
                 assert await call(operation_for(step).probe, context) == Absent("not an etcd member")
             assert len(await call(site.client(11).etcd_member_list, query_local=True)) == 2
 
-    asyncio.run(story())
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize(
@@ -240,7 +245,7 @@ def test_an_image_keeps_its_registry_and_variant_with_another_version(image: str
 
 
 class Api:
-    """A Kubernetes API with one node and its pods; `held` ones have a disruption budget that keeps them at first."""
+    """A Kubernetes API with one node. A disruption budget rejects the first eviction of the `protected` pod."""
 
     def __init__(self, *pods: dict[str, Any], held: str = "") -> None:
         self.pods = {pod["metadata"]["name"]: pod for pod in pods}
@@ -282,14 +287,14 @@ def test_pods_leave_within_their_budgets_and_what_belongs_to_the_machine_stays(
         held="vault-1",
     )
     drain = operation_for(upgrade["kubernetes/drain-master-2"])
-    said = list[str]()
-    with opened(target, "hybrid", say=said.append) as context:
+    messages = list[str]()
+    with opened(target, "hybrid", say=messages.append) as context:
         live = context.within(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
         assert drain.probe(live) == Absent("the node is not cordoned")
         drain.perform(live)
         assert drain.probe(live) == Found()
     assert sorted(api.pods) == ["flannel-x", "kube-apiserver-master-2"]
-    assert values(said[0]) == ["vault-1"] and "PodDisruptionBudget" in said[0]
+    assert values(messages[0]) == ["vault-1"] and "PodDisruptionBudget" in messages[0]
 
 
 def test_a_pod_that_nothing_would_make_anew_is_not_evicted(target: Target, upgrade: Plan) -> None:
@@ -297,22 +302,22 @@ def test_a_pod_that_nothing_would_make_anew_is_not_evicted(target: Target, upgra
     api = Api(pod("debug"), pod("vault-1", ownerReferences=[{"kind": "StatefulSet"}]))
     with opened(target, "hybrid") as context:
         live = context.within(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
-        with pytest.raises(StepFailed, match="recreate these pods: debug") as refused:
+        with pytest.raises(StepFailed, match="recreate these pods: debug") as caught:
             operation_for(upgrade["kubernetes/drain-master-2"]).perform(live)
-    assert refused.value.reaction == "needs-you"
+    assert caught.value.reaction == "needs-you"
     assert sorted(api.pods) == ["debug", "vault-1"] and not api.node["spec"]
 
 
 @pytest.mark.parametrize(
     ("seen", "updated", "serving", "done"),
     [(1, 6, 6, False), (2, 5, 6, False), (2, 6, 5, False), (2, 6, 6, True)],
-    ids=["its status is that of before", "one is old", "the last one does not serve", "all serve"],
+    ids=["stale status", "one pod outdated", "one pod unavailable", "all available"],
 )
 def test_kube_proxy_is_upgraded_when_every_node_serves_with_it(
     seen: int, updated: int, serving: int, done: bool
 ) -> None:
     counts = {"desiredNumberScheduled": 6, "updatedNumberScheduled": updated, "numberAvailable": serving}
-    there = {
+    daemon_set = {
         "kind": "DaemonSet",
         "metadata": {"generation": 2},
         "spec": {
@@ -321,7 +326,7 @@ def test_kube_proxy_is_upgraded_when_every_node_serves_with_it(
         "status": {"observedGeneration": seen, **counts},
     }
     live: Any = SimpleNamespace(
-        connections=SimpleNamespace(kubernetes=SimpleNamespace(find=lambda *_: there))
+        connections=SimpleNamespace(kubernetes=SimpleNamespace(find=lambda *_: daemon_set))
     )
     step: Any = SimpleNamespace(title="Upgrade kube-proxy", settings={"version": "v1.36.4"})
     assert isinstance(proxy_runs(step, live), Found) is done

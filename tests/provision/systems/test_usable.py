@@ -82,8 +82,8 @@ def probed(step: Step, here: Context, *, approved: bool = True) -> dict[str, Any
 
 
 def statuses(result: dict[str, Any]) -> list[str]:
-    found = {one["claim"]: one["status"] for one in verify.checks(result)}
-    return [found[name] for name in (probing.SCHEDULED, probing.RESOLVES, probing.REACHES)]
+    by_name = {check["claim"]: check["status"] for check in verify.checks(result)}
+    return [by_name[name] for name in (probing.SCHEDULED, probing.RESOLVES, probing.REACHES)]
 
 
 def test_only_a_real_plan_has_probe_pods_and_it_announces_them(
@@ -91,7 +91,9 @@ def test_only_a_real_plan_has_probe_pods_and_it_announces_them(
 ) -> None:
     real = plan_bringup(cluster, Target("live", tmp_path), looked=False)[verify.STEP]
     sites = [{cluster.machine(name).site for name in nodes} for nodes in real.settings["probe"].values()]
-    assert sorted(site for one in sites for site in one) == sorted({m.site for m in cluster.machines})
+    assert sorted(site for pod_sites in sites for site in pod_sites) == sorted(
+        {machine.site for machine in cluster.machines}
+    )
     assert all(name in real.caution for name in (*real.settings["probe"], probe.IMAGE))
     emulated = replace(plan_bringup(cluster, target, looked=False)[verify.STEP], needs=())
     result = probed(emulated, using(target, None))
@@ -109,17 +111,17 @@ def test_the_exported_rights_suffice_and_fewer_mean_not_run(
 ) -> None:
     account = lab.kubeconfig(f"system:serviceaccount:kube-system:{NAME}", ())
     with connect(Secret(json.dumps(account))) as restricted:
-        here = using(target, restricted)
+        ctx = using(target, restricted)
         assert {
-            one.status for one in (*claims.leases(here, NOTHING), *claims.system_pods(here, NOTHING))
+            check.status for check in (*claims.leases(ctx, NOTHING), *claims.system_pods(ctx, NOTHING))
         } == {"not run"}
-        assert statuses(probed(step, here)) == ["not run"] * 3
-        for one in yaml_text.load_all(policies(plan_of(step), cluster, target.region)[RBAC]):
-            if one["metadata"].get("namespace") in (None, "default", "kube-system"):
-                api.apply(one)
-        until(lambda: all(one.holds for one in claims.leases(here, NOTHING)), "the leases")
-        assert all(one.ran for one in claims.system_pods(here, NOTHING))
-        assert verify.verdict({verify.STEP: probed(step, here)}) == "verified"
+        assert statuses(probed(step, ctx)) == ["not run"] * 3
+        for manifest in yaml_text.load_all(policies(plan_of(step), cluster, target.region)[RBAC]):
+            if manifest["metadata"].get("namespace") in (None, "default", "kube-system"):
+                api.apply(manifest)
+        until(lambda: all(check.holds for check in claims.leases(ctx, NOTHING)), "the leases")
+        assert all(check.ran for check in claims.system_pods(ctx, NOTHING))
+        assert verify.verdict({verify.STEP: probed(step, ctx)}) == "verified"
     assert not api.list("v1", "Pod", probe.NAMESPACE)
 
 
@@ -168,7 +170,7 @@ def test_a_resumed_run_removes_the_pods_of_a_crashed_one(
 ) -> None:
     allowed = [True] * writes
 
-    def mortal(write: Callable[..., object]) -> Callable[..., object]:
+    def crash_after_limit(write: Callable[..., object]) -> Callable[..., object]:
         def wrapped(*args: object, **keywords: object) -> object:
             if not allowed:
                 raise Killed
@@ -179,7 +181,7 @@ def test_a_resumed_run_removes_the_pods_of_a_crashed_one(
 
     with monkeypatch.context() as patch:
         for name in ("apply", "delete"):
-            patch.setattr(api, name, mortal(getattr(api, name)))
+            patch.setattr(api, name, crash_after_limit(getattr(api, name)))
         with pytest.raises(Killed):
             probed(step, using(target, api))
     assert api.list("v1", "Pod", probe.NAMESPACE)
@@ -191,12 +193,12 @@ def test_a_pending_system_pod_fails_the_check(api: KubernetesApi, target: Target
     def start(name: str, node: str) -> None:
         api.apply(probe.pod(name, [node]) | {"metadata": {"name": name, "namespace": "kube-system"}})
 
-    here = using(target, api)
-    assert next(claims.system_pods(here, NOTHING)).status == "failed", "there is no system pod at all"
+    ctx = using(target, api)
+    assert next(claims.system_pods(ctx, NOTHING)).status == "failed", "there is no system pod at all"
     start("kube-proxy-1", "n1")
-    until(lambda: next(claims.system_pods(here, NOTHING)).holds, "the pod")
+    until(lambda: next(claims.system_pods(ctx, NOTHING)).holds, "the pod")
     start("coredns-1", "absent")
-    (check,) = claims.system_pods(here, NOTHING)
+    (check,) = claims.system_pods(ctx, NOTHING)
     assert check.status == "failed" and "coredns-1" in check.measured and "kube-proxy-1" not in check.measured
 
 
@@ -209,19 +211,19 @@ def test_a_pending_system_pod_fails_the_check(api: KubernetesApi, target: Target
     ids=["missing", "not renewed"],
 )
 def test_a_lease_without_a_live_holder_fails(target: Target, lease: object) -> None:
-    here = using(target, SimpleNamespace(find=lambda *_: lease))
-    assert [one.status for one in claims.leases(here, NOTHING)] == ["failed", "failed"]
+    ctx = using(target, SimpleNamespace(find=lambda *_: lease))
+    assert [check.status for check in claims.leases(ctx, NOTHING)] == ["failed", "failed"]
 
 
 def test_a_node_that_talos_calls_unready_fails(cluster: Topology, target: Target, tmp_path: Path) -> None:
-    async def story(site: Cluster, here: Context, step: Step) -> None:
+    async def scenario(site: Cluster, here: Context, step: Step) -> None:
         subject = Subject([{"name": "master-2", "address": step.settings["address"]}], {})
         await single_control_plane.looked(step, here, Found)
         (check,) = await call(list, machines_ready(here, subject))
         assert check.status == "failed" and "master-2" in check.measured and "etcd" in check.measured
 
     single_control_plane.told(
-        tmp_path, target, plan_bringup(cluster, target, looked=False)["talos/master-2-config"], story
+        tmp_path, target, plan_bringup(cluster, target, looked=False)["talos/master-2-config"], scenario
     )
 
 
@@ -234,13 +236,13 @@ def test_the_real_control_plane_admits_and_schedules_the_probes(target: Target, 
         connect(Secret(json.dumps(lab.kubeconfig()))) as api,
     ):
         lab.kubectl("label", "namespace", probe.NAMESPACE, "pod-security.kubernetes.io/enforce=restricted")
-        here = using(target, api)
-        assert next(probing._checks(here, PODS)).holds
-        probing.remove_probes(here, PODS)
+        ctx = using(target, api)
+        assert next(probing._checks(ctx, PODS)).holds
+        probing.remove_probes(ctx, PODS)
         assert not api.list("v1", "Pod", probe.NAMESPACE)
-        until(lambda: all(one.holds for one in claims.leases(here, NOTHING)), "the leases")
+        until(lambda: all(check.holds for check in claims.leases(ctx, NOTHING)), "the leases")
         lab.stop_managers()
-        assert [one.status for one in claims.leases(here, NOTHING)] == ["failed", "failed"]
+        assert [check.status for check in claims.leases(ctx, NOTHING)] == ["failed", "failed"]
 
 
 @pytest.mark.parametrize(
@@ -253,9 +255,9 @@ def test_the_real_control_plane_admits_and_schedules_the_probes(target: Target, 
     ],
 )
 def test_only_a_policy_that_can_block_a_probe_excuses_its_failure(specs, excused) -> None:
-    found = [{"metadata": {"name": f"policy-{n}"}, "spec": spec} for n, spec in enumerate(specs)]
+    network_policies = [{"metadata": {"name": f"policy-{n}"}, "spec": spec} for n, spec in enumerate(specs)]
     checks = (probing.RESOLVES, probing.REACHES)
-    assert [check for check in checks if probing.isolating_policies(found, check)] == excused
+    assert [check for check in checks if probing.isolating_policies(network_policies, check)] == excused
 
 
 @pytest.mark.parametrize("matches", [True, False])

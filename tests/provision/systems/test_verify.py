@@ -1,4 +1,4 @@
-"""The proof of a design: what does not hold at the first look is measured again, for a while."""
+"""Verification retries failing checks until the retry timeout expires."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from support.provision.operation_context import context
 
 
 class Check:
-    """One claim that holds from its third look on; at the first one nobody answers."""
+    """A check that raises on its first call and passes from call `holds_at` on."""
 
     __doc__ = "The design holds."
 

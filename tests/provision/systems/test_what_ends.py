@@ -1,4 +1,4 @@
-"""Clocks that are off and certificates that end are named before they stop anything, each with what to do."""
+"""Clock skew, full volumes and expiring certificates are reported early, each with a fix."""
 
 from __future__ import annotations
 
@@ -18,35 +18,38 @@ from meshlab.provision.systems.talos.maintenance.node_health import Troubles
 
 
 def said_of(**machines: Troubles) -> list[str]:
-    return list(told(machines, lambda asked: asked.command("a.yaml")))
+    return list(told(machines, lambda request: request.command("a.yaml")))
 
 
 def test_only_a_clock_that_troubles_somebody_is_named_and_one_that_cannot_be_compared() -> None:
-    off, unknown = said_of(a=Troubles({}, 0.4), b=Troubles({}, -42.0), c=Troubles({}, None))
-    assert off.startswith("the clock of b is 42 s behind its time server") and "a.yaml --sync-clocks`" in off
+    skewed, unknown = said_of(a=Troubles({}, 0.4), b=Troubles({}, -42.0), c=Troubles({}, None))
+    assert (
+        skewed.startswith("the clock of b is 42 s behind its time server")
+        and "a.yaml --sync-clocks`" in skewed
+    )
     assert "time server is unreachable" in unknown
 
 
 def test_only_a_volume_that_is_nearly_full_is_named() -> None:
-    own, chains = said_of(
+    ephemeral, chains = said_of(
         a=Troubles({"/var": 0.9}, 0.0), b=Troubles({"/var": 0.5, "/var/mnt/solana": 0.93}, 0.0)
     )
-    assert "`meshlab apply a.yaml --wipe-ephemeral a` wipes" in own
+    assert "`meshlab apply a.yaml --wipe-ephemeral a` wipes" in ephemeral
     assert chains.startswith("/var/mnt/solana of b is 93% full: the workload")
 
 
 def test_an_authority_is_named_in_its_last_year() -> None:
-    ends = {"talos": "2020-01-01", "kubernetes": "2999-01-01"}
-    (said,) = _how_to_rotate(ends, Path("a.yaml"), "embedded")
-    assert "`meshlab apply a.yaml --rotate-ca talos`" in said
+    expiry_dates = {"talos": "2020-01-01", "kubernetes": "2999-01-01"}
+    (warning,) = _how_to_rotate(expiry_dates, Path("a.yaml"), "embedded")
+    assert "`meshlab apply a.yaml --rotate-ca talos`" in warning
 
 
 @pytest.mark.parametrize(
-    ("good_for", "why"),
+    ("lifetime_s", "hint"),
     [(-30.0, "`meshlab apply` renews"), (9e5, "so the machine belongs to another cluster")],
 )
-def test_a_machine_that_refuses_our_credentials_is_named_with_the_reason(good_for: float, why: str) -> None:
-    config = Talosconfig.issue(shared_bundle(), "ours", lifetime=timedelta(seconds=good_for))
+def test_rejected_credentials_are_explained(lifetime_s: float, hint: str) -> None:
+    config = Talosconfig.issue(shared_bundle(), "ours", lifetime=timedelta(seconds=lifetime_s))
     context: Any = SimpleNamespace(connections=SimpleNamespace(talosconfig=config))
     refused = Answer(refusal="an alert")
-    assert why in not_heard(context, "10.0.0.1", refused, refused).reason
+    assert hint in not_heard(context, "10.0.0.1", refused, refused).reason

@@ -1,4 +1,4 @@
-"""Helpers that test_steps_aws.py shares with other tests."""
+"""An emulated AWS account, with fixtures and methods to plan and run the AWS steps against it."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Account:
     target: Target
 
     def plan(self, cluster: Topology, purpose: Purpose = "bring-up", only: str = "", **more: Any) -> Plan:
-        """Gives the part of a plan that is on AWS; or ``only`` one step of it, with those before."""
+        """Return a plan of the AWS steps, or of the step `only` and its dependencies."""
         plan = Plan(
             "test", purpose, "hybrid", "embedded", "direct", steps(cluster, self.target, purpose), **more
         )
@@ -56,7 +56,7 @@ class Account:
 
     @property
     def said(self) -> str:
-        """How the last run ended, in its words."""
+        """The final message of the latest run."""
         with Journal(self.workspace.journal) as journal:
             return journal.runs()[-1].text
 
@@ -78,7 +78,7 @@ class Account:
 
     @contextmanager
     def at_work(self) -> Iterator[tuple[Journal, Context]]:
-        """What the one runner of the cluster has."""
+        """Take the run lease, and yield the journal and an operation context."""
         with (
             Lease(self.workspace) as journal,
             Connections(self.target, "hybrid", self.strongbox) as connections,
@@ -100,26 +100,29 @@ class Account:
     def connections(self) -> Connections:
         """Connections for a test's own calls, after the read lag unless the test controls the clock."""
         if self.cloud._clock is time.monotonic:
-            seen = self.cloud._visibility
-            until(lambda: not any(map(seen.hidden, tuple(seen._from))), "the end of the read lag")
+            visibility = self.cloud._visibility
+            until(lambda: not any(map(visibility.hidden, tuple(visibility._from))), "the end of the read lag")
         return Connections(self.target, "hybrid", self.strongbox)
 
     def ours(self, kind: str) -> list[Any]:
-        """What there is, once the cloud shows all that was made."""
+        """Return the cluster's resources of one type, once reads are consistent."""
         with self.looking() as aws:
             return find_by_tag(aws, kind, {TAG: "hybrid"})
 
     @contextmanager
     def looking(self) -> Iterator[AwsSession]:
-        """A session, once the cloud shows all that was made."""
-        seen = self.cloud._visibility
-        until(lambda: not any(map(seen.hidden, tuple(seen._from))), "the cloud to show what was made")
+        """Yield an AWS session once all created resources are visible."""
+        visibility = self.cloud._visibility
+        until(
+            lambda: not any(map(visibility.hidden, tuple(visibility._from))),
+            "the cloud to show what was made",
+        )
         with self.connections() as connections:
             yield connections.aws
 
 
 def steps(cluster: Topology, target: Target, purpose: Purpose) -> tuple[Step, ...]:
-    """Gives the steps on AWS of a bring-up, or of a destroy with its proof."""
+    """Return the AWS steps of a bring-up, or of a destroy including its check for leftovers."""
     draft = Draft(cluster, target)
     for add in (aws_steps,) if purpose == "bring-up" else (aws_removal, aws_gone):
         add(draft)
@@ -138,19 +141,19 @@ def opened_account(
     (folder / "state").mkdir()
     cloud.credentials.save(folder / "state")
     lag = 0.01 if cloud.settings.timings == INSTANT else 1.0
-    # A reply is lost where a test says so, and only there.
+    # Use a long call timeout, so that replies are lost only when a test injects that.
     patience = replace(Patience.short(), call=PATIENCE_S, read_lag=lag, poll=0.1)
     clients = Once()
     create = AwsSession._new_client
 
-    def shared(session: AwsSession, *which: Any) -> Any:
+    def get_cached_client(session: AwsSession, *which: Any) -> Any:
         """Creating boto3 clients for every run would take a quarter of the time."""
         key = session._credentials.access_key if session._credentials else session
-        same = (key, session.region, session.endpoint_url, session._attempts, *which)
-        return clients.asked(same, lambda: create(session, *which))
+        cache_key = (key, session.region, session.endpoint_url, session._attempts, *which)
+        return clients.asked(cache_key, lambda: create(session, *which))
 
     try:
-        with patch.object(AwsSession, "_new_client", shared):
+        with patch.object(AwsSession, "_new_client", get_cached_client):
             yield Account(
                 cloud, Target.for_loopback(folder / "state", aws_endpoint=cloud.endpoint, patience=patience)
             )
@@ -160,12 +163,12 @@ def opened_account(
 
 @pytest.fixture
 def account(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
-    with opened_account(tmp_path, loop, moto) as opened:
-        yield opened
+    with opened_account(tmp_path, loop, moto) as emulated:
+        yield emulated
 
 
 @pytest.fixture
 def instant(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
     """An account without delays, for tests that are not about timing."""
-    with opened_account(tmp_path, loop, moto, timings=INSTANT) as opened:
-        yield opened
+    with opened_account(tmp_path, loop, moto, timings=INSTANT) as emulated:
+        yield emulated

@@ -1,4 +1,4 @@
-"""Helpers that test_crash_matrix.py shares with other tests."""
+"""Expected resource counts and an account fixture for the AWS crash tests."""
 
 from __future__ import annotations
 
@@ -29,21 +29,23 @@ WHOLE = {
 
 
 def counted(account: Account) -> Counter[str]:
-    """Gives how many there are of each kind; a key that was given up is none."""
-    ours = {TAG: "hybrid"}
+    """Count the cluster's resources by type, ignoring keys that are not enabled."""
+    tags = {TAG: "hybrid"}
     with account.looking() as aws:
-        serving = [key for key in keys.keys_tagged(aws, ours) if key.state == "Enabled"]
-        others = {
-            "key": serving,
+        enabled_keys = [key for key in keys.keys_tagged(aws, tags) if key.state == "Enabled"]
+        non_ec2 = {
+            "key": enabled_keys,
             "zone": names.private_zones(aws),
             "group": scaling.groups_tagged(aws, TAG, "hybrid"),
         }
-        return Counter({k: len(others[k] if k in others else find_by_tag(aws, k, ours)) for k in WHOLE})
+        return Counter(
+            {kind: len(non_ec2[kind] if kind in non_ec2 else find_by_tag(aws, kind, tags)) for kind in WHOLE}
+        )
 
 
 @pytest.fixture
 def patient(account: Account) -> Account:
-    """An account whose runners try again for as long as a busy machine may need."""
+    """An account with timeouts long enough for stale reads and a busy test machine."""
     account.target = replace(account.target, patience=replace(account.target.patience, retries=PATIENCE_S))
     account.allow_stale_reads()
     return account

@@ -1,4 +1,4 @@
-"""Helpers that test_crash_schedules.py shares with other tests."""
+"""Run an AWS plan in process, with a simulated runner crash at a chosen point."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from support.provision.aws_account import Account
 
 
 class Killed(BaseException):
-    """The process is gone: nothing catches it, and whoever asks after it gets the same."""
+    """A simulated process kill. It is not an `Exception`, so the runner does not catch it."""
 
 
 def killed_after(chances: int) -> Callable[..., None]:
-    """Gives what a runner asks before each request and at each boundary; it dies there after so many times."""
-    left = [chances]
+    """Return a hook for every request and step boundary. It raises `Killed` on all calls after `call_count`."""
+    remaining = [chances]
 
-    def ask(*_: str) -> None:
-        left[0] -= 1
-        if left[0] < 0:
+    def hook(*_: str) -> None:
+        remaining[0] -= 1
+        if remaining[0] < 0:
             raise Killed
 
-    return ask
+    return hook
 
 
 def carried(account: Account, plan: Plan, ask: Callable[..., None]) -> Outcome | None:
-    """Carries a plan as one runner does; None where it died."""
+    """Execute a plan as a single runner. Return None if the hook killed it."""
     with account.at_work() as (journal, context):
         if journal.run(plan.run) is None:
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)

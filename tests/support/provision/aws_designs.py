@@ -1,4 +1,4 @@
-"""Helpers that test_rights.py shares with other tests."""
+"""Variants of the reference cluster, and IAM policy builders, for AWS tests."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from support.provision.aws_records import kept_in
 
 
 def whole(cluster: Topology) -> Topology:
-    """Gives the cluster with all that a spec can ask of AWS."""
+    """Return the cluster with Vault's KMS seal and restricted egress."""
     return kept_in(
         cluster.with_component(
             replace(cluster.workload("vault-server"), seal="awskms", image="openbao/openbao:2.6.2")
@@ -24,11 +24,14 @@ def grouped(cluster: Topology) -> Topology:
 
 
 def without(document: dict[str, Any], name: str) -> dict[str, Any]:
-    return {**document, "Statement": [one for one in document["Statement"] if one["Sid"] != name]}
+    return {
+        **document,
+        "Statement": [statement for statement in document["Statement"] if statement["Sid"] != name],
+    }
 
 
 def organisation(action: str, **condition: Any) -> list[dict[str, Any]]:
-    """Gives service control policies that deny one thing."""
+    """Return service control policy statements that allow everything except `action`."""
     return [
         {"Effect": "Allow", "Action": "*", "Resource": "*"},
         {"Effect": "Deny", "Action": action, "Resource": "*", **condition},

@@ -1,4 +1,4 @@
-"""Helpers that test_what_leaves.py shares with other tests."""
+"""Restrict the outbound traffic of a test cluster."""
 
 from __future__ import annotations
 
@@ -14,5 +14,5 @@ NEEDED = (
 
 
 def kept_in(cluster: Topology, rules: tuple[EgressRule, ...] = NEEDED) -> Topology:
-    (wall,) = cluster.of(Firewall)
-    return cluster.with_component(replace(wall, egress=rules))
+    (firewall,) = cluster.of(Firewall)
+    return cluster.with_component(replace(firewall, egress=rules))

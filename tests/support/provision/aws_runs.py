@@ -1,4 +1,4 @@
-"""Helpers that test_same_account.py shares with other tests."""
+"""Run a plan against an emulated account through the runner's entry point, including its account check."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_scaling_groups.py shares with other tests."""
+"""Inspect and update the Auto Scaling groups of an emulated account."""
 
 from __future__ import annotations
 
@@ -17,10 +17,11 @@ def members(account: Account) -> dict[str, list[str]]:
 
 
 def instances(account: Account) -> dict[str, list[str]]:
-    return {f"hybrid/{one.tags[MACHINE]}": [one.id] for one in account.ours("instance")}
+    return {f"hybrid/{instance.tags[MACHINE]}": [instance.id] for instance in account.ours("instance")}
 
 
 def applied(account: Account, cluster: Topology, serial: int) -> set[str]:
+    """Plan and apply a bring-up, and return the ids of the steps that had changes."""
     plan = account.compared(account.plan(cluster, serial=serial))
     assert account.carry(plan) is Outcome.DONE, account.said
     return {step.id for step in plan.changes}

@@ -1,4 +1,4 @@
-"""Helpers that test_crash.py shares with other tests."""
+"""The steps and boundaries at which crash tests kill a runner, and a function to start one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_doctor.py shares with other tests."""
+"""A small emulated environment for testing `meshlab doctor` and the preflight checks."""
 
 from __future__ import annotations
 
@@ -152,13 +152,13 @@ def lab(
     tmp_path: Path, loop: Loop, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Lab]:
     with ExitStack() as stack:
-        made = Lab(tmp_path, loop, lambda: request.getfixturevalue("moto"), stack)
+        environment = Lab(tmp_path, loop, lambda: request.getfixturevalue("moto"), stack)
 
         def record(owner: object, name: str) -> None:
             original = getattr(owner, name)
 
             def recording(first: Any, call: Any, *more: Any) -> Any:
-                made.calls.append(getattr(call, "path", call).rpartition("/")[2])
+                environment.calls.append(getattr(call, "path", call).rpartition("/")[2])
                 return original(first, call, *more)
 
             monkeypatch.setattr(owner, name, recording)
@@ -166,4 +166,4 @@ def lab(
         record(TalosApi, "_admit")
         record(service, "authorize")
         monkeypatch.setattr(machines, "WAIT_S", 0.0)
-        yield made
+        yield environment

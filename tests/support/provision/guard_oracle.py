@@ -1,4 +1,4 @@
-"""Helpers that test_brute_force.py shares with other tests."""
+"""An independent brute-force version of the quorum guard's rules, to compare the guard with."""
 
 from __future__ import annotations
 
@@ -26,19 +26,25 @@ def decides(voters: frozenset[str], up: frozenset[str]) -> bool:
 
 
 def allowed(states: dict[str, str], voters: frozenset[str], taken: frozenset[str], wipes: bool) -> bool:
-    """The rule said with sets: what is lost is compared with what every gentler way would lose."""
+    """Return whether the machines in `taken` may be rebooted or, with `wipes`, wiped.
+
+    Quorum must survive, with one spare voter if the group can tolerate two failures. At least one member with
+    data must stay up.
+    """
     serving = frozenset(name for name, state in states.items() if state == "serves")
-    holders = frozenset(name for name, state in states.items() if state in ("serves", "idle"))
-    left = serving - taken
+    data_holders = frozenset(name for name, state in states.items() if state in ("serves", "idle"))
+    remaining = serving - taken
     if taken & serving:
-        if not decides(voters, left):
+        if not decides(voters, remaining):
             return False
-        spare = all(decides(voters, voters - {one, other}) for one in voters for other in voters)
-        if spare and not all(decides(voters, left - {another}) for another in left):
+        tolerates_two = all(
+            decides(voters, voters - {first, second}) for first in voters for second in voters
+        )
+        if tolerates_two and not all(decides(voters, remaining - {voter}) for voter in remaining):
             return False
-    if wipes and taken & voters and not decides(voters, left):
+    if wipes and taken & voters and not decides(voters, remaining):
         return False
-    return not (taken & holders and holders <= taken)
+    return not (taken & data_holders and data_holders <= taken)
 
 
 def taking(world: World, taken: frozenset[str], wipes: bool, *needs: str, name: str = "step") -> Step:
@@ -50,5 +56,9 @@ def taking(world: World, taken: frozenset[str], wipes: bool, *needs: str, name: 
 def only_etcd(cluster: Topology) -> Topology:
     return replace(
         cluster,
-        components=tuple(c for c in cluster.components if c.name != "vault" or not isinstance(c, RaftGroup)),
+        components=tuple(
+            component
+            for component in cluster.components
+            if component.name != "vault" or not isinstance(component, RaftGroup)
+        ),
     )

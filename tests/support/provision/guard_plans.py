@@ -1,4 +1,4 @@
-"""Helpers that test_guard.py shares with other tests."""
+"""Steps, plans and clusters for quorum guard tests."""
 
 from __future__ import annotations
 

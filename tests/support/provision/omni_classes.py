@@ -1,4 +1,4 @@
-"""Helpers that test_omni_classes.py shares with other tests."""
+"""Run Omni cluster steps against an emulated Omni with two joined machines."""
 
 from __future__ import annotations
 
@@ -20,26 +20,31 @@ SUBNET = 79
 
 
 def asking_for(cluster: Topology, target: Target, *names: str) -> Step:
-    """The step that asks Omni for a cluster of some of its machines."""
+    """Return the step that creates the Omni cluster, reduced to the named machines."""
     step = plan_bringup(cluster, target, mode="omni", looked=False)["omni/cluster"]
-    kept = {
+    subset = {
         key: {name: value for name, value in step.settings[key].items() if name in names}
         for key in ("nodes", "joined_by", "classes")
         if key in step.settings
     }
     if "worker-1" in names:
-        kept["nodes"]["worker-1"] |= {"install_disk": "/dev/nvme0n1"}
-    return replace(step, settings={**step.settings, **kept})
+        subset["nodes"]["worker-1"] |= {"install_disk": "/dev/nvme0n1"}
+    return replace(step, settings={**step.settings, **subset})
 
 
 def told(folder: Path, target: Target, story: Callable[[Joined, Context], None]) -> None:
-    def knowing(here: Joined) -> None:
-        found = {f"omni/{one.name}-joined": {"uuid": one.hardware.uuid} for one in (here.master, here.worker)}
+    """Call `scenario` with a context in which both machines have joined Omni."""
+
+    def run_in_context(here: Joined) -> None:
+        join_results = {
+            f"omni/{machine.name}-joined": {"uuid": machine.hardware.uuid}
+            for machine in (here.master, here.worker)
+        }
         with opened(here.led_to(target), "hybrid") as context:
-            story(here, context.within(results=found))
+            story(here, context.within(results=join_results))
 
-    async def around() -> None:
-        async with joined(folder, SUBNET) as here:
-            await call(knowing, here)
+    async def run_emulator() -> None:
+        async with joined(folder, SUBNET) as omni:
+            await call(run_in_context, omni)
 
-    asyncio.run(around())
+    asyncio.run(run_emulator())

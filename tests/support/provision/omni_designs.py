@@ -1,4 +1,4 @@
-"""Helpers that test_steps_omni.py shares with other tests."""
+"""A minimal Omni cluster template for tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Helpers that test_executor.py shares with other tests."""
+"""Create an operation context and a journal for the reference cluster."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from meshlab.provision.systems.context import Context
 
 def context(target: Target, journal: Journal | None = None) -> Context:
     workspace = Workspace.of(target, "hybrid")
-    box = Strongbox(workspace.strongbox, workspace.strongbox_key)
-    return Context(target, "hybrid", box, Connections(target, "hybrid", box), journal)
+    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
+    return Context(target, "hybrid", store, Connections(target, "hybrid", store), journal)
 
 
 def journal_of(target: Target) -> Journal:

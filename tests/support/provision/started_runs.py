@@ -1,4 +1,4 @@
-"""Helpers that test_planner.py shares with other tests."""
+"""Record a plan as started without running any of its steps."""
 
 from __future__ import annotations
 

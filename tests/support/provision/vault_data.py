@@ -1,4 +1,4 @@
-"""Helpers that test_vault_copies.py shares with other tests."""
+"""Run operations, and read and write a test secret, on three real Vault servers."""
 
 from __future__ import annotations
 
@@ -18,18 +18,19 @@ PODS = ["vault-0", "vault-1", "vault-2"]
 
 
 def patient(act: Callable[[], T]) -> T:
-    """Does something on the server that leads; one that has just begun to, or no longer does, is asked again."""
-    answers: list[T] = []
+    """Retry `action` until it succeeds, to ride out leader changes."""
+    results: list[T] = []
 
-    def answered() -> bool:
+    def attempt() -> bool:
         try:
-            answers.append(act())
+            results.append(act())
         except StepFailed as error:
-            assert error.reaction != "stop" or "Upgrading" in str(error), error  # a new engine of version 2
-        return bool(answers)
+            # a newly mounted KV v2 engine
+            assert error.reaction != "stop" or "Upgrading" in str(error), error
+        return bool(results)
 
-    until(answered)
-    return answers[0]
+    until(attempt)
+    return results[0]
 
 
 def do(here: Context, operation: str, **settings: Any) -> dict[str, Any]:
@@ -63,7 +64,7 @@ def read(here: Context) -> str:
 
 
 def whole(here: Context, site: VaultSite) -> None:
-    """Unseals every server with what is in the strongbox, and waits until all are up to date."""
+    """Unseal every server with the stored keys, and wait until all have caught up."""
     for pod in PODS:
         do(here, "vault.unseal", pods=[pod])
     site.whole(keys.good(here.strongbox).root_token)

@@ -29,9 +29,9 @@ def problems(account: Account, cluster: Topology) -> dict[tuple[str, str], Check
     """Return the checks that do not pass, by id and status."""
     with account.at_work() as (_, context):
         results = list(aws_checks(context, Draft(cluster, account.target, list(account.plan(cluster)))))
-    assert results and all(one.fix for one in results if one.status != "pass")
+    assert results and all(result.fix for result in results if result.status != "pass")
     assert all(entry.dry_run for entry in account.cloud.log if entry.mutating)
-    return {(one.id, one.status): one for one in results if one.status != "pass"}
+    return {(result.id, result.status): result for result in results if result.status != "pass"}
 
 
 def least_privilege(account: Account, cluster: Topology) -> dict[str, Any]:
@@ -90,9 +90,9 @@ def test_without_the_simulator_rights_are_unknown_but_a_denied_launch_fails(
 ) -> None:
     instant.cloud.caller.policy = without(least_privilege(instant, cluster), "Simulate")
     instant.cloud.faults.deny("GetServiceQuota")
-    found = problems(instant, cluster)
-    assert {("aws.quota.vcpus", "unknown"), ("aws.rights", "unknown")} < set(found)
-    assert {status for _, status in found} == {"unknown"}
+    results = problems(instant, cluster)
+    assert {("aws.quota.vcpus", "unknown"), ("aws.rights", "unknown")} < set(results)
+    assert {status for _, status in results} == {"unknown"}
     instant.cloud.caller.organisation = organisation("ec2:RunInstances", Condition=in_region("us-east-1"))
     assert "ec2:RunInstances" in problems(instant, cluster)["aws.rights", "fail"].detail
 

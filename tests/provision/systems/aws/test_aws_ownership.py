@@ -40,17 +40,17 @@ def other_state(account: Account, name: str) -> Account:
 
 def writes(account: Account) -> list[str]:
     return [
-        one.operation
-        for one in account.cloud.log
-        if not one.operation.startswith(("Describe", "Get", "List"))
+        entry.operation
+        for entry in account.cloud.log
+        if not entry.operation.startswith(("Describe", "Get", "List"))
     ]
 
 
 def unowned(account: Account, design: Topology) -> list[str]:
     with account.at_work() as (_, context):
-        found = find_unowned(account.plan(design), context)
-    assert not found.unread
-    return [resource.description for resource in found.distinct]
+        report = find_unowned(account.plan(design), context)
+    assert not report.unread
+    return [resource.description for resource in report.distinct]
 
 
 @pytest.mark.long
@@ -179,12 +179,14 @@ def test_untagged_security_and_scaling_groups_of_the_same_name_are_left_alone(
             VPCZoneIdentifier=subnet,
         )
 
-        def groups():
+        def describe_groups():
             security = ec2.describe_security_groups(GroupIds=[group])["SecurityGroups"]
             return security, scaling.describe_auto_scaling_groups()["AutoScalingGroups"]
 
-        before = groups()
+        before = describe_groups()
         assert instant.carry(plan) is Outcome.FAILED and "AlreadyExists" in instant.said
-        assert [one["GroupName"] for one in ec2.describe_security_groups()["SecurityGroups"]].count(name) == 2
+        assert [entry["GroupName"] for entry in ec2.describe_security_groups()["SecurityGroups"]].count(
+            name
+        ) == 2
         assert instant.carry(instant.plan(design, "destroy", serial=1)) is Outcome.DONE, instant.said
-        assert groups() == before
+        assert describe_groups() == before

@@ -1,6 +1,7 @@
-"""A real runner killed with SIGKILL around every effect on AWS, in bad weather: no orphan, no double, no question.
+"""Kill a real runner around each AWS change while API faults are injected.
 
-The same three kills are made in each run of the long tests; `make crash-matrix` makes them all.
+The resumed run must finish unaided, with no orphaned or duplicate resource. The long tests use a fixed sample
+of three kill points; `make crash-matrix` uses all of them.
 """
 
 from __future__ import annotations
@@ -36,25 +37,27 @@ BOUNDARIES = ("before-intent", "after-intent", "after-effect", "before-result", 
 
 
 def kills() -> list[tuple[Purpose, str, str]]:
-    """Every step of a bring-up and a destroy with every boundary; a few of them where not all were asked for."""
+    """Return each combination of step and boundary, or a sample unless MESHLAB_CRASHES is ``all``."""
     purposes: tuple[Purpose, ...] = ("bring-up", "destroy")
-    every = [
+    kill_points = [
         (purpose, step.id, boundary)
         for purpose in purposes
         for step in steps(grouped(whole(reference())), Target.live(), purpose)
         for boundary in BOUNDARIES
         if step.id not in ("aws/preflight", "aws/running", "verify/nothing-left")
     ]
-    return every if os.environ.get("MESHLAB_CRASHES") == "all" else random.Random(3).sample(every, 3)
+    return (
+        kill_points if os.environ.get("MESHLAB_CRASHES") == "all" else random.Random(3).sample(kill_points, 3)
+    )
 
 
 def carried(account: Account, cluster: Topology, plan: Plan) -> Outcome:
-    """Has a plan carried by runner processes until its run is over; one that is killed is followed by another."""
+    """Run a plan in a runner process, starting another one if it is killed."""
     with Journal(account.workspace.journal) as journal:
         approval = approve(plan, phrase(plan), journal)
     attached = start_or_attach(plan, cluster, account.target, approval, runner=RUNNER)
     outcome = attached.wait()
-    if attached.outcome is Outcome.RUNNING:  # it was killed, which happens once
+    if attached.outcome is Outcome.RUNNING:  # the runner is killed only once
         attached = start_or_attach(plan, cluster, account.target, runner=RUNNER)
         outcome = attached.wait()
     assert outcome is Outcome.DONE, attached.text

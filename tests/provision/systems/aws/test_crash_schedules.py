@@ -1,7 +1,7 @@
-"""Bring-up and destroy on AWS while runners die, people interfere and calls fail, all drawn from a seed.
+"""Bring-up and destroy on AWS under seeded runner crashes, manual deletions and API faults.
 
-A runner dies before any one of its requests and boundaries: whatever else it had begun ends with it. One schedule is
-run in the tests, `make crash-matrix` runs a thousand.
+A runner can crash before any request or step boundary, which also ends its concurrent steps. The test suite
+runs one schedule; `make crash-matrix` runs a thousand.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ MOST_ROUNDS = 4
 
 
 def interfere(account: Account, chance: Random) -> None:
-    """Somebody takes away at the console what the cluster needs, as far as it is there."""
+    """Delete an instance or the launch template, as a user of the AWS console might."""
     with account.connections() as connections:
         ec2 = connections.aws.client("ec2")
         machines = account.ours("instance")
         if machines and chance.random() < 0.7:
-            gone = chance.choice(machines).id
-            ec2.modify_instance_attribute(InstanceId=gone, DisableApiTermination={"Value": False})
-            ec2.terminate_instances(InstanceIds=[gone])
+            instance_id = chance.choice(machines).id
+            ec2.modify_instance_attribute(InstanceId=instance_id, DisableApiTermination={"Value": False})
+            ec2.terminate_instances(InstanceIds=[instance_id])
         elif templates := account.ours("launch-template"):
             ec2.delete_launch_template(LaunchTemplateId=templates[0].id)
 
@@ -45,22 +45,22 @@ def interfere(account: Account, chance: Random) -> None:
 def test_whatever_comes_between_there_is_one_of_each_in_the_end_and_then_nothing(
     seed: int, patient: Account, cluster: Topology
 ) -> None:
-    chance = Random(seed)
+    rng = Random(seed)
     cluster = grouped(whole(cluster))
     serial = 0
     purposes: tuple[tuple[Purpose, dict[str, int]], ...] = (("bring-up", WHOLE), ("destroy", {}))
-    for purpose, wanted in purposes:
-        for _ in range(chance.randint(1, MOST_ROUNDS)):
-            patient.cloud.faults.weather = Weather(chance.randrange(2**32))
+    for purpose, expected in purposes:
+        for _ in range(rng.randint(1, MOST_ROUNDS)):
+            patient.cloud.faults.weather = Weather(rng.randrange(2**32))
             plan = patient.compared(patient.plan(cluster, purpose, serial=serial))
-            outcome = carried(patient, plan, killed_after(int(chance.expovariate(1 / 40))))
+            outcome = carried(patient, plan, killed_after(int(rng.expovariate(1 / 40))))
             assert outcome is not Outcome.NEEDS_YOU
             patient.cloud.faults.weather = Weather()
-            if purpose == "bring-up" and chance.random() < 0.4:
-                interfere(patient, chance)
-            serial += chance.random() < 0.5 or outcome is Outcome.DONE  # else the same run goes on
+            if purpose == "bring-up" and rng.random() < 0.4:
+                interfere(patient, rng)
+            serial += rng.random() < 0.5 or outcome is Outcome.DONE  # otherwise resume the same run
         for _ in range(2):
             serial += 1
             plan = patient.compared(patient.plan(cluster, purpose, serial=serial))
             assert carried(patient, plan, lambda *_: None) is Outcome.DONE
-        assert counted(patient) == Counter(wanted)
+        assert counted(patient) == Counter(expected)

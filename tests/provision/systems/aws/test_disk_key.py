@@ -1,4 +1,4 @@
-"""The key of the masters' disks: one, used, never replaced by another."""
+"""The KMS key for control-plane disks is created once and never replaced."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def ours(account: Account) -> list[Key]:
 def test_a_key_whose_reply_was_lost_is_found_beside_one_that_aws_keeps_to_itself(
     account: Account, cluster: Topology
 ) -> None:
-    """An account that ever had a certificate has such a key, and asking for its tags ended the run."""
+    """Any account that has had a certificate has an AWS-managed key whose tags cannot be read."""
     account.cloud.faults.lose_reply("CreateKey")
     assert account.carry(account.plan(cluster, only=DISK_KEY)) is Outcome.DONE
     assert [key.aliases for key in ours(account)] == [("alias/hybrid-disks",)]
@@ -42,7 +42,7 @@ def test_a_key_whose_reply_was_lost_is_found_beside_one_that_aws_keeps_to_itself
 def test_a_key_that_somebody_switched_off_or_gave_up_is_had_back_and_not_replaced(
     account: Account, cluster: Topology, call: str, state: str
 ) -> None:
-    """Another key under its name opens nothing that the first one has closed."""
+    """A new key with the same alias could not decrypt the existing disks."""
     assert account.carry(account.plan(cluster, only=DISK_KEY)) is Outcome.DONE
     (key,) = ours(account)
     with account.connections() as connections:
@@ -50,7 +50,9 @@ def test_a_key_that_somebody_switched_off_or_gave_up_is_had_back_and_not_replace
 
     plan = account.compared(account.plan(cluster, only=DISK_KEY, serial=1))
 
-    assert [(e.place, e.there, e.wanted) for e in plan.edits[DISK_KEY]] == [("state", state, "Enabled")]
+    assert [(edit.place, edit.there, edit.wanted) for edit in plan.edits[DISK_KEY]] == [
+        ("state", state, "Enabled")
+    ]
     assert account.carry(plan) is Outcome.DONE
     assert ours(account) == [key]
 
@@ -67,8 +69,8 @@ def test_a_destroy_keeps_the_key_of_vaults_copies_and_names_what_kubernetes_has_
     cluster = whole(cluster)
     assert "remove/aws/vault-key" in [step.id for step in destroy(cluster, account.target, looked=False)]
     Copies(account.workspace, account.strongbox).keep("vault-1", [b"a"])
-    end = destroy(cluster, account.target, looked=False)
-    assert "KMS key alias/hybrid-vault is kept" in cautions(end)[-1]
+    destroy_plan = destroy(cluster, account.target, looked=False)
+    assert "KMS key alias/hybrid-vault is kept" in cautions(destroy_plan)[-1]
     assert account.carry(account.plan(cluster)) is Outcome.DONE
     with account.connections() as connections:
         ec2 = connections.aws.client("ec2")
@@ -76,10 +78,14 @@ def test_a_destroy_keeps_the_key_of_vaults_copies_and_names_what_kubernetes_has_
             {"ResourceType": "volume", "Tags": [{"Key": "kubernetes.io/cluster/hybrid", "Value": "owned"}]}
         ]
         volume = ec2.create_volume(AvailabilityZone="us-east-1a", Size=1, TagSpecifications=owned)["VolumeId"]
-        ours = [step for step in end if step.operation.startswith("aws.")]
-        known = {step.id for step in ours}
+        aws_steps = [step for step in destroy_plan if step.operation.startswith("aws.")]
+        aws_step_ids = {step.id for step in aws_steps}
         on_aws = replace(
-            end, steps=tuple(replace(s, needs=tuple(n for n in s.needs if n in known)) for s in ours)
+            destroy_plan,
+            steps=tuple(
+                replace(step, needs=tuple(need for need in step.needs if need in aws_step_ids))
+                for step in aws_steps
+            ),
         )
 
         assert account.carry(on_aws) is Outcome.NEEDS_YOU

@@ -1,4 +1,4 @@
-"""Fixed addresses and the endpoint's name, on the emulated cloud."""
+"""Elastic IPs and the endpoint's private DNS zone, against the AWS emulator."""
 
 from __future__ import annotations
 
@@ -34,7 +34,11 @@ MASTERS = ("10.20.1.11", "10.20.2.11", "10.20.3.11")
 def resolves_to(account: Account) -> dict[str, list[str]]:
     with account.connections() as connections:
         zones = names.private_zones(connections.aws)
-        return {r.name: sorted(r.values) for zone in zones for r in names.records(connections.aws, zone.id)}
+        return {
+            record.name: sorted(record.values)
+            for zone in zones
+            for record in names.records(connections.aws, zone.id)
+        }
 
 
 def test_the_endpoints_name_leads_to_the_masters_that_the_spec_has(
@@ -95,7 +99,7 @@ def test_records_of_others_in_our_zone_are_named_and_not_destroyed(
 
 
 @pytest.mark.parametrize(
-    ("endpoint", "mode", "before", "made"),
+    ("endpoint", "mode", "balancer", "has_zone"),
     [
         (f"https://{NAME}:6443", "direct", "dns", True),
         (f"https://{NAME}:6443", "direct", "haproxy", False),
@@ -107,21 +111,25 @@ def test_records_of_others_in_our_zone_are_named_and_not_destroyed(
     ],
 )
 def test_a_zone_is_made_only_for_a_name_that_nothing_else_answers_for(
-    cluster: Topology, target: Target, endpoint: str, mode: Mode, before: str, made: bool
+    cluster: Topology, target: Target, endpoint: str, mode: Mode, balancer: str, has_zone: bool
 ) -> None:
     cluster = replace(cluster, networks=replace(cluster.networks, endpoint=endpoint))
-    if before:
-        cluster = cluster.with_component(LoadBalancer(name="front", technology=before, targets=("master-1",)))
+    if balancer:
+        cluster = cluster.with_component(
+            LoadBalancer(name="front", technology=balancer, targets=("master-1",))
+        )
     plan = plan_bringup(cluster, target, mode, looked=False)
-    assert (ENDPOINT in {step.id for step in plan}) == made
+    assert (ENDPOINT in {step.id for step in plan}) == has_zone
 
 
 def test_a_master_that_is_replaced_has_the_address_of_the_one_before(
     account: Account, cluster: Topology
 ) -> None:
     assert account.carry(account.plan(cluster)) is Outcome.DONE
-    before = {one.private_ip: one for one in account.ours("instance")}
-    assert {one.public_ip for one in before.values()} == {one.public_ip for one in account.ours("elastic-ip")}
+    before = {resource.private_ip: resource for resource in account.ours("instance")}
+    assert {resource.public_ip for resource in before.values()} == {
+        resource.public_ip for resource in account.ours("elastic-ip")
+    }
     with account.connections() as connections:
         compute.set_termination_protection(connections.aws, before[MASTERS[1]].id, False)
         compute.terminate(connections.aws, before[MASTERS[1]].id)
@@ -135,26 +143,26 @@ def test_a_master_that_is_replaced_has_the_address_of_the_one_before(
         "aws/address-master-2": Action.CHANGE,
     }
     assert account.carry(plan) is Outcome.DONE
-    after = {one.private_ip: one.public_ip for one in account.ours("instance")}
-    assert after == {address: one.public_ip for address, one in before.items()}
+    after = {resource.private_ip: resource.public_ip for resource in account.ours("instance")}
+    assert after == {address: resource.public_ip for address, resource in before.items()}
 
 
 @pytest.mark.long
 def test_who_gives_running_masters_fixed_addresses_is_told_what_they_lose(
     account: Account, cluster: Topology
 ) -> None:
-    loose = cluster
+    without_elastic_ips = cluster
     for master in cluster.control_plane:
-        loose = loose.with_component(replace(master, elastic_ip=False))
-    assert account.carry(account.plan(loose)) is Outcome.DONE
-    first = next(one for one in account.ours("instance") if one.private_ip == MASTERS[0])
+        without_elastic_ips = without_elastic_ips.with_component(replace(master, elastic_ip=False))
+    assert account.carry(account.plan(without_elastic_ips)) is Outcome.DONE
+    first = next(resource for resource in account.ours("instance") if resource.private_ip == MASTERS[0])
 
     plan = account.compared(account.plan(cluster, serial=1))
 
     assert plan.reasons["aws/address-master-1"].startswith(f"replaces public IP {first.public_ip};")
     assert account.carry(plan) is Outcome.DONE
-    assert account.carry(account.plan(loose, "destroy", serial=2)) is Outcome.DONE, (
-        "also what the spec has no more"
+    assert account.carry(account.plan(without_elastic_ips, "destroy", serial=2)) is Outcome.DONE, (
+        "destroy must also release addresses that are no longer in the spec"
     )
     assert account.ours("elastic-ip") == []
 
@@ -173,23 +181,23 @@ def test_our_own_addresses_do_not_count_twice_against_the_quota_for_one_stale_re
 def test_an_address_that_a_failed_attempt_has_made_is_not_made_again_for_one_stale_read(
     account: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The look after the failure had seen it, so nobody waited; the next attempt's own look did not."""
+    """The probe after the failure sees the address and does not wait, but the retry's own read misses it."""
     make = ElasticAddress.make
     find_all = ElasticAddress.find_all
     stale: set[str] = set()
 
-    def made(self: ElasticAddress, context: Context, aws: AwsSession) -> Result:
+    def create_with_stale_read(self: ElasticAddress, context: Context, aws: AwsSession) -> Result:
         stale.add(self.step.id)
         return make(self, context, aws)
 
-    def found(self: ElasticAddress, context: Context) -> list[Any]:
+    def find_unless_stale(self: ElasticAddress, context: Context) -> list[Any]:
         if self.step.id in stale:
             stale.remove(self.step.id)
             return []
         return find_all(self, context)
 
-    monkeypatch.setattr(ElasticAddress, "make", made)
-    monkeypatch.setattr(ElasticAddress, "find_all", found)
+    monkeypatch.setattr(ElasticAddress, "make", create_with_stale_read)
+    monkeypatch.setattr(ElasticAddress, "find_all", find_unless_stale)
     account.cloud.faults.error_before_commit("AssociateAddress")
 
     assert account.carry(account.plan(cluster)) is Outcome.DONE

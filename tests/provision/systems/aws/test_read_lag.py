@@ -46,11 +46,11 @@ def test_every_resource_is_created_once_although_it_is_first_not_found(
 ) -> None:
     """Time advances only with a failed request, so every resource is missed. Each step gets a new runner."""
 
-    def failures() -> float:
+    def count_failures() -> float:
         return float(sum(entry.code != "ok" for entry in account.cloud.log))
 
     timings = replace(INSTANT, read_lag_s=(0.5, 0.5))
-    with opened_account(tmp_path, loop, moto, failures, timings=timings) as account:
+    with opened_account(tmp_path, loop, moto, count_failures, timings=timings) as account:
         account.allow_stale_reads(PATIENCE_S)
         plan = account.plan(grouped(whole(cluster)))
         for step in plan:
@@ -67,10 +67,11 @@ def test_every_resource_is_created_once_although_it_is_first_not_found(
             assert parameters.read(aws, "/lease") == ("held", 1)
 
     log = list(account.cloud.log)
-    made = Counter(entry.operation for entry in log if entry.committed)
-    assert {name for name in made if name.startswith("Create")} - set(CREATED) == {"CreateRoute"}
+    committed = Counter(entry.operation for entry in log if entry.committed)
+    assert {name for name in committed if name.startswith("Create")} - set(CREATED) == {"CreateRoute"}
     for operation, (count, code) in CREATED.items():
         last = log.index(account.cloud.log.committed(operation)[-1])
-        assert (made[operation], next(e.code for e in log[last:] if e.code != "ok")) == (count, code), (
-            operation
-        )
+        assert (committed[operation], next(entry.code for entry in log[last:] if entry.code != "ok")) == (
+            count,
+            code,
+        ), operation

@@ -1,4 +1,4 @@
-"""The policy of a plan is enough for it, has nothing idle, and gives nothing that is somebody else's."""
+"""A plan's IAM policy is sufficient, has no unused action and grants no access to other resources."""
 
 from __future__ import annotations
 
@@ -35,20 +35,20 @@ MENDING = {right for kind in OPERATIONS.values() for right in kind.mends}
 NOT_IN_ONE_GO = {
     *("ec2:DescribeInstanceAttribute", "ec2:DescribeLaunchTemplateVersions", "ec2:DescribeVolumes"),
     *("route53:GetHostedZone", "route53:ListResourceRecordSets", "kms:ListAliases", "kms:ListResourceTags"),
-    "ec2:GetConsoleOutput",  # when a machine is configured, which no plan of AWS' steps alone does
+    "ec2:GetConsoleOutput",  # used to configure a machine, which these AWS-only plans do not do
 }
-"""Rights to look at what is there already."""
+"""Read actions that a single uninterrupted run may not call."""
 
 
 def policy_of(purpose: Purpose) -> dict[str, Any]:
-    made = steps(whole(reference()), Target.live(), purpose)
-    return policy(Plan("test", purpose, "hybrid", "live", "direct", made), REGION)
+    plan_steps = steps(whole(reference()), Target.live(), purpose)
+    return policy(Plan("test", purpose, "hybrid", "live", "direct", plan_steps), REGION)
 
 
 def under_their_policies(
     account: Account, cluster: Topology
 ) -> Iterator[tuple[dict[str, Any], list[Request]]]:
-    """Brings up, looks again and destroys; gives each policy, and all that was asked of it."""
+    """Run and recheck a bring-up, then a destroy. Yield each policy and the requests evaluated against it."""
     caller = account.cloud.caller
     for serial, purpose in enumerate(("bring-up", "destroy")):
         plan = account.plan(grouped(whole(cluster)), purpose, serial=serial)
@@ -63,12 +63,12 @@ def under_their_policies(
 def test_credentials_that_may_do_what_the_plans_policy_says_are_enough_and_none_of_it_is_idle(
     account: Account, cluster: Topology
 ) -> None:
-    for document, judged in under_their_policies(account, cluster):
-        used = [one for one in judged if allows(document["Statement"], one)]
+    for document, evaluated in under_their_policies(account, cluster):
+        used = [item for item in evaluated if allows(document["Statement"], item)]
         for statement in document["Statement"]:
             rest = without(document, statement["Sid"])["Statement"]
-            idle = set(statement["Action"]) - {one.action for one in used if not allows(rest, one)}
-            assert idle <= MENDING | NOT_IN_ONE_GO, statement["Sid"]
+            unused = set(statement["Action"]) - {item.action for item in used if not allows(rest, item)}
+            assert unused <= MENDING | NOT_IN_ONE_GO, statement["Sid"]
 
 
 @pytest.mark.parametrize("region", ["us-east-1", "eu-central-1", "ap-southeast-2"])
@@ -82,12 +82,14 @@ def test_every_exported_iam_policy_fits_a_managed_policy(
     parts = [json.loads(text) for file, text in files.items() if file.startswith("iam")]
     assert "iam.json" in files
     assert max(len(json.dumps(part, separators=(",", ":"))) for part in parts) <= LONGEST
-    assert [one for part in parts for one in part["Statement"]][:-1] == policy(plan, region)["Statement"]
+    assert [item for part in parts for item in part["Statement"]][:-1] == policy(plan, region)["Statement"]
 
 
 def _needed(purpose: Purpose) -> list[tuple[Purpose, str]]:
-    of_it = policy_of(purpose)["Statement"]
-    return [(purpose, one["Sid"]) for one in of_it if not set(one["Action"]) <= MENDING | NOT_IN_ONE_GO]
+    statements = policy_of(purpose)["Statement"]
+    return [
+        (purpose, item["Sid"]) for item in statements if not set(item["Action"]) <= MENDING | NOT_IN_ONE_GO
+    ]
 
 
 @pytest.mark.nightly
@@ -114,7 +116,7 @@ def test_they_give_nothing_that_is_somebody_elses(account: Account, loop: Loop) 
     account.cloud.caller.policy = {"Statement": both}
     tags = [{"Key": "meshlab:cluster", "Value": "hybrid"}]
     record = {"Name": "www.example.net", "Type": "A", "TTL": 1, "ResourceRecords": [{"Value": "10.0.0.1"}]}
-    tried: list[tuple[Callable[..., Any], dict[str, Any]]] = [
+    attempts: list[tuple[Callable[..., Any], dict[str, Any]]] = [
         (ec2.delete_vpc, {"VpcId": vpc}),
         (ec2.create_tags, {"Resources": [vpc], "Tags": tags}),
         (ec2.create_vpc, {"CidrBlock": "10.8.0.0/16"}),
@@ -138,7 +140,7 @@ def test_they_give_nothing_that_is_somebody_elses(account: Account, loop: Loop) 
             },
         ),
     ]
-    codes = {refused(call, **params) for call, params in tried}
+    codes = {refused(call, **params) for call, params in attempts}
     assert codes == {"UnauthorizedOperation", "AccessDeniedException", "AccessDenied"}
 
 
@@ -146,28 +148,28 @@ def test_they_give_nothing_that_is_somebody_elses(account: Account, loop: Loop) 
 def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
     account: Account, cluster: Topology
 ) -> None:
-    """It knows from AWS' own reference which resources and condition keys each action has, and drops any other key."""
+    """iam-simulate takes each action's resources and condition keys from the AWS reference, and drops other keys."""
     folder = os.environ.get("MESHLAB_IAM_SIMULATE")
     node = shutil.which("node")
     if not folder or not node:
         needs.skip("iam-simulate")
-    for document, judged in under_their_policies(account, cluster):
-        requests = list({repr(one): one for one in judged}.values())
-        variants = [document, *(without(document, one["Sid"]) for one in document["Statement"])]
-        asked = json.dumps({"policies": variants, "requests": [asdict(one) for one in requests]})
+    for document, evaluated in under_their_policies(account, cluster):
+        requests = list({repr(item): item for item in evaluated}.values())
+        variants = [document, *(without(document, item["Sid"]) for item in document["Statement"])]
+        payload = json.dumps({"policies": variants, "requests": [asdict(item) for item in requests]})
         command = [node, Path(__file__).with_name("ask_iam.mjs"), folder]
-        said = subprocess.run(
-            command, input=asked, capture_output=True, text=True, check=True, timeout=PATIENCE_S
+        process = subprocess.run(
+            command, input=payload, capture_output=True, text=True, check=True, timeout=PATIENCE_S
         )
-        answers = json.loads(said.stdout)
-        apart = {
-            (one.action, one.resource.split(":", 5)[-1].partition("/")[0], str(theirs))
-            for each, row in zip(variants, answers, strict=True)
-            for one, theirs in zip(requests, row, strict=True)
-            if theirs != allows(each["Statement"], one)
+        answers = json.loads(process.stdout)
+        disagreements = {
+            (item.action, item.resource.split(":", 5)[-1].partition("/")[0], str(verdict))
+            for variant, row in zip(variants, answers, strict=True)
+            for item, verdict in zip(requests, row, strict=True)
+            if verdict != allows(variant["Statement"], item)
         }
-        # The emulated cloud asks for more than AWS here.
-        assert apart <= {("ec2:CreateRoute", "internet-gateway", "no.resource.types")}
+        # The emulator is stricter than AWS here.
+        assert disagreements <= {("ec2:CreateRoute", "internet-gateway", "no.resource.types")}
         assert len(requests) > 40
 
 

@@ -52,7 +52,13 @@ def test_groups_are_opt_in(cluster: Topology, target: Target) -> None:
     assert "provision" not in dump(cluster)
     for make in (plan_bringup, destroy):
         for spec, wanted in ((cluster, 0), (parse(dump(grouped(cluster))), 3)):
-            assert sum(s.operation == "aws.scaling-group" for s in make(spec, target, looked=False)) == wanted
+            assert (
+                sum(
+                    candidate.operation == "aws.scaling-group"
+                    for candidate in make(spec, target, looked=False)
+                )
+                == wanted
+            )
 
 
 @pytest.mark.parametrize(("technology", "named"), [("pool", "technology"), ("autoscaling-group", "worker-1")])
@@ -95,7 +101,9 @@ def test_a_pending_voter_survives_a_lost_reply_a_stale_listing_and_removal(
 ) -> None:
     plan = instant.plan(grouped(cluster), only="aws/master-1")
     assert instant.carry(plan) is Outcome.DONE
-    (voter,), world, now = instances(instant)[GROUP], instant.cloud._world, [0.0]
+    (voter,) = instances(instant)[GROUP]
+    world = instant.cloud._world
+    now = [0.0]
     slow = replace(world.settings.timings, pending_s=1, shutting_down_s=1)
     world.settings, world.clock = replace(world.settings, timings=slow), lambda: now[-1]
     operation = AutoScalingGroup(instant.plan(grouped(cluster))[STEP])
@@ -114,14 +122,14 @@ def test_a_pending_voter_survives_a_lost_reply_a_stale_listing_and_removal(
 
         rejected = []
 
-        def waiting(_: str) -> None:
+        def on_progress(_: str) -> None:
             """Detaching is rejected while the member is Pending and while the group is being deleted."""
             with pytest.raises(AwsError) as caught:
                 scaling.detach(aws, group, [voter])
             rejected.append(caught.value.kind)
             now.append(now[-1] + 1)
 
-        operation.undo(context.within(say=waiting))
+        operation.undo(context.within(say=on_progress))
     assert rejected == [ErrorKind.NOT_READY] * 2
     assert (members(instant), instant.cloud.instances.state(voter)) == ({}, "running")
 
@@ -184,28 +192,32 @@ def test_a_runner_killed_before_any_request_of_a_group_step_loses_and_duplicates
         results = dict(journal.settled(journal.runs()[0].run))
     removal = replace(base, steps=(instant.plan(grouped(cluster), "destroy")[f"remove/{STEP}"],))
 
-    def survives(plan: Plan, step: str, chances: int) -> bool:
+    def crash_and_resume(plan: Plan, step: str, chances: int) -> bool:
         """Run one step, kill its runner and resume. Return whether it finished before the kill."""
-        plan = replace(plan, steps=tuple(s for s in plan if s.id in (step, *results)), serial=next(serials))
+        plan = replace(
+            plan,
+            steps=tuple(candidate for candidate in plan if candidate.id in (step, *results)),
+            serial=next(serials),
+        )
         with instant.at_work() as (journal, _):
-            for other in (one.id for one in plan if one.id != step):
+            for other in (candidate.id for candidate in plan if candidate.id != step):
                 journal.add(plan.run, other, Kind.ADOPTED, data=results[other])
         first = carried(instant, plan, killed_after(chances))
         assert instant.carry(plan) is Outcome.DONE, instant.said
         return first is not None
 
-    for chances in count():
-        created = survives(base, STEP, chances)
+    for call_count in count():
+        created = crash_and_resume(base, STEP, call_count)
         assert members(instant) == {GROUP: instances(instant)[GROUP]}
         terminate(instant, instances(instant)[GROUP][0])
-        survives(base, "aws/master-1", 1000)
+        crash_and_resume(base, "aws/master-1", 1000)
         alive = instances(instant)
         results["aws/master-1"] = {"id": alive[GROUP][0]}
-        replaced = survives(base, STEP, chances)
+        replaced = crash_and_resume(base, STEP, call_count)
         assert members(instant) == {GROUP: alive[GROUP]}
-        removed = survives(removal, f"remove/{STEP}", chances)
+        removed = crash_and_resume(removal, f"remove/{STEP}", call_count)
         assert (members(instant), instances(instant)) == ({}, alive)
-        assert len(instant.cloud.instances.all()) == 4 + chances
+        assert len(instant.cloud.instances.all()) == 4 + call_count
         if created and replaced and removed:
             break
-    assert chances > 10
+    assert call_count > 10

@@ -1,4 +1,4 @@
-"""The AWS steps against the emulated cloud, through boto3: exactly once whatever is lost, and nothing left after."""
+"""The AWS steps against the emulator: resources are created exactly once despite faults, and fully destroyed."""
 
 from __future__ import annotations
 
@@ -47,10 +47,10 @@ from support.provision.aws_account import Account, account, instant
 __all__ = ["account", "instant"]
 
 LATE = Storm()
-"""A cloud that shows each change as late as it ever does."""
+"""A fault injector that makes every read as stale as possible."""
 LATE.always = frozenset({Trouble.OUTDATED})
 MOST_READS = 25
-"""Of one look at all that the reference cluster has on AWS."""
+"""The request budget for comparing the reference cluster's plan with AWS."""
 
 
 def test_from_nothing_to_three_machines_and_back_to_nothing(account: Account, cluster: Topology) -> None:
@@ -59,7 +59,7 @@ def test_from_nothing_to_three_machines_and_back_to_nothing(account: Account, cl
     assert account.carry(plan) is Outcome.DONE
 
     machines = account.ours("instance")
-    assert sorted((m.private_ip, m.zone) for m in machines) == [
+    assert sorted((machine.private_ip, machine.zone) for machine in machines) == [
         ("10.20.1.11", "us-east-1a"),
         ("10.20.2.11", "us-east-1b"),
         ("10.20.3.11", "us-east-1c"),
@@ -81,14 +81,16 @@ def test_from_nothing_to_three_machines_and_back_to_nothing(account: Account, cl
 
 @pytest.mark.long
 def test_each_master_is_launched_with_its_own_disk(account: Account, cluster: Topology) -> None:
-    """One that is smaller than the template's could never be made so afterwards."""
+    """The size must be set at launch, because a volume cannot shrink."""
     disk = Disk("xvda", 80 * 2**30, "io2", system=True, iops=3000)
     cluster = cluster.with_component(replace(cluster.machine("master-2"), disks=(disk,)))
 
     assert account.carry(account.plan(cluster)) is Outcome.DONE
 
     with account.connections() as connections:
-        disks = {one.zone: root_volume(connections.aws, one.id) for one in account.ours("instance")}
+        disks = {
+            instance.zone: root_volume(connections.aws, instance.id) for instance in account.ours("instance")
+        }
     assert {zone: disk[1] for zone, disk in disks.items() if disk} == {
         "us-east-1a": Volume(100),
         "us-east-1b": Volume(80, "io2", 3000, 0),
@@ -98,9 +100,9 @@ def test_each_master_is_launched_with_its_own_disk(account: Account, cluster: To
 
 def test_who_ended_a_machine_is_said_with_the_difference(account: Account, cluster: Topology) -> None:
     assert account.carry(account.plan(cluster)) is Outcome.DONE
-    machine = next(one for one in account.ours("instance") if one.zone == "us-east-1b")
+    machine = next(instance for instance in account.ours("instance") if instance.zone == "us-east-1b")
     with account.at_work() as (_, context):
-        assert last_change(context, "aws/master-2") == "", "what we did ourselves is no news"
+        assert last_change(context, "aws/master-2") == "", "the run's own calls must be ignored"
         aws = context.connections.aws.client("ec2")
         aws.modify_instance_attribute(InstanceId=machine.id, DisableApiTermination={"Value": False})
         aws.terminate_instances(InstanceIds=[machine.id])
@@ -114,18 +116,18 @@ def test_a_launch_of_ours_whose_reply_was_lost_is_no_change_by_somebody(
     account.cloud.faults.lose_reply("RunInstances")
     assert account.carry(account.plan(cluster)) is Outcome.DONE
     with account.at_work() as (journal, context):
-        # As if launch and result fell into one second of the trail.
+        # As if the launch and its result had the same CloudTrail timestamp.
         early = [replace(row, time=row.time - 600) for row in journal.records()]
         journal.records = lambda: early  # type: ignore[method-assign]
-        told = [last_change(context, f"aws/master-{number}") for number in (1, 2, 3)]
-    assert told == ["", "", ""]
+        changes = [last_change(context, f"aws/master-{number}") for number in (1, 2, 3)]
+    assert changes == ["", "", ""]
 
 
 @pytest.mark.parametrize("fault", [Faults.lose_reply, Faults.error_after_commit])
 def test_creates_whose_replies_are_lost_are_done_once(
     account: Account, cluster: Topology, fault: Callable[[Faults, str], None]
 ) -> None:
-    made = {
+    expected = {
         "CreateVpc": ("vpc", 1),
         "CreateInternetGateway": ("internet-gateway", 1),
         "CreateSubnet": ("subnet", 3),
@@ -133,10 +135,10 @@ def test_creates_whose_replies_are_lost_are_done_once(
         "RunInstances": ("instance", 3),
         "AllocateAddress": ("elastic-ip", 3),
     }
-    for operation in (*made, "CreateHostedZone"):
+    for operation in (*expected, "CreateHostedZone"):
         fault(account.cloud.faults, operation)
     assert account.carry(account.plan(cluster)) is Outcome.DONE
-    assert {kind: len(account.ours(kind)) for kind, _ in made.values()} == dict(made.values())
+    assert {kind: len(account.ours(kind)) for kind, _ in expected.values()} == dict(expected.values())
     assert len(account.cloud.log.committed("CreateHostedZone")) == 1
 
 
@@ -159,28 +161,32 @@ def test_a_rule_that_somebody_added_and_a_protection_that_was_lifted_are_drift_a
 
     account.carry(account.plan(cluster))
     (group,) = account.ours("security-group")
-    with account.connections() as c:
-        authorize(c.aws, group.id, GroupRule("tcp", 6443, 6443, ("0.0.0.0/0",)))
-        first = next(one for one in account.ours("instance") if one.zone == "us-east-1a")
-        compute.set_termination_protection(c.aws, first.id, False)
+    with account.connections() as connections:
+        authorize(connections.aws, group.id, GroupRule("tcp", 6443, 6443, ("0.0.0.0/0",)))
+        first = next(instance for instance in account.ours("instance") if instance.zone == "us-east-1a")
+        compute.set_termination_protection(connections.aws, first.id, False)
 
-    found = account.compared(account.plan(cluster, serial=1))
+    drift = account.compared(account.plan(cluster, serial=1))
 
-    assert [step.id for step in found.changes] == ["aws/security-group", "aws/master-1"]
-    assert [(edit.there, edit.wanted) for edit in found.edits["aws/master-1"]] == [(False, True)]
-    assert "termination protection" in found.reasons["aws/master-1"]
-    assert values(found.reasons["aws/security-group"]) == ["6443", "0.0.0.0/0"]
-    assert diff(found, found["aws/security-group"])[2:] == ["- inbound rule: tcp 6443 from 0.0.0.0/0"]
-    assert account.carry(found) is Outcome.DONE
+    assert [step.id for step in drift.changes] == ["aws/security-group", "aws/master-1"]
+    assert [(edit.there, edit.wanted) for edit in drift.edits["aws/master-1"]] == [(False, True)]
+    assert "termination protection" in drift.reasons["aws/master-1"]
+    assert values(drift.reasons["aws/security-group"]) == ["6443", "0.0.0.0/0"]
+    assert diff(drift, drift["aws/security-group"])[2:] == ["- inbound rule: tcp 6443 from 0.0.0.0/0"]
+    assert account.carry(drift) is Outcome.DONE
     assert account.compared(account.plan(cluster, serial=2)).empty
 
 
 def test_the_journal_joins_with_the_clouds_own_log(account: Account, cluster: Topology) -> None:
-    """A request id in a journal row names one request of the cloud (facts: live-bringup 4.5)."""
     plan = account.plan(cluster)
     account.carry(plan)
     with Lease(account.workspace) as journal:
-        ids = {i for r in journal.records() if r.kind is Kind.RESULT for i in r.request_id.split()}
+        ids = {
+            request_id
+            for record in journal.records()
+            if record.kind is Kind.RESULT
+            for request_id in record.request_id.split()
+        }
     known = {row.request_id for row in account.cloud.log}
     assert len(ids) >= 13
     assert ids <= known
@@ -194,21 +200,21 @@ def test_an_api_port_open_to_the_world_is_not_planned(account: Account, cluster:
 
 
 def test_two_of_one_thing_are_left_to_a_person(account: Account, cluster: Topology) -> None:
-    with account.connections() as c:
+    with account.connections() as connections:
         for _ in range(2):
-            create_vpc(c.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc", OWNER: account.owner_id})
+            create_vpc(connections.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc", OWNER: account.owner_id})
     until(lambda: len(account.ours("vpc")) == 2, "the cloud to show what was made")
     assert account.carry(account.plan(cluster)) is Outcome.NEEDS_YOU
 
 
 def late(account: Account, cluster: Topology, meanwhile: Callable[[Journal], None]) -> None:
-    """Makes the VPC with a request that was on its way while another runner took over and did something."""
-    asked: list[int] = []
+    """Create the VPC while another runner takes over mid-request and runs `on_takeover`."""
+    permit_calls: list[int] = []
     with Journal(account.workspace.journal) as journal, account.connections() as connections:
 
         def permit() -> None:
-            asked.append(1)
-            if len(asked) == 2:  # the first time was before the request
+            permit_calls.append(1)
+            if len(permit_calls) == 2:  # the first call precedes the request
                 meanwhile(journal)
                 raise Fenced("another runner has taken over")
 
@@ -219,10 +225,10 @@ def late(account: Account, cluster: Topology, meanwhile: Callable[[Journal], Non
 
 def test_a_vpc_that_came_too_late_is_taken_back(account: Account, cluster: Topology) -> None:
     plan = account.plan(cluster)
-    only = replace(plan, steps=_first(account, cluster))
-    late(account, cluster, lambda journal: None if account.carry(only) is Outcome.DONE else pytest.fail())
-    used = account.carry(plan)
-    assert used is Outcome.DONE
+    vpc_plan = replace(plan, steps=_first(account, cluster))
+    late(account, cluster, lambda journal: None if account.carry(vpc_plan) is Outcome.DONE else pytest.fail())
+    outcome = account.carry(plan)
+    assert outcome is Outcome.DONE
     assert len(account.ours("vpc")) == 1
 
 
@@ -238,8 +244,8 @@ def test_a_late_vpc_that_the_other_runner_has_found_stays(account: Account, clus
 
 def test_a_double_is_told_from_what_is_used_and_goes_with_it(account: Account, cluster: Topology) -> None:
     assert account.carry(account.plan(cluster)) is Outcome.DONE
-    with account.connections() as c:
-        create_vpc(c.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc", OWNER: account.owner_id})
+    with account.connections() as connections:
+        create_vpc(connections.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc", OWNER: account.owner_id})
     until(lambda: len(account.ours("vpc")) == 2, "the cloud to show what was made")
     assert account.compared(account.plan(cluster, serial=1)).empty
     assert account.carry(account.plan(cluster, "destroy", serial=2)) is Outcome.DONE
@@ -249,10 +255,10 @@ def test_a_double_is_told_from_what_is_used_and_goes_with_it(account: Account, c
 def test_what_a_killed_run_had_just_begun_is_destroyed_too(
     account: Account, cluster: Topology, loop: Loop, moto: MotoBackend, tmp_path: Path
 ) -> None:
-    """CreateVpc is sent, the runner killed, the cluster destroyed at once; AWS shows the VPC after the first looks."""
+    """The runner is killed right after CreateVpc, and the VPC is not yet visible when the destroy starts."""
 
     def clock() -> float:
-        """Stands still until the destroy says that it waits."""
+        """Advance only once the destroy reports that it is waiting."""
         with Journal(account.workspace.journal) as journal:
             return 2.0 if any(row.kind is Kind.PROGRESS for row in journal.records()) else 0.0
 
@@ -260,17 +266,17 @@ def test_what_a_killed_run_had_just_begun_is_destroyed_too(
     loop.run(slow.start())
     slow.credentials.save(tmp_path / "state")
     account.allow_stale_reads()
-    there = Account(slow, replace(account.target, aws_endpoint=slow.endpoint))
+    slow_account = Account(slow, replace(account.target, aws_endpoint=slow.endpoint))
     try:
-        with Lease(there.workspace) as journal:
+        with Lease(slow_account.workspace) as journal:
             journal.add("killed", "aws/vpc", Kind.INTENT)
-        with there.connections() as connections:
+        with slow_account.connections() as connections:
             create_vpc(connections.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc"})
-        plan = there.compared(there.plan(cluster, "destroy"))
+        plan = slow_account.compared(slow_account.plan(cluster, "destroy"))
         assert [step.id for step in plan.changes] == ["remove/aws/vpc"]
         assert "interrupted" in plan.reasons["remove/aws/vpc"]
-        assert there.carry(plan) is Outcome.DONE
-        assert there.ours("vpc") == []
+        assert slow_account.carry(plan) is Outcome.DONE
+        assert slow_account.ours("vpc") == []
     finally:
         loop.run(slow.stop())
 
@@ -278,27 +284,29 @@ def test_what_a_killed_run_had_just_begun_is_destroyed_too(
 def test_a_destroy_names_what_lost_its_tag(account: Account, cluster: Topology) -> None:
     assert account.carry(replace(account.plan(cluster), steps=_first(account, cluster))) is Outcome.DONE
     vpc = account.ours("vpc")[0].id
-    with account.connections() as c:
-        c.aws.call("ec2", "delete_tags", Resources=[vpc], Tags=[{"Key": TAG}])
+    with account.connections() as connections:
+        connections.aws.call("ec2", "delete_tags", Resources=[vpc], Tags=[{"Key": TAG}])
     draft = Draft(cluster, account.target)
     aws_gone(draft)
-    proof = replace(account.plan(cluster, "destroy", serial=1), steps=tuple(draft.steps))
-    assert account.carry(proof) is Outcome.NEEDS_YOU
+    leftover_check = replace(account.plan(cluster, "destroy", serial=1), steps=tuple(draft.steps))
+    assert account.carry(leftover_check) is Outcome.NEEDS_YOU
 
 
 def test_what_something_still_holds_is_waited_for_longer_than_a_failed_call(
     account: Account, cluster: Topology
 ) -> None:
-    """As a load balancer's network interfaces do, for minutes after it is gone."""
+    """A load balancer's network interfaces, for example, block a deletion for minutes."""
     assert account.carry(replace(account.plan(cluster), steps=_first(account, cluster))) is Outcome.DONE
     removal = replace(account.plan(cluster, "destroy")["remove/aws/vpc"], needs=())
     plan = replace(account.plan(cluster, "destroy", serial=1), steps=(removal,))
     vpc = account.ours("vpc")[0].id
-    with account.connections() as c:
-        held = c.aws.call("ec2", "create_subnet", VpcId=vpc, CidrBlock="10.20.9.0/24")["Subnet"]["SubnetId"]
+    with account.connections() as connections:
+        subnet_id = connections.aws.call("ec2", "create_subnet", VpcId=vpc, CidrBlock="10.20.9.0/24")[
+            "Subnet"
+        ]["SubnetId"]
         account.target = replace(account.target, patience=replace(account.target.patience, deletion=0.01))
         assert account.carry(plan) is Outcome.NEEDS_YOU and "still in use" in account.said
-        c.aws.call("ec2", "delete_subnet", SubnetId=held)
+        connections.aws.call("ec2", "delete_subnet", SubnetId=subnet_id)
 
     account.target = replace(
         account.target, patience=replace(Patience.short(), call=PATIENCE_S, retries=0.01)
@@ -310,13 +318,13 @@ def test_what_something_still_holds_is_waited_for_longer_than_a_failed_call(
 def test_what_the_run_before_has_just_made_is_not_made_again_for_one_stale_read(
     account: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A new plan at once after a run that was given up made a second VPC."""
+    """A new plan right after an abandoned run must not create a second VPC."""
     plan = replace(account.plan(cluster), steps=_first(account, cluster))
     assert account.carry(plan) is Outcome.DONE
     account.ours("vpc")
     stale = [[], []]
     find_all = Vpc.find_all
-    monkeypatch.setattr(Vpc, "find_all", lambda *given: stale.pop() if stale else find_all(*given))
+    monkeypatch.setattr(Vpc, "find_all", lambda *args: stale.pop() if stale else find_all(*args))
     monkeypatch.setattr(Vpc, "_wait", lambda *_: stale.clear())
     account.target = replace(account.target, patience=replace(account.target.patience, read_lag=PATIENCE_S))
 
@@ -328,26 +336,26 @@ def test_what_the_run_before_has_just_made_is_not_made_again_for_one_stale_read(
 def test_what_was_just_destroyed_is_not_built_upon_although_aws_still_shows_it(
     account: Account, cluster: Topology
 ) -> None:
-    """A bring-up at once after a destroy took the old VPC for its own, and no run of that plan could ever end."""
+    """A bring-up right after a destroy could never finish if it adopted the deleted VPC from a stale listing."""
     account.allow_stale_reads()
     account.cloud.faults.weather = LATE
-    only = replace(account.plan(cluster), steps=_first(account, cluster))
-    assert account.carry(only) is Outcome.DONE
+    vpc_plan = replace(account.plan(cluster), steps=_first(account, cluster))
+    assert account.carry(vpc_plan) is Outcome.DONE
     removal = account.plan(cluster, "destroy", serial=1)["remove/aws/vpc"]
-    gone = Draft(cluster, account.target)
-    gone.steps.append(replace(removal, needs=()))
-    aws_gone(gone)
-    destroy = Plan("test", "destroy", "hybrid", "embedded", "direct", tuple(gone.steps), serial=1)
+    draft = Draft(cluster, account.target)
+    draft.steps.append(replace(removal, needs=()))
+    aws_gone(draft)
+    destroy = Plan("test", "destroy", "hybrid", "embedded", "direct", tuple(draft.steps), serial=1)
     assert account.carry(destroy) is Outcome.DONE
-    assert account.carry(replace(only, serial=2)) is Outcome.DONE
+    assert account.carry(replace(vpc_plan, serial=2)) is Outcome.DONE
     account.cloud.faults.weather = Weather()
     with Lease(Workspace.of(account.target, "hybrid")) as journal:
-        known = [row.data["id"] for row in journal.ever("aws/vpc") if "id" in row.data]
-    assert [vpc.id for vpc in account.ours("vpc")] == known
+        journaled_ids = [row.data["id"] for row in journal.ever("aws/vpc") if "id" in row.data]
+    assert [vpc.id for vpc in account.ours("vpc")] == journaled_ids
 
 
 def _first(account: Account, cluster: Topology) -> tuple[Step, ...]:
-    """The steps that make a VPC and nothing else."""
+    """Return only the steps needed to create the VPC."""
     return tuple(step for step in account.plan(cluster) if step.id in ("aws/preflight", "aws/vpc"))
 
 
@@ -384,7 +392,6 @@ def test_a_zone_id_mismatch_stops_the_run_before_anything_is_created(
 def test_a_change_of_type_or_disk_in_the_spec_is_a_plan_and_is_carried_out(
     account: Account, cluster: Topology
 ) -> None:
-    """With another type and size in the spec every step said `unchanged`, and there was no drift."""
     assert account.carry(account.plan(cluster)) is Outcome.DONE
     until(lambda: account.compared(account.plan(cluster)).empty, "everything to be as the spec says")
     for name in ("master-1", "master-2", "master-3"):
@@ -411,7 +418,7 @@ def test_a_change_of_type_or_disk_in_the_spec_is_a_plan_and_is_carried_out(
     machines = account.ours("instance")
     assert {machine.type for machine in machines} == {"m6i.2xlarge"}
     with account.connections() as connections:
-        disks = [found[1] for machine in machines if (found := root_volume(connections.aws, machine.id))]
+        disks = [root[1] for machine in machines if (root := root_volume(connections.aws, machine.id))]
     assert disks == [Volume(200, "io2", 5000, 0)] * 3
     until(lambda: account.compared(account.plan(cluster)).empty, "everything to be as the spec says")
 
@@ -421,7 +428,7 @@ def test_a_change_of_type_or_disk_in_the_spec_is_a_plan_and_is_carried_out(
 def test_pods_of_machines_that_run_get_the_key_and_nothing_else_and_lose_it_again(
     account: Account, cluster: Topology
 ) -> None:
-    def carried(add: Callable[[Draft], object], serial: int) -> None:
+    def run_steps(add: Callable[[Draft], object], serial: int) -> None:
         draft = Draft(cluster, account.target)
         add(draft)
         plan = Plan("test", "maintenance", "hybrid", "embedded", "direct", tuple(draft.steps), serial=serial)
@@ -433,7 +440,7 @@ def test_pods_of_machines_that_run_get_the_key_and_nothing_else_and_lose_it_agai
         "us-east-1", endpoint_url=account.cloud.endpoint, credentials=account.cloud.roles.key_of(master)
     )
 
-    def may(key: str) -> bool:
+    def can_use_key(key: str) -> bool:
         try:
             sealed = pod.call("kms", "encrypt", KeyId=key, Plaintext=b"root")["CiphertextBlob"]
         except AwsError as error:
@@ -444,23 +451,23 @@ def test_pods_of_machines_that_run_get_the_key_and_nothing_else_and_lose_it_agai
     with account.connections() as connections:
         aws = connections.aws
         other = keys.create_key(aws, "of somebody else", {"of": "others"}).id
-        carried(access_steps, 1)
-        until(lambda: may("alias/hybrid-vault"), "the role to be reached", pause_s=0.2)
-        assert not may(other)
+        run_steps(access_steps, 1)
+        until(lambda: can_use_key("alias/hybrid-vault"), "the role to be reached", pause_s=0.2)
+        assert not can_use_key(other)
         keys.set_hops(aws, master, 1)
-        assert not may("alias/hybrid-vault")
-        carried(access_steps, 2)
-        until(lambda: may("alias/hybrid-vault"), "the role to be reached again", pause_s=0.2)
+        assert not can_use_key("alias/hybrid-vault")
+        run_steps(access_steps, 2)
+        until(lambda: can_use_key("alias/hybrid-vault"), "the role to be reached again", pause_s=0.2)
         account.cloud.roles.changed(master, PATIENCE_S)
-        assert not may("alias/hybrid-vault")
-        carried(access_removal, 3)
+        assert not can_use_key("alias/hybrid-vault")
+        run_steps(access_removal, 3)
         until(lambda: keys.access(aws, master) == keys.Access("", "", 1), "the role to be gone")
         assert not keys.role_exists(aws, "hybrid-vault") and keys.key(aws, "alias/hybrid-vault") is None
 
 
 @pytest.mark.long
 def test_a_role_is_removed_although_its_policy_is_not_found(account: Account, cluster: Topology) -> None:
-    """The answer to the policy's removal was lost; "not found" the second time was taken for the role, which stayed."""
+    """After a lost reply, "not found" for the policy must not be mistaken for the role being deleted."""
     sealed = cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms"))
     assert account.carry(account.plan(sealed, only="aws/vault-role")) is Outcome.DONE
     account.cloud.faults.error_after_commit("DeleteRolePolicy", code="NoSuchEntity")
@@ -478,8 +485,8 @@ def test_a_role_is_removed_although_its_policy_is_not_found(account: Account, cl
 def test_a_vault_that_unseals_itself_gets_its_key_and_a_role_that_may_use_only_that(
     account: Account, cluster: Topology
 ) -> None:
-    """No step made the key, the role or the profile: Vault's pods would have crashed for ever."""
-    vault = next(w for w in cluster.workloads if w.role == "vault")
+    """Without the key, the role and the instance profile, Vault's pods would crash-loop."""
+    vault = next(workload for workload in cluster.workloads if workload.role == "vault")
     sealed = cluster.with_component(replace(vault, seal="awskms"))
     assert account.carry(account.plan(sealed)) is Outcome.DONE
     with account.connections() as connections:
@@ -497,7 +504,7 @@ def test_a_vault_that_unseals_itself_gets_its_key_and_a_role_that_may_use_only_t
     assert account.carry(account.plan(sealed, "destroy", serial=1)) is Outcome.DONE
     with account.connections() as connections:
         assert keys.key(connections.aws, "alias/hybrid-vault") is None
-        assert [k.state for k in keys.keys_tagged(connections.aws, {TAG: "hybrid"})] == [
+        assert [tagged_key.state for tagged_key in keys.keys_tagged(connections.aws, {TAG: "hybrid"})] == [
             "PendingDeletion"
         ] * 2
         assert not keys.role_exists(connections.aws, "hybrid-vault")

@@ -46,8 +46,8 @@ def stopped(
 ) -> Attached:
     """Record a run that stopped after these journal rows."""
     with Lease(Workspace.of(target, "hybrid")) as journal:
-        made = steps(cluster, target, purpose)
-        plan = Plan("test", purpose, "hybrid", "live", "direct", made, serial=journal.next_serial())
+        plan_steps = steps(cluster, target, purpose)
+        plan = Plan("test", purpose, "hybrid", "live", "direct", plan_steps, serial=journal.next_serial())
         journal.begin(plan.run, plan.hash, purpose, plan.serial)
         for step, kind in rows.items():
             journal.add(plan.run, step, kind, data={"id": f"id-of-{step}"})
@@ -57,7 +57,10 @@ def stopped(
 
 def billed(run: Attached) -> dict[str, tuple[float, bool]]:
     resources = Run(run).billing["resources"]
-    return {one["step"]: (round(one["usd_per_month"], 2), one["confirmed"]) for one in resources}
+    return {
+        resource["step"]: (round(resource["usd_per_month"], 2), resource["confirmed"])
+        for resource in resources
+    }
 
 
 @pytest.mark.parametrize("outcome", [Outcome.FAILED, Outcome.RUNNING, Outcome.NEEDS_YOU])
@@ -104,8 +107,8 @@ def test_ctrl_c_reports_the_charges(cluster: Topology, target: Target) -> None:
 
 def test_charges_span_runs_and_end_with_each_removal(cluster: Topology, target: Target) -> None:
     assert billed(stopped(cluster, target, {"aws/vpc": Kind.RESULT}, Outcome.FAILED)) == {}
-    made = dict.fromkeys(("aws/master-1", "aws/address-master-1", "aws/master-2"), Kind.RESULT)
-    assert Run(stopped(cluster, target, made, Outcome.DONE)).billing is None
+    created = dict.fromkeys(("aws/master-1", "aws/address-master-1", "aws/master-2"), Kind.RESULT)
+    assert Run(stopped(cluster, target, created, Outcome.DONE)).billing is None
     partial = stopped(cluster, target, {"remove/aws/master-1": Kind.RESULT}, Outcome.FAILED, "destroy")
     assert billed(partial) == {"aws/master-2": (151.81, True), "aws/address-master-1": (3.65, True)}
     stopped(cluster, target, {"verify/nothing-left": Kind.RESULT}, Outcome.DONE, "destroy")
@@ -113,8 +116,8 @@ def test_charges_span_runs_and_end_with_each_removal(cluster: Topology, target: 
 
 
 def test_instances_are_unconfirmed_after_a_terminated_launch(cluster: Topology, target: Target) -> None:
-    made = dict.fromkeys(("aws/disk-key", "aws/master-1", "aws/master-2"), Kind.RESULT)
-    run = stopped(cluster, target, made, Outcome.FAILED)
+    created = dict.fromkeys(("aws/disk-key", "aws/master-1", "aws/master-2"), Kind.RESULT)
+    run = stopped(cluster, target, created, Outcome.FAILED)
     for step, kind, text, unconfirmed in (
         ("aws/running", Kind.FAILED, "the run was stopped", []),
         ("aws/running", Kind.FAILED, "i-1 is terminated: KMS", ["aws/master-1", "aws/master-2"]),
@@ -168,7 +171,7 @@ def test_aws_is_destroyed_although_omni_rejects_the_key_and_a_full_destroy_follo
 ) -> None:
     assert instant.carry(instant.plan(cluster)) is Outcome.DONE
 
-    def story(here: Joined) -> None:
+    def scenario(here: Joined) -> None:
         instant.target = target = replace(here.led_to(instant.target), mode="omni")
         (target.directory / KEY_FILE).write_text(
             ServiceAccount.generate("expired").environment_value().reveal()
@@ -201,9 +204,9 @@ def test_aws_is_destroyed_although_omni_rejects_the_key_and_a_full_destroy_follo
         assert instant.carry(destroy(cluster, target)) is Outcome.DONE, instant.said
         assert instant.compared(instant.plan(cluster, only="aws/preflight")).empty
 
-    async def beside_omni() -> None:
-        async with joined(tmp_path / "site", 187) as here:
-            await call(story, here)
+    async def run_with_emulator() -> None:
+        async with joined(tmp_path / "site", 187) as omni:
+            await call(scenario, omni)
 
     (tmp_path / "site").mkdir()
-    asyncio.run(beside_omni())
+    asyncio.run(run_with_emulator())

@@ -1,4 +1,4 @@
-"""OpenTofu and the real provider carry the export out on the emulated cloud: they make what a run makes."""
+"""Applying the export with OpenTofu and the real provider creates the same emulated resources as a meshlab run."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ JOIN = "apiVersion: v1alpha1\nkind: SideroLinkConfig\napiUrl: https://omni.examp
 
 
 def sealed(cluster: Topology) -> Topology:
-    """Vault unseals itself by KMS, and the masters may call only some ports."""
+    """Return the cluster with KMS auto-unseal and restricted egress."""
     return kept_in(
         cluster.with_component(
             replace(cluster.workload("vault-server"), seal="awskms", image="openbao/openbao:2.6.2")
@@ -43,8 +43,8 @@ def sealed(cluster: Topology) -> Topology:
 
 
 def uneven(cluster: Topology) -> Topology:
-    """Five masters on Graviton with disks of their own, one zone without public addresses, odd names and rules."""
-    first, second, third = (replace(m, instance_type="m7g.xlarge") for m in cluster.control_plane)
+    """Return five Graviton nodes with different disks, one zone without public IPs, and unusual names and rules."""
+    first, second, third = (replace(machine, instance_type="m7g.xlarge") for machine in cluster.control_plane)
     masters = (
         replace(first, disks=(Disk("xvda", 200 * GIB, "gp3", system=True, iops=6000, throughput=250 * MIB),)),
         replace(second, elastic_ip=False),
@@ -57,15 +57,20 @@ def uneven(cluster: Topology) -> Topology:
             disks=(Disk("xvda", 80 * GIB, "io2", system=True, iops=3000),),
         ),
     )
-    names = tuple(one.name for one in masters)
-    (wall,) = cluster.of(Firewall)
+    names = tuple(item.name for item in masters)
+    (firewall,) = cluster.of(Firewall)
     rules = (
         FirewallRule("udp", (51820, 51820), ("0.0.0.0/0", "::/0"), "für ${var.nothing}; it's said twice"),
-        FirewallRule("tcp", (2379, 2381), (wall.name,), "metrics " * 40),
+        FirewallRule("tcp", (2379, 2381), (firewall.name,), "metrics " * 40),
     )
     groups = (replace(group, voters=names) for group in cluster.raft_groups)
     vault = replace(cluster.workload("vault-server"), machines=names, replicas=5)
-    for part in (*masters, *groups, vault, replace(wall, machines=names, rules=(*wall.rules, *rules))):
+    for part in (
+        *masters,
+        *groups,
+        vault,
+        replace(firewall, machines=names, rules=(*firewall.rules, *rules)),
+    ):
         cluster = cluster.with_component(part)
     return cluster
 
@@ -78,56 +83,60 @@ def written(folder: Path, cluster: Topology, mode: Mode) -> None:
 
 
 def held(lab: Lab) -> dict[str, Any]:
-    """Gives all that the account holds of the cluster, attribute by attribute, with names in the place of ids."""
-    ours = {"Filters": [{"Name": "tag:meshlab:cluster", "Values": ["hybrid"]}]}
+    """Return every attribute of the cluster's resources, with ids replaced by names."""
+    cluster_filter = {"Filters": [{"Name": "tag:meshlab:cluster", "Values": ["hybrid"]}]}
     ec2 = lab.ec2
     iam = lab.client("iam")
     kms = lab.client("kms")
-    found = {}
+    resources = {}
     names = {}
     for kind in (
         *("Vpc", "Subnet", "InternetGateway", "RouteTable"),
         *("SecurityGroup", "LaunchTemplate", "Instance", "Volume"),
     ):
-        listing = ec2.get_paginator(f"describe{re.sub('(?=[A-Z])', '_', kind).lower()}s").paginate(**ours)
+        listing = ec2.get_paginator(f"describe{re.sub('(?=[A-Z])', '_', kind).lower()}s").paginate(
+            **cluster_filter
+        )
         for row in listing.search("Reservations[].Instances[]" if kind == "Instance" else f"{kind}s[]"):
             if row.get("State") != {"Code": 48, "Name": "terminated"}:
                 name = f"{kind} {next(tag['Value'] for tag in row['Tags'] if tag['Key'] == 'Name')}"
-                names[own := row.get(f"{kind}Id") or row["GroupId"]] = name
-                found[name] = row | _attributes(ec2, kind, own)
-    for address in ec2.describe_addresses(**ours)["Addresses"]:
+                resource_id = row.get(f"{kind}Id") or row["GroupId"]
+                names[resource_id] = name
+                resources[name] = row | _attributes(ec2, kind, resource_id)
+    for address in ec2.describe_addresses(**cluster_filter)["Addresses"]:
         names[address["AllocationId"]] = name = f"Address at {address['PrivateIpAddress']}"
-        found[name] = address
+        resources[name] = address
     route53 = lab.client("route53")
     for zone in route53.list_hosted_zones()["HostedZones"]:
         records = route53.list_resource_record_sets(HostedZoneId=zone["Id"])["ResourceRecordSets"]
-        found["Zone"] = [
+        resources["Zone"] = [
             zone["Name"],
             zone["Config"],
             route53.get_hosted_zone(Id=zone["Id"])["VPCs"],
             records,
         ]
-    made = [one["KeyId"] for one in kms.list_keys()["Keys"] if one["KeyId"] != OF_AWS]
-    for key in (kms.describe_key(KeyId=one)["KeyMetadata"] for one in made):
-        own = {"KeyId": key["KeyId"]}
+    key_ids = [item["KeyId"] for item in kms.list_keys()["Keys"] if item["KeyId"] != OF_AWS]
+    for key in (kms.describe_key(KeyId=item)["KeyMetadata"] for item in key_ids):
+        selector = {"KeyId": key["KeyId"]}
         names[key["KeyId"]] = key["Description"]
-        if key["KeyState"] == "Enabled" and (tags := kms.list_resource_tags(**own)["Tags"]):
-            more = kms.get_key_rotation_status(**own) | kms.list_aliases(**own)
-            found[key["Description"]] = key | more | {"Tags": tags}
+        if key["KeyState"] == "Enabled" and (tags := kms.list_resource_tags(**selector)["Tags"]):
+            details = kms.get_key_rotation_status(**selector) | kms.list_aliases(**selector)
+            resources[key["Description"]] = key | details | {"Tags": tags}
     for role in iam.list_roles()["Roles"]:
-        own = {"RoleName": role["RoleName"]}
+        selector = {"RoleName": role["RoleName"]}
         policies = [
-            iam.get_role_policy(PolicyName=n, **own) for n in iam.list_role_policies(**own)["PolicyNames"]
+            iam.get_role_policy(PolicyName=policy_name, **selector)
+            for policy_name in iam.list_role_policies(**selector)["PolicyNames"]
         ]
-        found["Role"] = iam.get_role(**own) | {"Policies": policies}
+        resources["Role"] = iam.get_role(**selector) | {"Policies": policies}
     for profile in iam.list_instance_profiles()["InstanceProfiles"]:
-        found["Profile"] = iam.get_instance_profile(InstanceProfileName=profile["InstanceProfileName"])
-    plain: dict[str, Any] = _plain(found, names)
-    return plain
+        resources["Profile"] = iam.get_instance_profile(InstanceProfileName=profile["InstanceProfileName"])
+    normalized: dict[str, Any] = _plain(resources, names)
+    return normalized
 
 
 def _attributes(ec2: Any, kind: str, own: str) -> dict[str, Any]:
-    """What no listing has."""
+    """Return the attributes that listings omit."""
     if kind == "LaunchTemplate":
         return dict(ec2.describe_launch_template_versions(LaunchTemplateId=own, Versions=["$Default"]))
     if kind == "Vpc":
@@ -135,10 +144,10 @@ def _attributes(ec2: Any, kind: str, own: str) -> dict[str, Any]:
             name: ec2.describe_vpc_attribute(VpcId=own, Attribute=name)
             for name in ("enableDnsSupport", "enableDnsHostnames")
         }
-    asked = ("disableApiTermination", "disableApiStop", "instanceInitiatedShutdownBehavior", "userData")
+    attributes = ("disableApiTermination", "disableApiStop", "instanceInitiatedShutdownBehavior", "userData")
     return {
         name: ec2.describe_instance_attribute(InstanceId=own, Attribute=name)
-        for name in (asked if kind == "Instance" else ())
+        for name in (attributes if kind == "Instance" else ())
     }
 
 
@@ -146,19 +155,26 @@ _DRAWN = re.compile(
     r"ResponseMetadata|ClientToken|MacAddress|\w*(Time|Date)|Public(Ip|IpAddress|DnsName)"
     r"|(Attachment|NetworkInterface|\w*Association|Role|InstanceProfile|)Id"
 )
-"""What is another each time: only that it is there counts."""
+"""Attributes that differ between runs. Only their presence is compared."""
 
 
 def _plain(value: Any, names: dict[str, str]) -> Any:
     if isinstance(value, dict):
-        said = {key: one for key, one in value.items() if one not in ("", False)}  # as good as not said
-        return {k: bool(one) if _DRAWN.fullmatch(k) else _plain(one, names) for k, one in said.items()}
+        non_empty = {key: item for key, item in value.items() if item not in ("", False)}  # same as unset
+        return {
+            key: bool(item) if _DRAWN.fullmatch(key) else _plain(item, names)
+            for key, item in non_empty.items()
+        }
     if isinstance(value, list):
-        # EC2 notes on an instance which template it came from; the export's come from none.
-        told = [one for one in value if "aws:ec2launchtemplate" not in str(one) or "Key" not in one]
+        # EC2 tags an instance with its launch template, which exported instances do not use.
+        comparable = [item for item in value if "aws:ec2launchtemplate" not in str(item) or "Key" not in item]
         # Only meshlab's own calls set the owner id.
-        told = [one for one in told if not (isinstance(one, dict) and "meshlab:owner" in one.values())]
-        return sorted((_plain(one, names) for one in told), key=lambda one: json.dumps(one, sort_keys=True))
+        comparable = [
+            item for item in comparable if not (isinstance(item, dict) and "meshlab:owner" in item.values())
+        ]
+        return sorted(
+            (_plain(item, names) for item in comparable), key=lambda item: json.dumps(item, sort_keys=True)
+        )
     if isinstance(value, str):
         return re.sub(
             r"[\w-]+", lambda word: names.get(word[0], word[0]), value.partition(" meshlab:owner=")[0]
@@ -167,17 +183,19 @@ def _plain(value: Any, names: dict[str, str]) -> Any:
 
 
 def planned(cluster: Topology) -> list[Any]:
-    """Gives what a plan would make on AWS, without the words that explain it."""
+    """Return the comparable settings of the AWS steps, without descriptions."""
 
-    def of(settings: Any) -> Any:
+    def normalize(settings: Any) -> Any:
         rules = (*settings.get("rules", ()), *settings.get("egress", ()))
-        single = {(r["protocol"], r["first"], r["last"], peer) for r in rules for peer in r["peers"]}
-        return {key: one for key, one in settings.items() if key not in ("zones", "egress")} | {
-            "rules": single
+        flat_rules = {
+            (rule["protocol"], rule["first"], rule["last"], peer) for rule in rules for peer in rule["peers"]
+        }
+        return {key: item for key, item in settings.items() if key not in ("zones", "egress")} | {
+            "rules": flat_rules
         }
 
-    cluster = replace(cluster, networks=replace(cluster.networks, endpoint=""))  # through Omni it is Omni's
-    return sorted((step.id, of(step.settings)) for step in steps(cluster, Target.live(), "bring-up"))
+    cluster = replace(cluster, networks=replace(cluster.networks, endpoint=""))  # Omni supplies the endpoint
+    return sorted((step.id, normalize(step.settings)) for step in steps(cluster, Target.live(), "bring-up"))
 
 
 @pytest.mark.parametrize("design", ["sealed", "uneven"])
@@ -199,12 +217,12 @@ def test_terraform_makes_what_a_run_makes_and_leaves_nothing(
 
     configuration = json.loads((tofu.folder / AWS).read_text())
     for named in configuration["resource"].values():
-        for one in named.values():
-            one.pop("lifecycle", None)
+        for item in named.values():
+            item.pop("lifecycle", None)
     (tofu.folder / AWS).write_text(json.dumps(configuration))
-    for one in account.cloud.instances.all():
-        assert refused(lab.ec2.terminate_instances, InstanceIds=[one.id]) == "OperationNotPermitted"
-        lab.ec2.modify_instance_attribute(InstanceId=one.id, DisableApiTermination={"Value": False})
+    for item in account.cloud.instances.all():
+        assert refused(lab.ec2.terminate_instances, InstanceIds=[item.id]) == "OperationNotPermitted"
+        lab.ec2.modify_instance_attribute(InstanceId=item.id, DisableApiTermination={"Value": False})
     tofu("destroy", "-auto-approve", "-refresh=false")
     assert held(lab) == {}
     assert not lab.ec2.describe_network_interfaces()["NetworkInterfaces"]
@@ -227,11 +245,11 @@ def test_plan_and_state_of_the_export_are_read_back_as_the_same_design(
     (tmp_path / "plan.json").write_text(tofu("show", "-json", "planned"))
     tofu("apply", "planned")
     (tmp_path / "state.json").write_text(tofu("show", "-json"))
-    assert {one.user_data.decode() for one in account.cloud.instances.all()} == {JOIN}
+    assert {item.user_data.decode() for item in account.cloud.instances.all()} == {JOIN}
     for file in (AWS, "../plan.json", "../state.json", "terraform.tfstate"):
-        back = import_design(tmp_path / OMNI, tofu.folder / file).topology
-        assert planned(back) == planned(cluster), file
-        assert "canary" not in repr(back)
+        imported = import_design(tmp_path / OMNI, tofu.folder / file).topology
+        assert planned(imported) == planned(cluster), file
+        assert "canary" not in repr(imported)
 
 
 def test_apply_fills_exported_groups_and_terraform_sees_no_drift(instant, cluster, tmp_path):
@@ -244,7 +262,7 @@ def test_apply_fills_exported_groups_and_terraform_sees_no_drift(instant, cluste
     assert members(instant) == {group: [] for group in before}
 
     assert instant.carry(plan_adoption(cluster, instant.target)) is Outcome.DONE
-    assert applied(instant, cluster, 1) == {f"aws/group/{one.name}" for one in cluster.control_plane}
+    assert applied(instant, cluster, 1) == {f"aws/group/{item.name}" for item in cluster.control_plane}
 
     assert members(instant) == instances(instant) == before
     tofu("plan", "-detailed-exitcode")

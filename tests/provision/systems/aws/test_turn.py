@@ -1,4 +1,4 @@
-"""Two people with a computer each do not work on one cluster at the same time: its API and its account see to that."""
+"""A lease in Kubernetes or in the AWS account keeps two computers from changing one cluster at the same time."""
 
 from __future__ import annotations
 
@@ -44,15 +44,15 @@ At = Callable[..., Turn]
 
 @pytest.fixture(scope="module")
 def servers() -> Iterator[Servers]:
-    found = Servers()
-    yield found
-    found.close()
+    running = Servers()
+    yield running
+    running.close()
 
 
 @pytest.fixture(scope="module")
 def api(servers: Servers) -> Iterator[KubernetesApi]:
-    with servers.connect(*servers.urls()) as found:
-        yield found
+    with servers.connect(*servers.urls()) as client:
+        yield client
 
 
 @pytest.fixture
@@ -78,19 +78,19 @@ def keeper(request: pytest.FixtureRequest) -> Keeper:
 
 @pytest.fixture
 def at(keeper: Keeper, tmp_path: Path, now: list[float]) -> At:
-    """Whose turn it is, as seen from somebody's own workspace."""
+    """A factory for the run lease as seen from one user's workspace."""
 
-    def made(who: str, plan: str = "Reboot master-1") -> Turn:
+    def make_lease(who: str, plan: str = "Reboot master-1") -> Turn:
         return Turn(keeper, Workspace(tmp_path / who), lambda: plan, clock=lambda: now[0])
 
-    return made
+    return make_lease
 
 
 def test_of_two_who_write_what_both_have_read_the_first_one_counts(keeper: Keeper) -> None:
     for when in ("where there is none", "where there is one"):
         read = keeper.read()
         written = [
-            keeper.write({**read, "spec": {"holderIdentity": f"{who} {when}"}}) for who in ("ana", "ben")
+            keeper.write({**read, "spec": {"holderIdentity": f"{user} {when}"}}) for user in ("ana", "ben")
         ]
         assert written == [True, False]
         assert keeper.read()["spec"]["holderIdentity"] == f"ana {when}"
@@ -98,7 +98,7 @@ def test_of_two_who_write_what_both_have_read_the_first_one_counts(keeper: Keepe
 
 def test_who_lost_a_race_in_the_account_disturbs_nobody_whenever_his_write_arrives(aws: AwsSession) -> None:
     assert parameters.write(aws, "/turn", "gone", 0)
-    assert [parameters.write(aws, "/turn", who, 1) for who in ("ana", "ben", "cem")] == [True, False, False]
+    assert [parameters.write(aws, "/turn", user, 1) for user in ("ana", "ben", "cem")] == [True, False, False]
     assert parameters.read(aws, "/turn") == ("ana", 4)
     assert parameters.write(aws, "/turn", "ana again", 4)
     parameters.delete(aws, "/turn")
@@ -124,19 +124,19 @@ def test_what_another_has_put_in_its_place_is_not_written_over(aws: AwsSession, 
 def test_who_follows_hears_each_change_once_and_the_end_and_writes_nothing(
     keeper: Keeper, tmp_path: Path
 ) -> None:
-    doing = ["Reboot (0 of 2 steps)"]
-    ana = Turn(keeper, Workspace(tmp_path), lambda: doing[-1])
+    progress = ["Reboot (0 of 2 steps)"]
+    ana = Turn(keeper, Workspace(tmp_path), lambda: progress[-1])
     assert ana.look() == "ours"
-    to_come = ["Reboot (0 of 2 steps)", "Reboot (1 of 2 steps)", "Reboot (2 of 2 steps), done"]
+    updates = ["Reboot (0 of 2 steps)", "Reboot (1 of 2 steps)", "Reboot (2 of 2 steps), done"]
 
-    def meanwhile(_: float) -> None:
-        doing.append(to_come.pop(0))
-        ana.look() if to_come else ana.__exit__()
+    def advance(_: float) -> None:
+        progress.append(updates.pop(0))
+        ana.look() if updates else ana.__exit__()
 
-    heard = [
-        line.partition(": ")[2] for line in followed([SimpleNamespace(read=keeper.read)], pause=meanwhile)
+    reported = [
+        line.partition(": ")[2] for line in followed([SimpleNamespace(read=keeper.read)], pause=advance)
     ]  # type: ignore[list-item]
-    assert heard == doing[1:]
+    assert reported == progress[1:]
     assert list(followed([keeper])) == []
 
 
@@ -155,12 +155,14 @@ def test_a_second_computer_without_the_clusters_keys_follows_a_bring_up_by_the_a
     (tmp_path / "spec.yaml").write_text(dump(cluster))
     plan = account.plan(cluster, only="aws/vpc")
     assert start(plan, cluster, account.target).wait() is Outcome.DONE
-    left = InAccount(lambda: aws, "hybrid").read()["metadata"]["annotations"][PLAN]
-    assert left == f"test ({len(plan)} of {len(plan)} steps), done"
+    final_status = InAccount(lambda: aws, "hybrid").read()["metadata"]["annotations"][PLAN]
+    assert final_status == f"test ({len(plan)} of {len(plan)} steps), done"
 
-    words = ["status", str(tmp_path / "spec.yaml"), "--target", str(tmp_path / "ben.json"), "--follow"]
+    arguments = ["status", str(tmp_path / "spec.yaml"), "--target", str(tmp_path / "ben.json"), "--follow"]
     with Turn(InAccount(lambda: aws, "hybrid"), Workspace(tmp_path / "ana"), lambda: "Bring up hybrid"):
-        ben = subprocess.Popen([sys.executable, "-m", "meshlab", *words], stderr=PIPE, stdout=PIPE, text=True)
+        ben = subprocess.Popen(
+            [sys.executable, "-m", "meshlab", *arguments], stderr=PIPE, stdout=PIPE, text=True
+        )
         first = ben.stderr.readline() if ben.stderr else ""
     rest = ben.communicate(timeout=PATIENCE_S)[1]
     assert "is running a plan on this cluster: Bring up hybrid" in first
@@ -170,16 +172,18 @@ def test_a_second_computer_without_the_clusters_keys_follows_a_bring_up_by_the_a
 def test_the_plans_policy_lets_it_take_its_turn_and_without_that_only_a_recovery_goes_on(
     account: Account, aws: AwsSession, cluster: Topology, tmp_path: Path
 ) -> None:
-    def taken(allowed: list[object], *, needed: bool = True) -> None:
+    def acquire(allowed: list[object], *, needed: bool = True) -> None:
         account.cloud.caller.policy = {"Statement": allowed}
         with Turn(InAccount(lambda: aws, "hybrid", needed), Workspace(tmp_path), str):
             pass
 
-    *others, own = json.loads(policies(account.plan(cluster), cluster, "us-east-1")[IAM])["Statement"]
-    taken([own])
+    *others, lease_statement = json.loads(policies(account.plan(cluster), cluster, "us-east-1")[IAM])[
+        "Statement"
+    ]
+    acquire([lease_statement])
     with pytest.raises(Busy, match="cannot check whether another run"):
-        taken(others)
-    taken(others, needed=False)
+        acquire(others)
+    acquire(others, needed=False)
 
 
 def test_a_second_bring_up_makes_nothing_while_the_first_has_no_cluster_yet(
@@ -238,10 +242,10 @@ def test_the_next_runner_of_the_same_workspace_goes_on_at_once_and_an_ended_one_
 
 
 def test_where_nobody_answers_the_work_goes_on(tmp_path: Path) -> None:
-    def away() -> KubernetesApi:
+    def fail_to_connect() -> KubernetesApi:
         raise KubernetesError("no API server answers")
 
-    with Turn(InCluster(away), Workspace(tmp_path / "ana"), str) as turn:
+    with Turn(InCluster(fail_to_connect), Workspace(tmp_path / "ana"), str) as turn:
         turn.insist()
 
 

@@ -1,4 +1,4 @@
-"""What the masters' security group lets out is what the spec says, and nothing else."""
+"""The control plane's security group allows exactly the outbound traffic in the spec."""
 
 from __future__ import annotations
 
@@ -72,6 +72,6 @@ def test_they_are_written_and_read_again_as_a_spec_and_through_terraform(
     files = exported(cluster, Target.live(), "omni")
     for name in (OMNI, AWS):
         (tmp_path / name).write_text(files[name])
-    back = import_design(tmp_path / OMNI, tmp_path / AWS).topology
-    assert exported(back, Target.live(), "omni")[AWS] == files[AWS]
+    imported = import_design(tmp_path / OMNI, tmp_path / AWS).topology
+    assert exported(imported, Target.live(), "omni")[AWS] == files[AWS]
     assert "egress_rule" in files[AWS] and "everywhere" not in files[AWS]

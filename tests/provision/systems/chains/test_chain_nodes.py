@@ -1,4 +1,4 @@
-"""Chain nodes: what is made for them, when bring-up goes on, and how far behind their networks they are said to be."""
+"""Chain nodes: their secrets, the wait for RPC during bring-up, and their sync status."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ DAY = 86400.0
 
 
 class Api:
-    """A Kubernetes API with one Tron node, whose head moves by a fixed pace between two looks."""
+    """A Kubernetes API with one Tron node, whose lag shrinks by `gains` seconds with each query."""
 
     def __init__(self, *, started: bool = True, behind: float = 0.0, gains: float = 0.0) -> None:
         self.started = started
@@ -70,12 +70,12 @@ def test_the_identity_of_a_solana_node_is_a_key_pair_made_once(cluster: Topology
     plan = plan_bringup(cluster, target, looked=False)
     operation = operation_for(plan["kubernetes/solana-identity"])
     assert isinstance(operation, SolanaIdentity)
-    here = context(target)
-    made = operation.content(here)
-    pair = bytes(json.loads(made["identity.json"]))
+    ctx = context(target)
+    content = operation.content(ctx)
+    pair = bytes(json.loads(content["identity.json"]))
     key = Ed25519PrivateKey.from_private_bytes(pair[:32])
     assert key.public_key().public_bytes_raw() == pair[32:]
-    assert operation.content(here) == made
+    assert operation.content(ctx) == content
 
 
 def test_a_node_that_is_ending_does_not_stand_for_the_one_that_follows_it(
@@ -91,11 +91,11 @@ def test_bring_up_goes_on_when_a_node_serves_however_far_behind_it_is(
     cluster: Topology, target: Target
 ) -> None:
     step = plan_bringup(cluster, target, looked=False)["chains/tron"]
-    look = operation_for(step).look  # type: ignore[attr-defined]
-    assert isinstance(look(with_api(target, Api(behind=900 * DAY))), Found)
-    late = look(with_api(target, Api(started=False)))
-    assert isinstance(late, Absent)
-    assert late.reason == "tron-0 is not serving yet; tron: back-off 10s restarting failed container"
+    check = operation_for(step).look  # type: ignore[attr-defined]
+    assert isinstance(check(with_api(target, Api(behind=900 * DAY))), Found)
+    outcome = check(with_api(target, Api(started=False)))
+    assert isinstance(outcome, Absent)
+    assert outcome.reason == "tron-0 is not serving yet; tron: back-off 10s restarting failed container"
 
 
 def test_a_node_on_a_machine_that_is_gone_does_not_serve_although_its_pod_says_so(
@@ -103,8 +103,8 @@ def test_a_node_on_a_machine_that_is_gone_does_not_serve_although_its_pod_says_s
 ) -> None:
     api = Api()
     api.powered = False
-    look = operation_for(plan_bringup(cluster, target, looked=False)["chains/tron"]).look  # type: ignore[attr-defined]
-    assert absent(look(with_api(target, api))) == ["tron-0", "worker-3"]
+    check = operation_for(plan_bringup(cluster, target, looked=False)["chains/tron"]).look  # type: ignore[attr-defined]
+    assert absent(check(with_api(target, api))) == ["tron-0", "worker-3"]
 
 
 def test_a_first_sync_is_told_and_fails_no_claim(cluster: Topology, target: Target) -> None:
@@ -117,46 +117,46 @@ def test_a_first_sync_is_told_and_fails_no_claim(cluster: Topology, target: Targ
 def test_what_is_left_of_a_sync_follows_from_its_pace_between_two_looks() -> None:
     clock = HandClock()
     api: Any = Api(behind=10 * DAY, gains=DAY)
-    found = following(api, {"tron-0": "tron"}, sleep=clock.sleep, clock=clock.now)["tron-0"]
-    assert found.behind == pytest.approx(9 * DAY, abs=60)
-    # It gained a day between two looks, and is nine days behind: nine times that pause.
-    assert found.left == pytest.approx(9 * BETWEEN_LOOKS_S, rel=0.01)
-    assert values(found.told()) == ["9", "45"]
+    status = following(api, {"tron-0": "tron"}, sleep=clock.sleep, clock=clock.now)["tron-0"]
+    assert status.behind == pytest.approx(9 * DAY, abs=60)
+    # It gains one day per sample interval and is nine days behind.
+    assert status.left == pytest.approx(9 * BETWEEN_LOOKS_S, rel=0.01)
+    assert values(status.told()) == ["9", "45"]
 
 
 def test_a_node_that_falls_back_has_no_estimate() -> None:
     api: Any = Api(behind=10 * DAY, gains=-DAY)
-    found = following(api, {"tron-0": "tron"}, sleep=lambda _: None)["tron-0"]
-    assert found.left is None
-    assert values(found.told()) == ["11"]
+    status = following(api, {"tron-0": "tron"}, sleep=lambda _: None)["tron-0"]
+    assert status.left is None
+    assert values(status.told()) == ["11"]
 
 
 def test_a_node_in_step_is_asked_once_and_a_silent_one_says_nothing() -> None:
-    def never(_: float) -> None:
-        raise AssertionError("nobody waits for a node in step")
+    def fail_on_sleep(_: float) -> None:
+        raise AssertionError("a second sample is not needed")
 
     api: Any = Api(behind=3)
-    assert following(api, {"tron-0": "tron"}, sleep=never)["tron-0"].in_step
+    assert following(api, {"tron-0": "tron"}, sleep=fail_on_sleep)["tron-0"].in_step
 
-    def refused(*_: object, **__: object) -> None:
+    def refuse(*_: object, **__: object) -> None:
         raise KubernetesError("error trying to reach service", 503)
 
-    api.request = refused
-    assert following(api, {"tron-0": "tron"}, sleep=never)["tron-0"] == Following(None)
+    api.request = refuse
+    assert following(api, {"tron-0": "tron"}, sleep=fail_on_sleep)["tron-0"] == Following(None)
 
 
 def test_on_real_systems_a_bring_up_ends_with_chains_that_sync(cluster: Topology, tmp_path: Path) -> None:
     plan = plan_bringup(cluster, Target("live", tmp_path), looked=False)
     history = planned(plan, cluster)
     assert {history.of(name)[-1].state for name in CHAINS} == {State.SYNCING}
-    patience = Target("live", tmp_path).patience.chains_ready
-    assert all(plan[f"chains/{name}"].duration.quantile(0.99) < patience for name in CHAINS)
+    timeout_s = Target("live", tmp_path).patience.chains_ready
+    assert all(plan[f"chains/{name}"].duration.quantile(0.99) < timeout_s for name in CHAINS)
 
 
 def test_a_client_that_is_not_known_here_is_refused_before_anything_is_made(
     cluster: Topology, target: Target
 ) -> None:
-    node = next(w for w in cluster.workloads if w.role == "ethereum")
+    node = next(workload for workload in cluster.workloads if workload.role == "ethereum")
     assert isinstance(node, Workload)
     other = cluster.with_component(replace(node, image="hyperledger/besu:25.11.0"))
     with pytest.raises(CannotPlan, match=r"unsupported .*besu.* client-go or geth"):

@@ -1,4 +1,4 @@
-"""A worker that is replaced brings its chain node back: the plan says what that takes, and no data goes unasked."""
+"""Replacing a worker: the plan estimates the resync, and no disk is wiped without approval."""
 
 from __future__ import annotations
 
@@ -32,25 +32,27 @@ def test_a_node_on_a_new_machine_is_told_with_the_time_that_its_data_takes(
     mode: str, step: str, comes: Action, cluster: Topology, target: Target
 ) -> None:
     plan = plan_bringup(cluster, target, mode, looked=False)  # type: ignore[arg-type]
-    assert begun_anew(plan, cluster) == []  # all of it is new
-    stands = replace(plan, actions={one.id: Action.UNCHANGED for one in plan})
-    assert begun_anew(stands, cluster) == []
-    (told,) = begun_anew(replace(stands, actions={**stands.actions, step.format("worker-3"): comes}), cluster)
-    assert told.startswith("tron keeps its data only if its old disk is now in worker-3")
-    assert "90.3 d (60.2 d to 120 d), from genesis" in told
+    assert begun_anew(plan, cluster) == []  # a new cluster needs no warning
+    existing = replace(plan, actions={plan_step.id: Action.UNCHANGED for plan_step in plan})
+    assert begun_anew(existing, cluster) == []
+    (warning,) = begun_anew(
+        replace(existing, actions={**existing.actions, step.format("worker-3"): comes}), cluster
+    )
+    assert warning.startswith("tron keeps its data only if its old disk is now in worker-3")
+    assert "90.3 d (60.2 d to 120 d), from genesis" in warning
     changing = {step.format(master.name): Action.CHANGE for master in cluster.control_plane}
-    both = replace(stands, actions={**stands.actions, **changing, step.format("worker-3"): comes})
-    assert begun_anew(both, cluster) == [told], "also where the masters' configuration changes"
+    both = replace(existing, actions={**existing.actions, **changing, step.format("worker-3"): comes})
+    assert begun_anew(both, cluster) == [warning], "also where the masters' configuration changes"
 
 
 def test_what_is_on_a_disk_is_wiped_only_when_a_person_has_said_so(
     tmp_path: Path, cluster: Topology, target: Target
 ) -> None:
-    """Talos empties the disk that it is installed on, whatever its configuration says of wiping."""
+    """Talos erases its install disk regardless of the wipe setting."""
     step = plan_bringup(cluster, target, looked=False)["talos/worker-3-config"]
     disk = DiskSpec(step.settings["node"]["install_disk"].removeprefix("/dev/"), 10**12)
 
-    async def story() -> None:
+    async def scenario() -> None:
         async with talos_site.cluster(tmp_path / "site", shared_bundle(), 85) as site:
             used, fresh = (
                 site.machine(name, host, disks=(replace(disk, holds=holds),))
@@ -70,4 +72,4 @@ def test_what_is_on_a_disk_is_wiped_only_when_a_person_has_said_so(
                         await call(send, context, maintenance=True)
                     assert refused.value.reaction == "needs-you" and machine.config is None
 
-    asyncio.run(story())
+    asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""One Vault of three real servers for all steps that are tried on it."""
+"""A shared cluster of three real Vault servers for the operation tests."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def vault_servers(
 
 @pytest.fixture(scope="session")
 def on_vault(vault_servers: VaultSite, tmp_path_factory: pytest.TempPathFactory) -> Context:
-    """A context whose strongbox has the keys of the servers."""
-    found = context(quick_target(tmp_path_factory.mktemp("state")))
-    vault_servers.found(lambda reply: found.strongbox.put(keys.INIT_REPLY, reply))
-    return found.within(connections=vault_servers.connections)
+    """An operation context whose secret store has the servers' keys."""
+    ctx = context(quick_target(tmp_path_factory.mktemp("state")))
+    vault_servers.found(lambda reply: ctx.strongbox.put(keys.INIT_REPLY, reply))
+    return ctx.within(connections=vault_servers.connections)

@@ -1,4 +1,4 @@
-"""Steps on Vault: what a look at a pod says when the Kubernetes API, which passes it on, has trouble of its own."""
+"""Vault steps with fake pods: API throttling, the leader label and the choice of unseal keys."""
 
 from __future__ import annotations
 
@@ -28,28 +28,28 @@ def test_a_pod_behind_a_throttled_api_is_not_called_sealed(
     def vault(pod: str) -> None:
         raise KubernetesError("too many requests, please try again later", status)
 
-    here = context(target).within(
+    ctx = context(target).within(
         connections=SimpleNamespace(vault=vault, kubernetes=SimpleNamespace(list=lambda *_: []))
     )
     unseal = operation_for(plan_bringup(cluster, target, looked=False)["vault/unseal-vault-1"])
-    assert isinstance(unseal.probe(here), Unreachable)
+    assert isinstance(unseal.probe(ctx), Unreachable)
 
 
 @pytest.mark.parametrize("server", ["bao", pytest.param("vault", marks=pytest.mark.vendor)])
 def test_the_service_of_the_active_pod_asks_for_a_label_that_its_server_knows(server: str) -> None:
-    whole = program(server).read_bytes()
+    binary = program(server).read_bytes()
 
-    def known(openbao: bool) -> bool:
+    def has_label(openbao: bool) -> bool:
         (label,) = (
             manifests.services(openbao=openbao)[-1]["spec"]["selector"].keys() - manifests.LABELS.keys()
         )
-        return label.encode() in whole
+        return label.encode() in binary
 
-    assert known(server == "bao") and not known(server != "bao")
+    assert has_label(server == "bao") and not has_label(server != "bao")
 
 
 class Pod:
-    """A sealed pod that takes the keys that it is to, and keeps in mind what it was offered."""
+    """A sealed pod that records submitted keys, and raises the error in `answers` for the last one, if any."""
 
     name = "vault-2"
 
@@ -76,17 +76,17 @@ def shares(*names: str) -> list[Secret[str]]:
 
 
 def test_a_pod_that_hears_nothing_from_its_leader_is_said_to_need_its_port() -> None:
-    """Its cluster port was taken: it had joined, took the keys, and spoke of a cipher for ever (OpenBao 2.7.2)."""
+    """With its cluster port in use, a joined pod accepts keys but keeps reporting a cipher error (OpenBao 2.7.2)."""
     error = VaultError("failed", "failed to create cipher: crypto/aes: invalid key size 0", "vault-2")
     pod = Pod((1, 1), {"a": error})
-    for initialized, said in ((False, "port 8201"), (True, "invalid key size 0$")):
+    for initialized, message in ((False, "port 8201"), (True, "invalid key size 0$")):
         pod.initialized = initialized
-        with pytest.raises(VaultError, match=said):
+        with pytest.raises(VaultError, match=message):
             offer(pod, [shares("a")])  # type: ignore[arg-type]
 
 
 def test_a_pod_is_offered_only_keys_that_it_may_ask_for() -> None:
-    """One that joined took shares of earlier keys for its own, and was deaf until it started anew (OpenBao 2.7.2)."""
+    """A joining pod that receives outdated shares hangs until it is restarted (OpenBao 2.7.2)."""
     sets = [shares("a", "b", "c"), shares("d", "e", "f", "g"), shares("h", "i", "j")]
     early = Pod((0, 0), {})
     with pytest.raises(VaultError, match="no seal configuration"):
@@ -96,6 +96,6 @@ def test_a_pod_is_offered_only_keys_that_it_may_ask_for() -> None:
         offer(foreign, sets)  # type: ignore[arg-type]
     assert not early.offered + foreign.offered
 
-    away = Pod((2, 3), {"b": VaultError("invalid", "these are the keys of after it was away")})
-    assert offer(away, sets)  # type: ignore[arg-type]
-    assert away.offered == ["a", "b", "h", "i"]
+    outdated = Pod((2, 3), {"b": VaultError("invalid", "these are the keys of after it was away")})
+    assert offer(outdated, sets)  # type: ignore[arg-type]
+    assert outdated.offered == ["a", "b", "h", "i"]

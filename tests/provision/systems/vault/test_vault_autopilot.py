@@ -1,4 +1,4 @@
-"""What becomes of a dead Vault server, set on three real OpenBao servers."""
+"""Autopilot's dead server cleanup, configured on three real servers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from support.vault_servers import until
 
 
 def test_it_is_removed_only_after_the_time_that_the_spec_says(on_vault: Context) -> None:
-    def autopilot(**settings: Any) -> Any:
+    def make_operation(**settings: Any) -> Any:
         pods = ["vault-0", "vault-1", "vault-2"]
         settings = {"pods": pods, "min_quorum": 3, **settings}
         step = Step(
@@ -20,10 +20,10 @@ def test_it_is_removed_only_after_the_time_that_the_spec_says(on_vault: Context)
         )
         return operation_for(step)
 
-    patient = autopilot(dead_server_after=5400.0)
-    until(lambda: isinstance(patient.probe(on_vault), Found))
-    told = [edit.lines() for edit in patient.probe(on_vault).differs]
-    assert ["- cleanup_dead_servers: false", "+ cleanup_dead_servers: true"] in told
-    patient.perform(on_vault)
-    assert patient.probe(on_vault) == Found()
-    assert [edit.place for edit in autopilot().probe(on_vault).differs] == ["cleanup_dead_servers"]
+    with_cleanup = make_operation(dead_server_after=5400.0)
+    until(lambda: isinstance(with_cleanup.probe(on_vault), Found))
+    diffs = [edit.lines() for edit in with_cleanup.probe(on_vault).differs]
+    assert ["- cleanup_dead_servers: false", "+ cleanup_dead_servers: true"] in diffs
+    with_cleanup.perform(on_vault)
+    assert with_cleanup.probe(on_vault) == Found()
+    assert [edit.place for edit in make_operation().probe(on_vault).differs] == ["cleanup_dead_servers"]

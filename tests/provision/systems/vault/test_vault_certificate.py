@@ -1,4 +1,4 @@
-"""Vault's certificate is renewed before it ends, pod after pod, and no pod is sealed or stops serving for it."""
+"""Vault's certificate is renewed before it expires, one pod at a time and without downtime."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PODS = ("vault-0", "vault-1", "vault-2")
 
 
 class Cluster:
-    """The Kubernetes API in front of the servers: a Secret, and a kubelet that brings it when a pod is touched."""
+    """A fake Kubernetes API with one Secret, which is written to the servers' files when a pod is patched."""
 
     def __init__(self, servers: VaultSite) -> None:
         self.servers = servers
@@ -71,16 +71,16 @@ class Cluster:
 
 @pytest.fixture
 def cluster(vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch) -> Cluster:
-    found = Cluster(vault_servers)
-    monkeypatch.setattr(kubernetes_streams, "run", found.run)
-    monkeypatch.setattr(kubernetes_streams, "certificate", found.certificate)
-    return found
+    fake = Cluster(vault_servers)
+    monkeypatch.setattr(kubernetes_streams, "run", fake.run)
+    monkeypatch.setattr(kubernetes_streams, "certificate", fake.certificate)
+    return fake
 
 
 def kept(servers: VaultSite, age_days: float, monkeypatch: pytest.MonkeyPatch) -> Secret[str]:
-    """A certificate of a year that was issued some days ago, as the strongbox keeps it."""
-    with monkeypatch.context() as earlier:
-        earlier.setattr(pki, "BACKDATE", timedelta(days=age_days))
+    """Return a one-year certificate issued `age_days` ago, in the secret store's format."""
+    with monkeypatch.context() as patch:
+        patch.setattr(pki, "BACKDATE", timedelta(days=age_days))
         pair = pki.issue(
             servers.authority,
             usage="both",
@@ -95,40 +95,41 @@ def kept(servers: VaultSite, age_days: float, monkeypatch: pytest.MonkeyPatch) -
 def test_it_is_renewed_when_a_third_of_its_life_is_left_and_every_pod_takes_it_while_it_serves(
     on_vault: Context, vault_servers: VaultSite, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    here = on_vault.within(
+    ctx = on_vault.within(
         connections=SimpleNamespace(vault=on_vault.connections.vault, kubernetes=cluster)  # type: ignore[arg-type]
     )
     authority = vault_servers.authority
-    here.strongbox.change(
+    ctx.strongbox.change(
         {
             VAULT_AUTHORITY: Secret(f"{authority.certificate}\0{authority.key.reveal()}"),
             VAULT_CERTIFICATE: kept(vault_servers, 240, monkeypatch),
         }
     )
-    plan = plan_bringup(reference(), here.target, looked=False)
+    plan = plan_bringup(reference(), ctx.target, looked=False)
     tls = operation_for(plan["kubernetes/vault-tls"])
     pods = {pod: operation_for(plan[f"vault/certificate-{pod}"]) for pod in PODS}
-    tls.perform(here)  # 240 days old: two thirds are not over
+    tls.perform(ctx)  # 240 days is less than two thirds of its lifetime
     for pod in pods.values():
-        pod.perform(here)
+        pod.perform(ctx)
     assert all(
-        isinstance(look, Found) and not look.differs for look in (p.probe(here) for p in pods.values())
+        isinstance(outcome, Found) and not outcome.differs
+        for outcome in (operation.probe(ctx) for operation in pods.values())
     )
 
     old = kept(vault_servers, 250, monkeypatch)
-    here.strongbox.change({VAULT_CERTIFICATE: old})
-    assert "certificate expires on" in str(tls.probe(here))
+    ctx.strongbox.change({VAULT_CERTIFICATE: old})
+    assert "certificate expires on" in str(tls.probe(ctx))
     states = [vault_servers.client(n).health().code for n in range(3)]
-    tls.perform(here)
-    assert here.strongbox.need(VAULT_CERTIFICATE).reveal_text() != old.reveal()
-    assert "outdated certificate" in str(pods["vault-1"].probe(here))
+    tls.perform(ctx)
+    assert ctx.strongbox.need(VAULT_CERTIFICATE).reveal_text() != old.reveal()
+    assert "outdated certificate" in str(pods["vault-1"].probe(ctx))
 
     cluster.told.clear()
     for pod in pods.values():
-        pod.perform(here)
+        pod.perform(ctx)
 
     assert cluster.told == list(PODS)
-    newest = pair_of(here.strongbox.need(VAULT_CERTIFICATE)).certificate
+    newest = pair_of(ctx.strongbox.need(VAULT_CERTIFICATE)).certificate
     for pod in PODS:
         assert cluster.certificate(None, "vault", pod, 8200).strip() == newest.strip()
     assert [vault_servers.client(n).health().code for n in range(3)] == states
@@ -137,28 +138,28 @@ def test_it_is_renewed_when_a_third_of_its_life_is_left_and_every_pod_takes_it_w
 def test_a_runner_killed_between_the_new_certificate_and_the_pods_leaves_the_old_one_serving(
     on_vault: Context, vault_servers: VaultSite, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The strongbox has the new one and the cluster does not: the next run brings it, and makes no other."""
-    here = on_vault.within(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
+    """The new certificate is stored but not applied. The next run applies it instead of issuing another."""
+    ctx = on_vault.within(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
     authority = vault_servers.authority
-    here.strongbox.change(
+    ctx.strongbox.change(
         {
             VAULT_AUTHORITY: Secret(f"{authority.certificate}\0{authority.key.reveal()}"),
             VAULT_CERTIFICATE: kept(vault_servers, 300, monkeypatch),
         }
     )
-    tls = operation_for(plan_bringup(reference(), here.target, looked=False)["kubernetes/vault-tls"])
+    tls = operation_for(plan_bringup(reference(), ctx.target, looked=False)["kubernetes/vault-tls"])
 
-    def killed(manifest: object) -> None:
+    def interrupt(manifest: object) -> None:
         raise KeyboardInterrupt
 
-    with monkeypatch.context() as killing:
-        killing.setattr(cluster, "apply", killed)
+    with monkeypatch.context() as patch:
+        patch.setattr(cluster, "apply", interrupt)
         with pytest.raises(KeyboardInterrupt):
-            tls.perform(here)
-    new = here.strongbox.need(VAULT_CERTIFICATE)
-    assert isinstance(tls.probe(here), Absent)
-    tls.perform(here)
-    assert here.strongbox.need(VAULT_CERTIFICATE) == new
+            tls.perform(ctx)
+    new = ctx.strongbox.need(VAULT_CERTIFICATE)
+    assert isinstance(tls.probe(ctx), Absent)
+    tls.perform(ctx)
+    assert ctx.strongbox.need(VAULT_CERTIFICATE) == new
     assert cluster.secret is not None
     assert cluster.files("tls.crt") == pair_of(new).certificate
 
@@ -167,24 +168,24 @@ def test_the_days_on_which_it_ends_and_is_renewed_are_known_without_asking_anybo
     on_vault: Context, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     on_vault.strongbox.change({VAULT_CERTIFICATE: kept(vault_servers, 0, monkeypatch)})
-    found = vault_certificate(reference(), on_vault.target)
-    assert found is not None
-    ends, renewed = (date.fromisoformat(found[day]) for day in ("ends", "renewed_from"))
-    assert 121 <= (ends - renewed).days <= 122
+    dates = vault_certificate(reference(), on_vault.target)
+    assert dates is not None
+    expires, renewed = (date.fromisoformat(dates[day]) for day in ("ends", "renewed_from"))
+    assert 121 <= (expires - renewed).days <= 122
 
 
 def test_a_pod_that_does_not_take_it_is_said(
     on_vault: Context, vault_servers: VaultSite, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    here = on_vault.within(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
-    here.strongbox.change({VAULT_CERTIFICATE: kept(vault_servers, 1, monkeypatch)})
-    monkeypatch.setattr(cluster, "merge", lambda item, change: None)  # a kubelet that brings nothing
+    ctx = on_vault.within(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
+    ctx.strongbox.change({VAULT_CERTIFICATE: kept(vault_servers, 1, monkeypatch)})
+    monkeypatch.setattr(cluster, "merge", lambda item, change: None)  # the kubelet never updates the file
     operation = operation_for(
-        plan_bringup(reference(), here.target, looked=False)["vault/certificate-vault-0"]
+        plan_bringup(reference(), ctx.target, looked=False)["vault/certificate-vault-0"]
     )
-    hasty = here.within(target=impatient(here.target))
+    no_wait = ctx.within(target=impatient(ctx.target))
     with pytest.raises(StepFailed, match="certificate file in vault-0"):
-        operation.perform(hasty)
+        operation.perform(no_wait)
 
 
 def impatient(target: Any) -> Any:

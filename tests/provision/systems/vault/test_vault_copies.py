@@ -1,4 +1,4 @@
-"""What three real servers hold is saved, and put back: also under earlier keys, and on empty disks."""
+"""Save and restore snapshots on three real servers, including after a rekey and onto empty disks."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ from support.vault_servers import VaultSite, until
 
 
 def test_a_copy_of_an_earlier_meshlab_is_known_by_the_root_tokens_cubbyhole(on_vault: Context) -> None:
-    def as_it_was() -> None:
+    def write_legacy_marker() -> None:
         with active(on_vault, PODS) as client:
             client.answer("DELETE", "sys/policy/meshlab-copy")
             client.write("cubbyhole/meshlab", {"copy": "vault-of-before"})
 
-    patient(as_it_was)
+    patient(write_legacy_marker)
     assert do(on_vault, "vault.known", copy="vault-of-before")["holds"]
 
 
@@ -43,13 +43,13 @@ def test_what_was_saved_comes_back_and_a_mark_of_its_time_proves_it(
     on_vault: Context, vault_servers: VaultSite
 ) -> None:
     write(on_vault, "one")
-    copy = do(on_vault, "vault.save")["copy"]
+    snapshot = do(on_vault, "vault.save")["copy"]
     write(on_vault, "two")
 
-    do(on_vault, "vault.restore", copy=copy)
+    do(on_vault, "vault.restore", copy=snapshot)
     whole(on_vault, vault_servers)
 
-    assert do(on_vault, "vault.known", copy=copy)["holds"]
+    assert do(on_vault, "vault.known", copy=snapshot)["holds"]
     assert not do(on_vault, "vault.known", copy="vault-of-another-time")["holds"]
     assert read(on_vault) == "one"
 
@@ -58,21 +58,21 @@ def test_a_plan_says_what_is_lost_and_refuses_a_copy_that_nobody_could_open(
     on_vault: Context, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     @contextmanager
-    def with_these_servers(target: Target, cluster: str) -> Iterator[Context]:
-        with opened(target, cluster) as own:
-            yield on_vault.within(journal=own.journal)
+    def open_test_context(target: Target, cluster: str) -> Iterator[Context]:
+        with opened(target, cluster) as context:
+            yield on_vault.within(journal=context.journal)
 
-    monkeypatch.setattr(observed_state, "opened", with_these_servers)
+    monkeypatch.setattr(observed_state, "opened", open_test_context)
     monkeypatch.setattr(observed_state.Situation, "mode", lambda *_: "direct")
     write(on_vault, "one")
     with active(on_vault, PODS) as client:
         client.enable_engine("kv", "old", version="1")
-    copy = do(on_vault, "vault.save")["copy"]
-    made = int(time.time())  # a snapshot says in whole seconds when that was
-    until(lambda: int(time.time()) > made)
+    snapshot = do(on_vault, "vault.save")["copy"]
+    taken_at = int(time.time())  # snapshot times have one-second resolution
+    until(lambda: int(time.time()) > taken_at)
     write(on_vault, "two")
 
-    plan = plan_restore(reference(), on_vault.target, Path(copy))
+    plan = plan_restore(reference(), on_vault.target, Path(snapshot))
 
     [unknown, lost] = plan.edits["vault/restore"]
     assert (unknown.place, "times unknown" in str(unknown.there)) == ("old/", True)
@@ -81,12 +81,12 @@ def test_a_plan_says_what_is_lost_and_refuses_a_copy_that_nobody_could_open(
     assert {"vault/save", "vault/restore", "vault/voters"} <= plan.ancestors("vault/known")
     assert (
         Asked.of(plan, reference()).command("a.yaml")
-        == f"meshlab apply a.yaml --recover vault --snapshot {copy}"
+        == f"meshlab apply a.yaml --recover vault --snapshot {snapshot}"
     )
 
     folder = Workspace.of(on_vault.target, on_vault.cluster).directory / "copies"
-    foreign = copy[:-8] + "00000000"
-    (folder / foreign).write_bytes((folder / copy).read_bytes())
+    foreign = snapshot[:-8] + "00000000"
+    (folder / foreign).write_bytes((folder / snapshot).read_bytes())
     with pytest.raises(CannotPlan, match="not in the secret store"):
         plan_restore(reference(), on_vault.target, Path(foreign))
     with pytest.raises(InputError, match="file named none"):
@@ -98,12 +98,12 @@ def test_a_copy_of_earlier_keys_opens_with_them_after_a_restart(
     on_vault: Context, vault_servers: VaultSite
 ) -> None:
     write(on_vault, "before the keys changed")
-    copy = do(on_vault, "vault.save")["copy"]
+    snapshot = do(on_vault, "vault.save")["copy"]
     before = keys.mark(keys.good(on_vault.strongbox))
     do(on_vault, "vault.rekey", shares=4, threshold=3)
     write(on_vault, "later")
 
-    do(on_vault, "vault.restore", copy=copy)
+    do(on_vault, "vault.restore", copy=snapshot)
     whole(on_vault, vault_servers)
     assert keys.mark(keys.good(on_vault.strongbox)) == before
     for number in range(3):
@@ -118,21 +118,21 @@ def test_empty_disks_are_filled_although_the_runner_is_killed_on_the_way(
     on_vault: Context, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write(on_vault, "all that is left")
-    copy = do(on_vault, "vault.save")["copy"]
+    snapshot = do(on_vault, "vault.save")["copy"]
     vault_servers.empty()
     until(lambda: all(vault_servers.client(n).health().code == 501 for n in range(3)))
 
-    def killed(changes: dict[str, Any]) -> None:
+    def interrupt_on_key_removal(changes: dict[str, Any]) -> None:
         if changes.get(FOR_A_MOMENT, "") is None:
             raise KeyboardInterrupt
-        real(changes)
+        original(changes)
 
-    real = on_vault.strongbox.change
-    with monkeypatch.context() as killing:
-        killing.setattr(on_vault.strongbox, "change", killed)
+    original = on_vault.strongbox.change
+    with monkeypatch.context() as patch:
+        patch.setattr(on_vault.strongbox, "change", interrupt_on_key_removal)
         with pytest.raises(KeyboardInterrupt):
-            do(on_vault, "vault.restore", copy=copy)
-    do(on_vault, "vault.restore", copy=copy)
+            do(on_vault, "vault.restore", copy=snapshot)
+    do(on_vault, "vault.restore", copy=snapshot)
     vault_servers.restart(0)
     whole(on_vault, vault_servers)
 
@@ -145,7 +145,7 @@ def test_empty_disks_are_filled_although_the_runner_is_killed_on_the_way(
 def test_a_pod_that_comes_back_empty_under_its_former_name_gets_everything(
     on_vault: Context, vault_servers: VaultSite
 ) -> None:
-    """The group still lists a voter of that name, and believes that it has the whole log."""
+    """Raft still lists a voter of that name and assumes that it has the whole log."""
     write(on_vault, "before its disk went")
     with active(on_vault, PODS) as client:
         lost = next(number for number, pod in enumerate(PODS) if pod != client.name)
@@ -162,8 +162,8 @@ def test_a_pod_that_comes_back_empty_under_its_former_name_gets_everything(
 
 
 def test_a_snapshot_that_was_cut_off_or_altered_is_none(on_vault: Context) -> None:
-    copy = do(on_vault, "vault.save")["copy"]
-    text = b"".join(copies(on_vault).read(copy))
+    snapshot = do(on_vault, "vault.save")["copy"]
+    text = b"".join(copies(on_vault).read(snapshot))
     assert examined([text]).index > 0
     for damaged in (text[:-3000], b"", b"notes", text[:9000] + b"x" + text[9001:]):
         with pytest.raises(NotASnapshot):

@@ -1,4 +1,4 @@
-"""Vault's init, whose answer is the only copy of the keys, where nobody has them."""
+"""Vault init when the pods are already initialised, with or without keys in the secret store."""
 
 from __future__ import annotations
 
@@ -27,38 +27,38 @@ INIT = "vault/init"
 
 @contextmanager
 def initialised(pod: str, token: Any = None) -> Iterator[Any]:
-    """A pod of a Vault that somebody initialised."""
+    """Yield a fake client of an initialised, sealed pod."""
     yield SimpleNamespace(health=lambda: Health(503, True, True, True, "2.4", ""))
 
 
 def looked(cluster: Topology, target: Target, *told: Kind) -> tuple[Probe, str]:
-    """What init finds where the journal tells this of it, and what doing it all the same ends in."""
+    """Return the probe outcome after these journal records and, unless it is `Absent`, the reaction to an init."""
     with Lease(Workspace.of(target, "hybrid")) as journal:
         for kind in told:
             journal.add("earlier", INIT, kind)
     init = operation_for(plan_bringup(cluster, target, looked=False)[INIT])
     connections: Any = SimpleNamespace(vault=initialised)
     with opened(target, "hybrid") as context:
-        here = context.within(connections=connections, absent=frozenset())
-        found = init.probe(here)
-        if isinstance(found, Absent):
-            return found, ""
-        with pytest.raises(StepFailed) as refused:
-            init.perform(here)
-        return found, refused.value.reaction
+        ctx = context.within(connections=connections, absent=frozenset())
+        outcome = init.probe(ctx)
+        if isinstance(outcome, Absent):
+            return outcome, ""
+        with pytest.raises(StepFailed) as caught:
+            init.perform(ctx)
+        return outcome, caught.value.reaction
 
 
 def test_an_init_that_was_cut_off_is_begun_anew(cluster: Topology, target: Target) -> None:
-    found, _ = looked(cluster, target, Kind.INTENT)
-    assert isinstance(found, Absent) and "begins anew" in found.reason
+    outcome, _ = looked(cluster, target, Kind.INTENT)
+    assert isinstance(outcome, Absent) and "begins anew" in outcome.reason
 
 
-@pytest.mark.parametrize("told", [(), (Kind.INTENT, Kind.RESULT), (Kind.INTENT, Kind.NEVER_HAPPENED)])
+@pytest.mark.parametrize("history", [(), (Kind.INTENT, Kind.RESULT), (Kind.INTENT, Kind.NEVER_HAPPENED)])
 def test_a_vault_that_others_may_have_the_keys_of_is_left_alone(
-    told: tuple[Kind, ...], cluster: Topology, target: Target
+    history: tuple[Kind, ...], cluster: Topology, target: Target
 ) -> None:
-    found, reaction = looked(cluster, target, *told)
-    assert isinstance(found, Unclear) and "outside meshlab" in found.reason
+    outcome, reaction = looked(cluster, target, *history)
+    assert isinstance(outcome, Unclear) and "outside meshlab" in outcome.reason
     assert reaction == "needs-you"
 
 

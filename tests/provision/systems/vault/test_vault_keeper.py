@@ -1,4 +1,4 @@
-"""The script beside each server, on real ones: no line of the audit log is lost, and its snapshots restore."""
+"""The maintenance script on real servers: audit log rotation loses nothing, and its snapshots can be restored."""
 
 from __future__ import annotations
 
@@ -41,18 +41,18 @@ DAY_S = 86400
 def keeper(
     site: VaultSite, number: int, *, audit_kib: int = 0, snapshot_kib: int = 0, every_s: int = DAY_S
 ) -> Iterator[Path]:
-    """Runs it beside one server, and gives that one's folder; with BusyBox, as in the images, where that is here."""
+    """Run the script next to one server and yield its folder. Use BusyBox if available, as the images do."""
     folder = site.pod(number)
     server = site.processes[number].pid
-    shell = [found, "sh"] if (found := shutil.which("busybox")) else ["sh"]
+    shell = [busybox, "sh"] if (busybox := shutil.which("busybox")) else ["sh"]
     env = {
         "PATH": os.environ["PATH"],
         "HOME": str(folder),
         "VAULT_API_ADDR": f"https://127.0.0.1:{site.ports[number]}",
         "KEEPER_PAUSE_S": "0.2",
     }
-    words = [*shell, SCRIPT, program(site.server), server, audit_kib, snapshot_kib, every_s]
-    with subprocess.Popen([str(word) for word in words], cwd=folder, env=env, process_group=0) as running:
+    argv = [*shell, SCRIPT, program(site.server), server, audit_kib, snapshot_kib, every_s]
+    with subprocess.Popen([str(word) for word in argv], cwd=folder, env=env, process_group=0) as running:
         try:
             yield folder
         finally:
@@ -60,11 +60,11 @@ def keeper(
 
 
 def leader(here: Context) -> int:
-    def asked() -> int:
+    def get_active_ordinal() -> int:
         with active(here, PODS) as client:
             return int(client.name[-1])
 
-    return patient(asked)
+    return patient(get_active_ordinal)
 
 
 def test_a_snapshot_that_a_standby_saved_by_itself_puts_back_what_vault_held(
@@ -97,22 +97,26 @@ def test_the_audit_log_is_rotated_while_requests_come_and_none_is_lost(
 ) -> None:
     whole(on_vault, vault_servers)
     do(on_vault, "vault.audit", file=AUDIT_FILE)
-    asked: list[str] = []
+    paths: list[str] = []
 
-    def ask() -> None:
+    def send_request() -> None:
         with active(on_vault, PODS) as client:
-            asked.append(f"cubbyhole/rotated-{len(asked)}")
-            client.write(asked[-1], {"a": "b"})
+            paths.append(f"cubbyhole/rotated-{len(paths)}")
+            client.write(paths[-1], {"a": "b"})
         with (vault_servers.pod(number) / AUDIT_FILE).open("ab", buffering=0) as log:
-            log.write(b"\n" * 100_000)  # as if many others asked too
+            log.write(b"\n" * 100_000)  # simulate heavy traffic
 
     number = leader(on_vault)
     (vault_servers.pod(number) / AUDIT_FILE).write_bytes(b"")
     with keeper(vault_servers, number, audit_kib=20_000) as folder:
-        until(lambda: ask() or len(list(folder.glob("audit/audit-*.log"))) >= 2, "two rotations", pause_s=0)
+        until(
+            lambda: send_request() or len(list(folder.glob("audit/audit-*.log"))) >= 2,
+            "two rotations",
+            pause_s=0,
+        )
     files = [file for n in range(3) for file in vault_servers.pod(n).glob("audit/*.log")]
     entries = [json.loads(line) for file in files for line in file.read_text().splitlines() if line]
-    assert set(asked) <= {one["request"].get("path") for one in entries if one["type"] == "response"}
+    assert set(paths) <= {item["request"].get("path") for item in entries if item["type"] == "response"}
 
 
 def test_old_audit_logs_go_before_the_volume_is_full(tmp_path: Path) -> None:
@@ -129,8 +133,8 @@ def test_old_audit_logs_go_before_the_volume_is_full(tmp_path: Path) -> None:
         )
         until(lambda: not (tmp_path / AUDIT_FILE).exists(), "the log to be rotated")
     assert running.wait() == 0, "it ends with its server"
-    left = sorted(file.name for file in (tmp_path / "audit").iterdir())
-    assert 5 <= len(left) <= 7 and "audit-20200108T000000Z.log" in left
+    remaining = sorted(file.name for file in (tmp_path / "audit").iterdir())
+    assert 5 <= len(remaining) <= 7 and "audit-20200108T000000Z.log" in remaining
 
 
 def test_the_embedded_cluster_runs_that_script_and_no_other(tmp_path: Path) -> None:
@@ -153,7 +157,7 @@ def test_the_embedded_cluster_runs_that_script_and_no_other(tmp_path: Path) -> N
 def test_log_and_snapshots_never_lie_on_rafts_volume(cluster: Topology, target: Target) -> None:
     plan = plan_bringup(cluster, target, looked=False)
     volumes = plan["talos/master-1-config"].settings["node"]["user_volumes"]
-    assert {one["name"]: one["max_size"] for one in volumes} == {
+    assert {item["name"]: item["max_size"] for item in volumes} == {
         "vault": "10240MiB",
         "vault-audit": "2048MiB",
         "vault-snapshots": "4096MiB",
@@ -168,10 +172,10 @@ def test_a_volume_more_for_a_vault_that_runs_is_refused_by_the_plan(
     cluster: Topology, target: Target
 ) -> None:
     bare = cluster.with_component(replace(cluster.workload("vault-server"), audit_storage=0))
-    there, wanted = (
-        plan_bringup(one, target, looked=False)["kubernetes/vault-statefulset"] for one in (bare, cluster)
+    existing, wanted = (
+        plan_bringup(item, target, looked=False)["kubernetes/vault-statefulset"] for item in (bare, cluster)
     )
-    api = SimpleNamespace(kubernetes=SimpleNamespace(read=lambda _: there.settings["manifest"]))
+    api = SimpleNamespace(kubernetes=SimpleNamespace(read=lambda _: existing.settings["manifest"]))
     with pytest.raises(StepFailed, match="volumeClaimTemplates are immutable") as caught:
         operation_for(wanted).probe(context(target).within(connections=api))
     assert caught.value.reaction == "needs-you"

@@ -37,7 +37,10 @@ def test_every_named_setting_is_refused_unless_this_state_wrote_it(
     on_vault: Context, vault_servers: VaultSite, cluster: Topology, target: Target
 ) -> None:
     # Audit devices are only ever added, and autopilot is a setting of the server.
-    assert {one[0] for one in PLANTED} == naming_operations("vault") - {"vault.audit", "vault.autopilot"}
+    assert {planted[0] for planted in PLANTED} == naming_operations("vault") - {
+        "vault.audit",
+        "vault.autopilot",
+    }
     steps = {step.operation: step for step in plan_bringup(cluster, target, looked=False)}
     connections = SimpleNamespace(vault=vault_servers.connections.vault, one_look=nullcontext)
     with opened(target, "hybrid") as state, active(on_vault, steps["vault.kv"].settings["pods"]) as root:

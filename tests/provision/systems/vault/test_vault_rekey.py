@@ -1,4 +1,4 @@
-"""New unseal shares on three real servers: a runner killed at any moment leaves a set that opens them."""
+"""Rekeying three real servers: after a crash at any point, the stored keys still unseal them."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from support.vault_servers import VaultSite, until
 
 
 class Killed(BaseException):
-    """The runner ends here, as by SIGKILL: nobody catches it."""
+    """A simulated SIGKILL, which the runner does not catch."""
 
 
 @pytest.fixture
@@ -45,34 +45,34 @@ def here(on_vault: Context) -> Context:
 
 
 def rekey(here: Context, run: str, shares: str) -> dict[str, Any]:
-    """Does the step as a runner does it, with a journal."""
+    """Run the rekey step with a journal, as a runner does."""
     step = plan_rekey(reference(), here.target, shares)["vault/rekey"]
     with Lease(Workspace.of(here.target, here.cluster)) as journal:
         return Attempt(run, step, here.within(journal=journal), journal, nowhere).settle()
 
 
 def opens(here: Context, site: VaultSite, number: int = 2) -> None:
-    """Starts a server anew and unseals it with what is in the strongbox."""
+    """Restart a server and unseal it with the stored keys."""
     site.restart(number)
     plan = plan_rekey(reference(), here.target, "2/3")
     operation_for(plan[f"vault/unseal-vault-{number}"]).perform(here)
 
 
 def good(here: Context, site: VaultSite) -> list[bool]:
-    """Says of each set in the strongbox whether it is the one that is good now."""
-    leads = next(n for n in range(3) if site.client(n).health().active)
+    """Return whether Vault accepts each stored key set."""
+    leader = next(n for n in range(3) if site.client(n).health().active)
     sets = keys.sets(here.strongbox)
-    with site.client(leads, sets[0].root_token) as client:
-        return [Rekeying(client).good(known.unseal_keys) for known in sets]
+    with site.client(leader, sets[0].root_token) as client:
+        return [Rekeying(client).good(key_set.unseal_keys) for key_set in sets]
 
 
-# What the runner has just done: a call whose answer has this mark, or a change of the strongbox.
+# The call after which the runner is killed: (owner, function, path suffix, marker in the response).
 MOMENTS = {
-    "the change was begun": (VaultClient, "answer", "init", b"started"),
-    "the new keys were made, and their answer lost": (VaultClient, "answer", "update", b"complete"),
-    "the new keys are in the strongbox": (keys, "keep_to_come", "", b""),
-    "the new keys are good, and nobody heard it": (VaultClient, "answer", "verify", b"complete"),
-    "all is done, and the journal does not say so": (keys, "they_came", "", b""),
+    "rekey started": (VaultClient, "answer", "init", b"started"),
+    "reply with new keys lost": (VaultClient, "answer", "update", b"complete"),
+    "new keys stored": (keys, "keep_to_come", "", b""),
+    "verification reply lost": (VaultClient, "answer", "verify", b"complete"),
+    "finished but not journaled": (keys, "they_came", "", b""),
 }
 
 
@@ -80,18 +80,18 @@ MOMENTS = {
 def test_a_runner_killed_on_the_way_leaves_keys_that_open_and_the_next_one_ends_it(
     moment: str, here: Context, site: VaultSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    owner, name, path, mark = MOMENTS[moment]
-    real = getattr(owner, name)
-    kept = here.strongbox.need(keys.INIT_REPLY)
+    owner, name, path, marker = MOMENTS[moment]
+    original = getattr(owner, name)
+    stored = here.strongbox.need(keys.INIT_REPLY)
 
-    def last(*given: Any, **more: Any) -> Any:
-        answer = real(*given, **more)
-        if not path or (given[1:2] == ("POST",) and given[2].endswith(path) and mark in answer.reveal()):
+    def call_then_crash(*given: Any, **more: Any) -> Any:
+        answer = original(*given, **more)
+        if not path or (given[1:2] == ("POST",) and given[2].endswith(path) and marker in answer.reveal()):
             raise Killed
         return answer
 
-    with monkeypatch.context() as killing:
-        killing.setattr(owner, name, last)
+    with monkeypatch.context() as patch:
+        patch.setattr(owner, name, call_then_crash)
         with pytest.raises(Killed):
             rekey(here, moment, "2/4")
     site.whole(keys.good(here.strongbox).root_token)
@@ -99,7 +99,7 @@ def test_a_runner_killed_on_the_way_leaves_keys_that_open_and_the_next_one_ends_
 
     assert rekey(here, moment, "2/4")["shares"] == 4
 
-    assert here.strongbox.need(keys.INIT_REPLY) != kept
+    assert here.strongbox.need(keys.INIT_REPLY) != stored
     assert keys.TO_COME not in here.strongbox
     assert len(keys.good(here.strongbox).unseal_keys) == 4
     assert good(here, site)[0]
@@ -108,29 +108,29 @@ def test_a_runner_killed_on_the_way_leaves_keys_that_open_and_the_next_one_ends_
 
 def test_done_again_by_the_same_run_it_changes_nothing(here: Context) -> None:
     rekey(here, "once", "2/3")
-    kept = here.strongbox.need(keys.INIT_REPLY)
+    stored = here.strongbox.need(keys.INIT_REPLY)
     rekey(here, "once", "2/3")
-    assert here.strongbox.need(keys.INIT_REPLY) == kept
+    assert here.strongbox.need(keys.INIT_REPLY) == stored
 
 
 def test_a_change_that_somebody_else_began_is_theirs(here: Context, site: VaultSite) -> None:
-    leads = next(n for n in range(3) if site.client(n).health().active)
-    with site.client(leads, keys.good(here.strongbox).root_token) as client:
-        theirs = Rekeying(client)
-        theirs.begin(3, 2)
-        with pytest.raises(StepFailed, match="another rekey") as refused:
+    leader = next(n for n in range(3) if site.client(n).health().active)
+    with site.client(leader, keys.good(here.strongbox).root_token) as client:
+        foreign = Rekeying(client)
+        foreign.begin(3, 2)
+        with pytest.raises(StepFailed, match="another rekey") as caught:
             rekey(here, "ours", "2/3")
-        assert refused.value.reaction == "needs-you"
-        theirs.cancel()
+        assert caught.value.reaction == "needs-you"
+        foreign.cancel()
 
 
 def test_a_pod_that_was_away_opens_with_the_keys_of_its_time(here: Context, site: VaultSite) -> None:
     site.whole(keys.good(here.strongbox).root_token)
-    away = next(n for n in range(3) if not site.client(n).health().active)
-    site.processes[away].kill()
+    offline = next(n for n in range(3) if not site.client(n).health().active)
+    site.processes[offline].kill()
     rekey(here, "without one", "3/5")
-    opens(here, site, away)
-    until(lambda: site.client(away).health().code == 429)
+    opens(here, site, offline)
+    until(lambda: site.client(offline).health().code == 429)
 
 
 @pytest.mark.parametrize("shares", ["5/3", "1/3", "3", "0/0", "3/256", "three of five"])
@@ -153,8 +153,8 @@ def test_a_revoked_root_token_leaves_it_to_people(tmp_path: Path) -> None:
 
 
 def test_the_strongbox_changes_several_secrets_at_once(here: Context) -> None:
-    box: Strongbox = here.strongbox
-    box.change({"a": Secret("1"), "b": Secret("2")})
-    box.change({"a": None, "b": Secret("3")})
-    assert "a" not in box
-    assert box.need("b").reveal() == b"3"
+    store: Strongbox = here.strongbox
+    store.change({"a": Secret("1"), "b": Secret("2")})
+    store.change({"a": None, "b": Secret("3")})
+    assert "a" not in store
+    assert store.need("b").reveal() == b"3"

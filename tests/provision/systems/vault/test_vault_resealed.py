@@ -1,4 +1,4 @@
-"""The whole road with HashiCorp Vault on an embedded cluster: brought up, and migrated to or from the cloud's KMS."""
+"""End to end with HashiCorp Vault on an emulated cluster: bring-up, then seal migration to or from AWS KMS."""
 
 from __future__ import annotations
 
@@ -41,12 +41,16 @@ PODS = ["vault-0", "vault-1", "vault-2"]
 
 @pytest.fixture
 def moved(tmp_path: Path) -> Topology:
-    """The masters of the reference cluster alone."""
+    """The reference cluster's control plane, without workers."""
     program("vault")
-    whole = moved_reference(tmp_path)
-    chains = [one.name for one in whole.workloads if one.role != "vault"]
+    full_cluster = moved_reference(tmp_path)
+    chains = [component.name for component in full_cluster.workloads if component.role != "vault"]
     path = tmp_path / "masters.yaml"
-    path.write_text(dump(whole.without("workers", *chains, *(one.name for one in whole.workers))))
+    path.write_text(
+        dump(
+            full_cluster.without("workers", *chains, *(component.name for component in full_cluster.workers))
+        )
+    )
     return load(path)
 
 
@@ -58,8 +62,8 @@ def embedded(moved: Topology, tmp_path: Path) -> Iterator[Target]:
 
 def sealed(cluster: Topology, seal: str) -> Topology:
     """The cluster with HashiCorp's image, this seal, and elections of 2 s."""
-    workload = next(one for one in cluster.workloads if one.role == "vault")
-    group = next(one for one in cluster.raft_groups if one.name == workload.group)
+    workload = next(component for component in cluster.workloads if component.role == "vault")
+    group = next(component for component in cluster.raft_groups if component.name == workload.group)
     cluster = cluster.with_component(replace(group, heartbeat=2.0, election=2.0, lease=1.0))
     return cluster.with_component(replace(workload, image=IMAGES["vault"], seal=seal))
 
@@ -68,7 +72,7 @@ def sealed(cluster: Topology, seal: str) -> Topology:
 def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
     moved: Topology, embedded: Target, first: str, then: str, fake_runner: tuple[str, str], tmp_path: Path
 ) -> None:
-    """Three times around each step; in the whole matrix five times, in bad weather."""
+    """The runner is killed three times per step; in the full matrix five times, with API faults."""
     before = sealed(moved, first)
     after = sealed(moved, then)
     run = start(plan_bringup(before, embedded), before, embedded)
@@ -77,16 +81,16 @@ def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
     plan = plan_reseal(after, embedded)
     second = [step.id for step in plan if step.operation == "vault.start-anew"][1]
     marks = tmp_path / "marks"
-    half_way = []
+    refusals = []
     marks.mkdir()
 
-    def again() -> Plan:
+    def replan() -> Plan:
         with Journal(Workspace.of(embedded, plan.cluster).journal) as journal:
             begun = bool(journal.of_step(second))
-        if begun and not half_way:
+        if begun and not refusals:
             with pytest.raises(StepFailed, match="seal migration is unfinished") as refused:
                 plan_bringup(before, embedded)
-            half_way.append(refused)
+            refusals.append(refused)
         return plan_reseal(after, embedded)
 
     control = Control.of(embedded.directory)
@@ -97,10 +101,10 @@ def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
             "MESHLAB_TEST_KILL_EACH", MOMENTS if WHOLE_MATRIX else "before-intent after-intent after-effect"
         )
         patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
-        carried_through_kills(plan, after, embedded, fake_runner, marks, again)
+        carried_through_kills(plan, after, embedded, fake_runner, marks, replan)
     control.call("/fault", {"fault": "weather"})
     print(f"{len(list(marks.iterdir())) - spared} kills in {len(plan)} steps")
-    assert half_way
+    assert refusals
 
     with opened(embedded, moved.name) as context:
         with active(context, PODS) as client:
@@ -109,5 +113,5 @@ def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
         assert on_aws.role_exists(context.connections.aws, f"{moved.name}-vault") == (then == "awskms")
     with pytest.raises(CannotPlan, match=f"already uses the {then} seal"):
         plan_reseal(after, embedded)
-    left = {step.id for step in plan_bringup(after, embedded).changes if step.intent == "ensure"}
-    assert left == {"aws/launch-template"}
+    remaining = {step.id for step in plan_bringup(after, embedded).changes if step.intent == "ensure"}
+    assert remaining == {"aws/launch-template"}

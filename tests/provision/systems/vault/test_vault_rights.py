@@ -1,4 +1,4 @@
-"""A token with a step's policy is enough for it, and no path of that is idle: three real servers judge."""
+"""Each step's Vault policy is sufficient and has no unused path, as enforced by three real servers."""
 
 from __future__ import annotations
 
@@ -38,28 +38,30 @@ MADE = ("sys/auth/kubernetes", "sys/auth/keeper", "sys/mounts/kv", "sys/audit/st
 
 @pytest.fixture(scope="module", params=SERVERS)
 def here(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Context]:
-    """Servers of its own, for everything is switched off and on; the target names a token."""
+    """A context with a token file and dedicated servers, because these tests disable mounts and devices."""
     folder = tmp_path_factory.mktemp("rights")
     with vault_site(folder, request.param) as site:
-        found = context(replace(quick_target(folder / "state"), vault_token_file=str(folder / "token")))
-        site.found(lambda reply: found.strongbox.put(keys.INIT_REPLY, reply))
+        base = context(replace(quick_target(folder / "state"), vault_token_file=str(folder / "token")))
+        site.found(lambda reply: base.strongbox.put(keys.INIT_REPLY, reply))
         authority = site.authority.certificate
-        found.strongbox.put(VAULT_AUTHORITY, Secret(f"{authority}\0{site.authority.key.reveal()}"))
+        base.strongbox.put(VAULT_AUTHORITY, Secret(f"{authority}\0{site.authority.key.reveal()}"))
         kubernetes = SimpleNamespace(get=lambda *_: {"data": {"ca.crt": authority}}, list=lambda *_: [])
-        yield found.within(connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubernetes))
+        yield base.within(connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubernetes))
 
 
 def allow(here: Context, rights: set[Right]) -> None:
-    """Switches off what steps make, and puts a token with these rights and no others where the target says."""
+    """Remove the mounts and devices that steps create, and give the target a token with only these permissions."""
     with active(here, PODS, keys.good(here.strongbox).root_token) as root:
         for path in MADE:
             with suppress(VaultError):  # OpenBao has its audit devices from its configuration
                 root.answer("DELETE", path)
         root.write_policy("meshlab", "\n".join(vault_paths(rights)) or "# nothing")
-        made = root.answer(
+        response = root.answer(
             "POST", "auth/token/create-orphan", {"policies": ["meshlab"], "no_default_policy": True}
         )
-    Path(here.target.vault_token_file).write_text(json.loads(made.reveal())["auth"]["client_token"] + "\n")
+    Path(here.target.vault_token_file).write_text(
+        json.loads(response.reveal())["auth"]["client_token"] + "\n"
+    )
 
 
 def carry(here: Context, step: Step) -> None:
@@ -82,17 +84,19 @@ def test_a_step_is_done_with_its_policy_and_not_without_any_path_of_it(here: Con
     step = step_of(here, name)
     if name == "audit":
         step = replace(step, settings={**step.settings, "file": "audit/own.log"})
-    rights = operation_for(step).rights()
-    allow(here, rights)
+    permissions = operation_for(step).rights()
+    allow(here, permissions)
     with active(here, PODS) as client:
         declared = name == "audit" and bool(client.audit_devices())
     carry(here, step)
     assert name == "save" or operation_for(step).probe(here).differs == ()  # type: ignore[union-attr]
 
-    paths = {one.on for one in rights if one.system == "vault"} - set(MADE[3:] if declared else ())
+    paths = {permission.on for permission in permissions if permission.system == "vault"} - set(
+        MADE[3:] if declared else ()
+    )
     assert paths
     for path in sorted(paths):
-        allow(here, {one for one in rights if one.on != path})
+        allow(here, {permission for permission in permissions if permission.on != path})
         with pytest.raises(StepFailed, match="permission denied"):
             carry(here, step)
 
@@ -102,8 +106,8 @@ def test_a_policy_that_somebody_widened_is_a_difference(here: Context) -> None:
     allow(here, operation_for(step).rights())
     with active(here, PODS) as client:
         client.write_policy("chains", 'path "kv/*" {\n  capabilities = ["read"]\n}\n')
-    found = operation_for(step).probe(here)
-    assert isinstance(found, Found) and '- policy chains: path "kv/*" {' in found.differs[0].lines()
+    outcome = operation_for(step).probe(here)
+    assert isinstance(outcome, Found) and '- policy chains: path "kv/*" {' in outcome.differs[0].lines()
     carry(here, step)
     assert operation_for(step).probe(here) == Found()
 
@@ -121,19 +125,19 @@ def test_a_copy_is_put_back_by_the_root_token_only(here: Context) -> None:
 
 
 def test_it_is_the_root_token_that_is_revoked_and_the_targets_goes_on_looking(here: Context) -> None:
-    looking = step_of(here, "autopilot")
-    allow(here, operation_for(looking).rights())
-    carry(here, looking)
+    autopilot = step_of(here, "autopilot")
+    allow(here, operation_for(autopilot).rights())
+    carry(here, autopilot)
 
-    carry(here, replace(looking, operation="vault.revoke-root"))
+    carry(here, replace(autopilot, operation="vault.revoke-root"))
 
     with (
         pytest.raises(StepFailed, match="denied"),
         active(here, PODS, keys.good(here.strongbox).root_token) as root,
     ):
         root.policies()
-    until(lambda: operation_for(looking).probe(here) == Found())
+    until(lambda: operation_for(autopilot).probe(here) == Found())
     Path(here.target.vault_token_file).unlink()
     with pytest.raises(StepFailed, match="vault_token_file") as failed:
-        operation_for(looking).probe(here)
+        operation_for(autopilot).probe(here)
     assert failed.value.reaction == "needs-you"

@@ -1,6 +1,6 @@
-"""Another seal on three real servers, there and back, by the steps of the plan; their runner is killed on the way.
+"""Migrate the seal of three real servers and back again, killing the runner along the way.
 
-In place of AWS KMS, OpenBao has its static seal, and HashiCorp Vault the transit seal of one more Vault.
+Instead of AWS KMS, OpenBao uses its static seal, and HashiCorp Vault the transit seal of another Vault.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ PODS = ["vault-0", "vault-1", "vault-2"]
 
 
 class Killed(BaseException):
-    """The runner ends here, as by SIGKILL: nobody catches it."""
+    """A simulated SIGKILL, which the runner does not catch."""
 
 
 @dataclass
 class Kubelet:
-    """Starts a server anew when its pod is deleted, with the stanza and the annotation that are applied by then."""
+    """Restarts a server when its pod is deleted, with the current seal stanza and migration annotation."""
 
     site: VaultSite
     plain: list[str]
@@ -64,28 +64,28 @@ class Kubelet:
 
 @contextmanager
 def keeper(server: str, folder: Path) -> Iterator[tuple[str, str]]:
-    """Gives the kind of a seal that opens by itself, and its settings."""
+    """Yield the type and the HCL settings of an auto-unseal mechanism."""
     if server == "bao":
         (folder / "seal.key").write_bytes(b"k" * 32)
         yield "static", f'current_key_id = "one"\ncurrent_key = "file://{folder}/seal.key"'
         return
     address = f"127.0.0.1:{free_port()}"
     argv = [str(program(server)), "server", "-dev", "-dev-no-store-token", "-dev-root-token-id=keeper"]
-    (folder / "keeper.hcl").write_text("disable_clustering = true")  # else it takes the next port too
+    (folder / "keeper.hcl").write_text("disable_clustering = true")  # or it also binds the next port
     argv += [f"-dev-listen-address={address}", f"-config={folder}/keeper.hcl"]
     with (folder / "keeper.log").open("wb") as log, subprocess.Popen(argv, stdout=log, stderr=log) as process:
         try:
             with VaultClient(f"http://{address}", token=Secret("keeper")) as client:
                 until(lambda: b"secret/" in _mounts(client))
                 client.enable_engine("transit", "transit")
-            where = f'address = "http://{address}"\ntoken = "keeper"\ndisable_renewal = "true"'
-            yield "transit", f'{where}\nmount_path = "transit/"\nkey_name = "pods"'
+            connection = f'address = "http://{address}"\ntoken = "keeper"\ndisable_renewal = "true"'
+            yield "transit", f'{connection}\nmount_path = "transit/"\nkey_name = "pods"'
         finally:
             process.kill()
 
 
 def _mounts(client: VaultClient) -> bytes:
-    """Its token is good only some time after it answers."""
+    """Return the mounts, or nothing yet: a dev server responds before its token is valid."""
     try:
         return client.answer("GET", "sys/mounts").reveal()
     except VaultError:
@@ -98,15 +98,15 @@ def do(here: Context, operation: str, **settings: Any) -> None:
 
 
 def killed_after(owner: Any, name: str, act: Callable[[], None]) -> None:
-    """Does something, ends it when a call has been made, and does it again."""
-    real = getattr(owner, name)
+    """Run `action`, kill it after its first call to `owner.name`, and run it again."""
+    original = getattr(owner, name)
 
-    def last(*given: Any, **more: Any) -> None:
-        real(*given, **more)
+    def call_then_crash(*given: Any, **more: Any) -> None:
+        original(*given, **more)
         raise Killed
 
-    with pytest.MonkeyPatch.context() as killing:
-        killing.setattr(owner, name, last)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(owner, name, call_then_crash)
         with pytest.raises(Killed):
             act()
     act()
@@ -119,51 +119,51 @@ def test_vault_gets_another_seal_and_its_first_one_back_although_the_runner_is_k
     tmp_path: Path, server: str
 ) -> None:
     with vault_site(tmp_path, server) as site, keeper(server, tmp_path) as (kind, settings):
-        here = context(replace(quick_target(tmp_path / "state"), patience=Patience.short()))
-        first = site.found(lambda reply: here.strongbox.put(keys.INIT_REPLY, reply))
+        ctx = context(replace(quick_target(tmp_path / "state"), patience=Patience.short()))
+        first = site.found(lambda reply: ctx.strongbox.put(keys.INIT_REPLY, reply))
         kubelet = Kubelet(site, [(tmp_path / f"{number}.hcl").read_text() for number in range(3)])
-        here = here.within(connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubelet))
-        with active(here, PODS) as client:
+        ctx = ctx.within(connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubelet))
+        with active(ctx, PODS) as client:
             client.write("cubbyhole/kept", {"since": "before"})
 
-        def anew(pod: str) -> Callable[[], None]:
-            return lambda: do(here, "vault.start-anew", pods=PODS, pod=pod, migrates=kubelet.migrates)
+        def make_restart(pod: str) -> Callable[[], None]:
+            return lambda: do(ctx, "vault.start-anew", pods=PODS, pod=pod, migrates=kubelet.migrates)
 
-        def by_order() -> list[str]:
-            with active(here, PODS) as client:
+        def list_standbys_first() -> list[str]:
+            with active(ctx, PODS) as client:
                 return sorted(PODS, key=lambda pod: pod == client.name)
 
         stanza = f'\nseal "{kind}" {{\n{settings}\n%s\n}}\n'
-        for seal, on_the_way, at_last in (
+        for seal, migration_stanza, final_stanza in (
             (kind, stanza % "", stanza % ""),
             ("shamir", stanza % 'disabled = "true"', ""),
         ):
-            kubelet.stanza = on_the_way
+            kubelet.stanza = migration_stanza
             kubelet.migrates = seal
             kubelet.deleted = []
-            one, other, leader = by_order()
-            killed_after(kubelet, "delete", anew(one))
-            site.restart(PODS.index(one))  # by itself, while no runner is there
-            if seal == "shamir":  # another pod leads than the plan had it
+            standby, other, leader = list_standbys_first()
+            killed_after(kubelet, "delete", make_restart(standby))
+            site.restart(PODS.index(standby))  # an unplanned restart between runs
+            if seal == "shamir":  # the leader differs from the planned one
                 other, leader = leader, other
-                killed_after(VaultClient, "step_down", anew(other))
-                anew(leader)()
+                killed_after(VaultClient, "step_down", make_restart(other))
+                make_restart(leader)()
             else:
-                killed_after(VaultClient, "forget_keys", anew(other))
-                killed_after(VaultClient, "step_down", anew(leader))
-            assert kubelet.deleted == [one, other, leader]
-            do(here, "vault.migrated", pods=PODS, seal=seal)
+                killed_after(VaultClient, "forget_keys", make_restart(other))
+                killed_after(VaultClient, "step_down", make_restart(leader))
+            assert kubelet.deleted == [standby, other, leader]
+            do(ctx, "vault.migrated", pods=PODS, seal=seal)
 
-            kubelet.stanza = at_last
+            kubelet.stanza = final_stanza
             kubelet.migrates = ""
-            for pod in by_order():
-                anew(pod)()
-            killed_after(keys, "migrated", lambda seal=seal: do(here, "vault.shares", seal=seal))
+            for pod in list_standbys_first():
+                make_restart(pod)()
+            killed_after(keys, "migrated", lambda seal=seal: do(ctx, "vault.shares", seal=seal))
 
             assert {site.client(number).seal().kind for number in range(3)} == {seal}
-            assert bool(keys.good(here.strongbox).unseal_keys) == (seal == "shamir")
-            assert keys.good(here.strongbox).shares == first.shares
-            with active(here, PODS) as client:
+            assert bool(keys.good(ctx.strongbox).unseal_keys) == (seal == "shamir")
+            assert keys.good(ctx.strongbox).shares == first.shares
+            with active(ctx, PODS) as client:
                 assert client.read("cubbyhole/kept") == {"since": "before"}
-            do(here.within(token=seal), "vault.rekey", pods=PODS, shares=3, threshold=2)
-            first = keys.good(here.strongbox)
+            do(ctx.within(token=seal), "vault.rekey", pods=PODS, shares=3, threshold=2)
+            first = keys.good(ctx.strongbox)

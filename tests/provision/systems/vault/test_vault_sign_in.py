@@ -1,4 +1,4 @@
-"""By whose word pods sign in at Vault: the authority of Kubernetes, also when another one follows it."""
+"""Vault's Kubernetes auth method follows a rotation of the Kubernetes CA."""
 
 from __future__ import annotations
 
