@@ -1,4 +1,4 @@
-"""Sealed copies of a cluster's data: they open whole or not at all; and what a copy of etcd is."""
+"""The integrity of encrypted snapshots, and detection of etcd snapshot formats."""
 
 from __future__ import annotations
 
@@ -36,10 +36,16 @@ def test_a_copy_comes_back_as_it_was_and_shows_nothing_on_the_disk(copies: Copie
 
 def test_a_copy_that_was_cut_off_or_altered_does_not_open(copies: Copies, target: Target) -> None:
     copies.keep("etcd-1", PIECES)
-    whole = file_of(target).read_bytes()
-    for spoiled in (whole[:-1], whole[:-20], whole[:60], whole[:40] + b"x" + whole[41:], whole + b"x"):
-        file_of(target).write_bytes(spoiled)
-        if spoiled.startswith(whole):  # what stands behind the end is not read
+    original = file_of(target).read_bytes()
+    for damaged in (
+        original[:-1],
+        original[:-20],
+        original[:60],
+        original[:40] + b"x" + original[41:],
+        original + b"x",
+    ):
+        file_of(target).write_bytes(damaged)
+        if damaged.startswith(original):  # bytes after the end marker are ignored
             assert b"".join(copies.read("etcd-1")) == b"".join(PIECES)
             continue
         with pytest.raises(CopyDamaged, match="etcd-1 is damaged after chunk"):
@@ -47,12 +53,12 @@ def test_a_copy_that_was_cut_off_or_altered_does_not_open(copies: Copies, target
 
 
 def test_a_copy_that_could_not_be_written_to_its_end_is_none(copies: Copies) -> None:
-    def broken() -> object:
+    def fail_midstream() -> object:
         yield b"first"
         raise ConnectionError
 
     with pytest.raises(ConnectionError):
-        copies.keep("etcd-1", broken())  # type: ignore[arg-type]
+        copies.keep("etcd-1", fail_midstream())  # type: ignore[arg-type]
     assert copies.names() == ()
 
 
@@ -60,9 +66,9 @@ DATABASE = bytes(16) + (0xED0CDAED).to_bytes(4, "little") + bytes(4096 - 20)
 
 
 def passed(data: bytes, size: int) -> Examined:
-    found = Examined(data[start : start + size] for start in range(0, len(data), size))
-    assert b"".join(found) == data
-    return found
+    stream = Examined(data[start : start + size] for start in range(0, len(data), size))
+    assert b"".join(stream) == data
+    return stream
 
 
 @pytest.mark.parametrize("size", [7, 32, 4096, 5000])

@@ -1,4 +1,4 @@
-"""A journal or strongbox that is damaged ends a command in a word of what is wrong."""
+"""A damaged journal or secret store produces a clear error."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from meshlab.provision.state.secret_store import Strongbox, StrongboxError
 from meshlab.provision.state.workspace import Workspace
 
 
-@pytest.mark.parametrize("kept", [0, 10, 20, 36, 40, 63])
-def test_a_strongbox_that_was_cut_off_says_so(kept: int, tmp_path: Path) -> None:
-    box = Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key")
-    box.put("a", Secret(b"x"))
-    (tmp_path / "strongbox.bin").write_bytes((tmp_path / "strongbox.bin").read_bytes()[:kept])
+@pytest.mark.parametrize("size_bytes", [0, 10, 20, 36, 40, 63])
+def test_a_strongbox_that_was_cut_off_says_so(size_bytes: int, tmp_path: Path) -> None:
+    store = Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key")
+    store.put("a", Secret(b"x"))
+    (tmp_path / "strongbox.bin").write_bytes((tmp_path / "strongbox.bin").read_bytes()[:size_bytes])
     with pytest.raises(StrongboxError, match=r"truncated|not a secret store|cannot decrypt"):
-        box.names()
+        store.names()
 
 
 def test_a_strongbox_or_key_that_is_no_file_is_refused_and_not_waited_for(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""The journal keeps what it said it kept, and says so when it cannot."""
+"""Journal durability, fencing and the runner's lease."""
 
 from __future__ import annotations
 
@@ -35,21 +35,23 @@ def workspace(tmp_path: Path) -> Workspace:
 
 def writer(workspace: Workspace) -> Journal:
     journal = Journal(workspace.journal)
-    journal.seize(lambda stands_until: 0.0)
+    journal.seize(lambda current_expiry: 0.0)
     return journal
 
 
 def test_a_new_journal_can_be_opened_by_many_at_once(tmp_path: Path) -> None:
-    def opened(path: Path, together: threading.Barrier) -> None:
+    def open_journal(path: Path, together: threading.Barrier) -> None:
         together.wait()
         with Journal(path):
             pass
 
     with ThreadPoolExecutor(6) as pool:
-        for number in range(60):  # one in ten met the moment in which SQLite refuses
-            together = threading.Barrier(6)
-            for one in [pool.submit(opened, tmp_path / f"{number}.sqlite", together) for _ in range(6)]:
-                one.result()
+        for number in range(60):  # about one round in ten hits SQLite's WAL switch race
+            barrier = threading.Barrier(6)
+            for future in [
+                pool.submit(open_journal, tmp_path / f"{number}.sqlite", barrier) for _ in range(6)
+            ]:
+                future.result()
 
 
 def test_a_torn_tail_loses_only_the_rows_that_were_never_acknowledged(
@@ -59,16 +61,16 @@ def test_a_torn_tail_loses_only_the_rows_that_were_never_acknowledged(
         for number in range(8):
             journal.add("r", f"step-{number}", Kind.INTENT)
         wal = workspace.journal.with_name("journal.sqlite-wal")
-        whole = wal.read_bytes()
+        wal_bytes = wal.read_bytes()
         torn = tmp_path / "torn"
-        for cut in (1, 100, 1500, 4000, len(whole) // 2):
+        for cut in (1, 100, 1500, 4000, len(wal_bytes) // 2):
             shutil.rmtree(torn, ignore_errors=True)
             torn.mkdir()
             shutil.copy(workspace.journal, torn / "journal.sqlite")
-            (torn / "journal.sqlite-wal").write_bytes(whole[:-cut])
-            with Journal(torn / "journal.sqlite") as left:
-                left.check()
-                steps = [record.step for record in left.records()]
+            (torn / "journal.sqlite-wal").write_bytes(wal_bytes[:-cut])
+            with Journal(torn / "journal.sqlite") as recovered:
+                recovered.check()
+                steps = [record.step for record in recovered.records()]
             assert steps == [f"step-{n}" for n in range(len(steps))]
             assert len(steps) < 8
 
@@ -84,7 +86,7 @@ def test_an_altered_row_is_noticed(workspace: Workspace) -> None:
 
 
 def test_a_full_disk_is_an_error_before_the_effect(workspace: Workspace) -> None:
-    """ENOSPC stands in as the file-size limit of a child process: the write fails, the row is not there."""
+    """A child process's file-size limit simulates ENOSPC."""
     code = f"""
 import resource, signal, sys
 from pathlib import Path
@@ -104,9 +106,9 @@ except JournalError as error:
     sys.stdout.flush()
     import os; os._exit(7)
 """
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert done.returncode == 7, done.stderr
-    assert "cannot be written" in done.stdout
+    process = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
+    assert process.returncode == 7, process.stderr
+    assert "cannot be written" in process.stdout
     with Journal(workspace.journal) as journal:
         journal.check()
         assert [record.step for record in journal.records()] == ["first"]
@@ -222,8 +224,8 @@ except Busy:
     print("busy", runner_alive(workspace))
 """
     with Lease(workspace, lease_s=PATIENCE_S):
-        done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout == "busy True\n"
+        process = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert process.stdout == "busy True\n"
 
 
 def test_a_run_that_was_given_up_is_not_gone_on_with(workspace: Workspace) -> None:
@@ -332,8 +334,8 @@ def test_a_journal_is_its_owners_alone_waits_for_the_disk_and_is_not_made_by_who
     begun: Journal, tmp_path: Path
 ) -> None:
     assert begun.path.stat().st_mode & 0o777 == 0o600
-    asked = ("journal_mode", "synchronous", "fullfsync")
-    assert [begun._rows(f"PRAGMA {name}", ())[0][0] for name in asked] == ["wal", 2, 1]
+    pragmas = ("journal_mode", "synchronous", "fullfsync")
+    assert [begun._rows(f"PRAGMA {name}", ())[0][0] for name in pragmas] == ["wal", 2, 1]
     with pytest.raises(JournalError, match="does not exist"):
         Journal(tmp_path / "none.sqlite", read_only=True)
 

@@ -1,4 +1,4 @@
-"""What another hand did to a journal is found, and its first place named."""
+"""Tampering with a journal is detected, and the first bad entry is reported."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def written(tmp_path: Path) -> Path:
     """The journal of two runs."""
     workspace = Workspace(tmp_path)
     with Lease(workspace):
-        pass  # so that life and fence are two numbers, and to swap them is to change something
+        pass  # makes the generation and fencing token differ, so that swapping them is a change
     with Lease(workspace) as journal:
         for run in ("first", "second"):
             journal.enter_approval(f"nonce of {run}", "hash", "apply", "ann", 4e9)
@@ -51,37 +51,37 @@ def written(tmp_path: Path) -> Path:
 
 
 def tamper(db: sqlite3.Connection, chance: random.Random) -> str:
-    """Alters, removes or swaps something, as a person with an editor would; says what."""
-    part = chance.choice(list(LASTING))
-    key = LASTING[part]
-    where = "WHERE name IN ('life', 'fence')" if part == "state" else ""
-    rows = db.execute(f"SELECT {key} FROM {part} {where}").fetchall()
-    columns = [row[1] for row in db.execute(f"PRAGMA table_info({part})")]
-    (one,), (other,) = chance.sample(rows, 2)
-    deed = chance.choice(["edit", "remove", "swap"])
-    if deed == "remove":
-        db.execute(f"DELETE FROM {part} WHERE {key} = ?", (one,))
-    elif deed == "swap":
-        aside = -1 if key == "seq" else "aside"
-        for name, row in ((aside, one), (one, other), (other, aside)):
-            db.execute(f"UPDATE {part} SET {key} = ? WHERE {key} = ?", (name, row))
+    """Randomly edit, remove or swap rows, and return a description of the change."""
+    table = chance.choice(list(LASTING))
+    key = LASTING[table]
+    where = "WHERE name IN ('life', 'fence')" if table == "state" else ""
+    rows = db.execute(f"SELECT {key} FROM {table} {where}").fetchall()
+    columns = [row[1] for row in db.execute(f"PRAGMA table_info({table})")]
+    (first,), (other,) = chance.sample(rows, 2)
+    action = chance.choice(["edit", "remove", "swap"])
+    if action == "remove":
+        db.execute(f"DELETE FROM {table} WHERE {key} = ?", (first,))
+    elif action == "swap":
+        temporary = -1 if key == "seq" else "aside"
+        for name, row in ((temporary, first), (first, other), (other, temporary)):
+            db.execute(f"UPDATE {table} SET {key} = ? WHERE {key} = ?", (name, row))
     else:
         column = chance.choice([name for name in columns if name != key])
         # A digit appended to a float can round to the same value.
-        db.execute(f"UPDATE {part} SET {column} = '7' || ifnull({column}, 0) WHERE {key} = ?", (one,))
-    return f"{deed} {part} {one} {other}"
+        db.execute(f"UPDATE {table} SET {column} = '7' || ifnull({column}, 0) WHERE {key} = ?", (first,))
+    return f"{action} {table} {first} {other}"
 
 
 def test_a_thousand_tamperings_are_a_thousand_findings(written: Path) -> None:
-    chance = random.Random(7)
+    rng = random.Random(7)
     missed = []
     with sqlite3.connect(written) as original:
         for _ in range(TAMPERINGS):
             with sqlite3.connect(":memory:") as copy:
                 original.backup(copy)
-                deed = tamper(copy, chance)
+                action = tamper(copy, rng)
                 if not chain.first_break(copy):
-                    missed.append(deed)
+                    missed.append(action)
             copy.close()
     original.close()
     assert missed == []
@@ -112,22 +112,22 @@ def test_a_journal_that_was_cut_back_with_its_chain_does_not_fit_its_seal(writte
 
 
 def test_a_journal_that_does_not_continue_its_seal_is_not_sealed_anew(written: Path) -> None:
-    box = Strongbox(written.with_name("strongbox.bin"), written.with_name("strongbox.key"))
+    store = Strongbox(written.with_name("strongbox.bin"), written.with_name("strongbox.key"))
     with Journal(written) as journal:
-        seal(journal, box)
+        seal(journal, store)
         last = int(journal.head().split()[0])
-        written_again = sqlite3.connect(written)
-        with written_again as db:  # another hand takes the last word back, and its link with it
+        connection = sqlite3.connect(written)
+        with connection as db:  # undo the last change and remove its link
             db.execute("DELETE FROM state WHERE name = 'life'")
             db.execute("DELETE FROM chain WHERE seq = ?", (last,))
             db.execute("UPDATE sqlite_sequence SET seq = ? WHERE name = 'chain'", (last - 1,))
-        written_again.close()
+        connection.close()
         journal.begin("third", "hash", "bring-up", 2)
-        for _ in range(2):  # what was refused once is refused again: the older seal stays
+        for _ in range(2):  # a failed attempt keeps the previous seal
             with pytest.raises(JournalDamaged, match=f"entry {last} does not match the hash"):
-                seal(journal, box)
+                seal(journal, store)
         with pytest.raises(JournalDamaged, match="hash saved"):
-            verify(journal, box)
+            verify(journal, store)
 
 
 def test_no_plan_is_begun_on_a_journal_that_was_altered(
@@ -150,14 +150,14 @@ def test_a_damaged_journal_has_a_way_on(
 ) -> None:
     workspace = Workspace.of(target, "hybrid")
     target.save(workspace.directory / "target.json")
-    where = str(workspace.directory / "target.json")
-    box = Strongbox(workspace.strongbox, workspace.strongbox_key)
-    box.put("retired/2/talosconfig", Secret("of the third life"))
+    target_file = str(workspace.directory / "target.json")
+    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
+    store.put("retired/2/talosconfig", Secret("of the third life"))
     with Lease(workspace) as journal:
         for number in range(200):
             journal.add("run", f"step-{number}", Kind.RESULT, "x" * 200)
-        seal(journal, box)
-    command("verify", SPEC, where, as_json=True)
+        seal(journal, store)
+    command("verify", SPEC, target_file, as_json=True)
     assert json.loads(capsys.readouterr().out) == {"rows": 200, "sealed": True}
     if damage == "row":
         with sqlite3.connect(workspace.journal) as db:
@@ -168,17 +168,17 @@ def test_a_damaged_journal_has_a_way_on(
         half = len(raw) // 2
         workspace.journal.write_bytes(raw[:half] if damage == "half" else bytes(len(raw)))
     with pytest.raises(CheckFailed, match="journal repair"):
-        command("verify", SPEC, where)
+        command("verify", SPEC, target_file)
 
-    command("mend", SPEC, where, as_json=True)
+    command("mend", SPEC, target_file, as_json=True)
 
-    told = json.loads(capsys.readouterr().out)
-    assert told["rows"] == 199 if damage == "row" else told["rows"] < 199
-    assert Path(told["aside"]).exists()
+    report = json.loads(capsys.readouterr().out)
+    assert report["rows"] == 199 if damage == "row" else report["rows"] < 199
+    assert Path(report["aside"]).exists()
     with Journal(workspace.journal) as journal:
         journal.check()
         assert journal.life() == 3, "secrets of the lives before are never overwritten"
-    command("verify", SPEC, where)
+    command("verify", SPEC, target_file)
 
 
 def test_a_journal_of_an_older_version_gets_its_chain(written: Path) -> None:

@@ -1,4 +1,4 @@
-"""No secret of a cluster is in clear anywhere on the machine, at whatever moment its runner is killed."""
+"""A killed runner leaves no plaintext secret on the machine, at any point in a step."""
 
 from __future__ import annotations
 
@@ -27,24 +27,24 @@ BEGUN = rb"-----BEGIN [A-Z0-9 ]+-----"
 
 
 def canaries(box: Strongbox) -> set[bytes]:
-    """Every long word in the strongbox, and each line of the keys in it; but no certificates, which are public."""
-    found = set()
+    """Return every long token and private key line in the store. Certificates are public and are skipped."""
+    tokens = set()
     for name in sorted(set(box.names()) - {"ownership"}):  # resource ids are not secret
-        for word in WORD.findall(box.need(name).reveal_bytes()):
+        for token in WORD.findall(box.need(name).reveal_bytes()):
             try:
-                inside = base64.b64decode(word, validate=True)
+                decoded = base64.b64decode(token, validate=True)
             except ValueError:
-                inside = b""
-            if inside.startswith(b"-----BEGIN CERTIFICATE"):
+                decoded = b""
+            if decoded.startswith(b"-----BEGIN CERTIFICATE"):
                 continue
-            found.add(word[:64])
-            if re.match(BEGUN, inside):
-                found |= set(WORD.findall(re.sub(rb"-----[^-]+-----", b"", inside)))
-    return found
+            tokens.add(token[:64])
+            if re.match(BEGUN, decoded):
+                tokens |= set(WORD.findall(re.sub(rb"-----[^-]+-----", b"", decoded)))
+    return tokens
 
 
 def everywhere(*folders: Path) -> Iterator[tuple[str, bytes]]:
-    """Everything that a killed process may have left: files, and what its relatives were started with."""
+    """Yield the files in `folders`, and the environment and command line of every process."""
     files = [file for folder in folders for file in folder.rglob("*") if file.is_file()]
     files += [
         Path("/proc") / p.name / f for p in Path("/proc").glob("[0-9]*") for f in ("environ", "cmdline")
@@ -52,16 +52,16 @@ def everywhere(*folders: Path) -> Iterator[tuple[str, bytes]]:
     for file in files:
         try:
             yield str(file), file.read_bytes()
-        except OSError:  # it ended, or is not ours
+        except OSError:  # the process has exited or belongs to another user
             continue
 
 
 def secret_plan(world: Path) -> Plan:
-    made = step(world, "secrets", "named")
+    template = step(world, "secrets", "named")
     return plan_of(
-        replace(made, operation="strongbox.talos-secrets"),
+        replace(template, operation="strongbox.talos-secrets"),
         replace(
-            made,
+            template,
             id="config",
             operation="strongbox.talosconfig",
             needs=("secrets",),
@@ -73,9 +73,9 @@ def secret_plan(world: Path) -> Plan:
 
 @pytest.fixture
 def temporary() -> Iterator[Path]:
-    """A temporary folder of the test's own, with a name so short that a socket in it can have one."""
-    with tempfile.TemporaryDirectory(prefix="m") as made:
-        yield Path(made)
+    """A private temporary directory with a path short enough for a Unix socket."""
+    with tempfile.TemporaryDirectory(prefix="m") as path:
+        yield Path(path)
 
 
 @pytest.mark.parametrize("boundary", ["after-intent", "inside-effect", "after-effect", "after-result"])
@@ -101,11 +101,11 @@ def test_a_killed_runner_leaves_no_secret_in_clear(
     assert (tmp_path / "killed").exists(), run.text
     assert run.outcome is Outcome.RUNNING
 
-    wanted = canaries(Strongbox(workspace.strongbox, workspace.strongbox_key))
-    assert len(wanted) > 20
-    seen = [
+    tokens = canaries(Strongbox(workspace.strongbox, workspace.strongbox_key))
+    assert len(tokens) > 20
+    leaks = [
         name
         for name, data in everywhere(tmp_path, temporary, Path("/dev/shm"))
-        if any(word in data for word in wanted)
+        if any(token in data for token in tokens)
     ]
-    assert seen == []
+    assert leaks == []

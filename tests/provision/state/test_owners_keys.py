@@ -1,4 +1,4 @@
-"""What opens a cluster, for its owner: files, a sealed backup, and a strongbox that is missing."""
+"""Exporting a cluster's credentials, and backing up and restoring its secret store."""
 
 from __future__ import annotations
 
@@ -33,18 +33,18 @@ SPEC = data_file("reference.yaml")
 
 @pytest.fixture
 def real(target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
-    """A file of a real target, whose cluster was brought up."""
+    """The file of a real target with a provisioned cluster."""
     monkeypatch.setenv("MESHLAB_KEYS", str(tmp_path / "keys"))
-    there = replace(target, name="prod", dial_rules=(), real=True)
-    workspace = Workspace.of(there, "hybrid")
+    real_target = replace(target, name="prod", dial_rules=(), real=True)
+    workspace = Workspace.of(real_target, "hybrid")
     with Lease(workspace) as journal:
         journal.add("run", "strongbox/talosconfig", Kind.RESULT, data={"kept": TALOSCONFIG})
-    box = Strongbox(workspace.strongbox, workspace.strongbox_key)
-    box.put(TALOSCONFIG, Secret("context: hybrid"))
-    box.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
-    box.put(INIT_REPLY, Secret('{"keys": ["share"]}'))
+    store = Strongbox(workspace.strongbox, workspace.strongbox_key)
+    store.put(TALOSCONFIG, Secret("context: hybrid"))
+    store.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
+    store.put(INIT_REPLY, Secret('{"keys": ["share"]}'))
     path = tmp_path / "prod.json"
-    there.save(path)
+    real_target.save(path)
     return str(path)
 
 
@@ -75,7 +75,7 @@ def test_a_real_clusters_credentials_take_words_and_are_for_their_owner_alone(
 def test_a_cluster_that_is_reached_from_the_internet_has_a_kubeconfig_for_there(
     real: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Public, "address", lambda way, machine: "192.0.2.7")
+    monkeypatch.setattr(Public, "address", lambda route, machine: "192.0.2.7")
     replace(Target.load(real), reach=(ReachRule("10.20.0.0/16", "public"),)).save(real)
     credentials(SPEC, real, tmp_path / "mine", approve="credentials hybrid")
     cluster = yaml_text.load((tmp_path / "mine" / "kubeconfig").read_text())["clusters"][0]["cluster"]
@@ -85,10 +85,10 @@ def test_a_cluster_that_is_reached_from_the_internet_has_a_kubeconfig_for_there(
 def test_a_strongbox_that_is_gone_is_asked_for_and_comes_back_from_its_backup(
     real: str, words: Path, tmp_path: Path
 ) -> None:
-    sealed = tmp_path / "sealed"
+    backup_file = tmp_path / "sealed"
     target = Target.load(real)
-    backup(SPEC, real, sealed, words)
-    assert b"context: hybrid" not in sealed.read_bytes()
+    backup(SPEC, real, backup_file, words)
+    assert b"context: hybrid" not in backup_file.read_bytes()
     workspace = Workspace.of(target, "hybrid")
     workspace.strongbox.unlink()
     workspace.strongbox_key.unlink()
@@ -96,34 +96,34 @@ def test_a_strongbox_that_is_gone_is_asked_for_and_comes_back_from_its_backup(
         pass
     words.write_text("other words than these")
     with pytest.raises(StrongboxError, match="cannot decrypt"):
-        restore(SPEC, sealed, real, passphrase_file=words)
+        restore(SPEC, backup_file, real, passphrase_file=words)
     words.write_text("five plain words in line")
-    restore(SPEC, sealed, real, passphrase_file=words)
+    restore(SPEC, backup_file, real, passphrase_file=words)
     with opened(target, "hybrid") as context:
         assert context.strongbox.need(TALOSCONFIG) == Secret(b"context: hybrid")
     with pytest.raises(InputError, match="already exists"):
-        restore(SPEC, sealed, real, passphrase_file=words)
+        restore(SPEC, backup_file, real, passphrase_file=words)
 
 
 def test_a_backup_opens_the_cluster_on_a_machine_whose_journal_is_another(
     real: str, words: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    sealed = tmp_path / "sealed"
+    backup_file = tmp_path / "sealed"
     target = Target.load(real)
     workspace = Workspace.of(target, "hybrid")
     with Journal(workspace.journal) as journal:
         seal(journal, Strongbox.of(workspace))
-    backup(SPEC, real, sealed, words)
-    there = replace(target, directory=tmp_path / "another machine")
-    there.save(tmp_path / "there.json")
-    here = str(tmp_path / "there.json")
-    with Lease(Workspace.of(there, "hybrid")) as journal:
+    backup(SPEC, real, backup_file, words)
+    other_target = replace(target, directory=tmp_path / "another machine")
+    other_target.save(tmp_path / "there.json")
+    other_target_file = str(tmp_path / "there.json")
+    with Lease(Workspace.of(other_target, "hybrid")) as journal:
         journal.add("run", "aws/vpc", Kind.RESULT)
-        restore(SPEC, sealed, here, passphrase_file=words)
+        restore(SPEC, backup_file, other_target_file, passphrase_file=words)
         capsys.readouterr()
-        look_at("verify", SPEC, here, as_json=True)
+        look_at("verify", SPEC, other_target_file, as_json=True)
         assert json.loads(capsys.readouterr().out) == {"rows": 1, "sealed": False}
-        seal(journal, Strongbox.of(Workspace.of(there, "hybrid")))
+        seal(journal, Strongbox.of(Workspace.of(other_target, "hybrid")))
 
 
 def test_without_a_backup_a_person_says_so_before_it_goes_on(real: str) -> None:

@@ -1,4 +1,4 @@
-"""The strongbox keeps secrets shut away, whole, and never overwrites one by accident."""
+"""The secret store's encryption, integrity checks and overwrite protection."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_what_is_put_in_comes_out_and_is_nowhere_in_the_files(box: Strongbox, tm
 
 
 def test_two_writers_lose_nothing(box: Strongbox, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each write is read, add, write all: the second one comes just when the first has read and not yet written."""
+    """The second write starts between the first writer's read and write."""
     other = Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key")
     lock = fcntl.flock
     write = box._write
@@ -38,18 +38,18 @@ def test_two_writers_lose_nothing(box: Strongbox, tmp_path: Path, monkeypatch: p
 
     second = threading.Thread(target=put)
 
-    def locked(file: int, how: int) -> None:
+    def signal_then_lock(file: int, how: int) -> None:
         if threading.current_thread() is second:
             waits_or_is_done.set()
         lock(file, how)
 
-    def written(content: dict[str, bytes]) -> None:
+    def race_then_write(content: dict[str, bytes]) -> None:
         second.start()
         assert waits_or_is_done.wait(PATIENCE_S)
         write(content)
 
-    monkeypatch.setattr(fcntl, "flock", locked)
-    monkeypatch.setattr(box, "_write", written)
+    monkeypatch.setattr(fcntl, "flock", signal_then_lock)
+    monkeypatch.setattr(box, "_write", race_then_write)
     box.put("first", Secret("x"))
     second.join(PATIENCE_S)
     assert box.names() == ("first", "second")

@@ -1,4 +1,4 @@
-"""A key in the temporary folder of earlier releases' tests is moved, and never lost on the way."""
+"""A key that earlier releases' tests put in a temporary folder is moved without risk of loss."""
 
 from __future__ import annotations
 

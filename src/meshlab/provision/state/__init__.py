@@ -1,1 +1,4 @@
-"""What belongs to one cluster on one target: its journal, secrets, lease, approval and connections."""
+"""Per-cluster state: the journal, secret store, lease, approvals and connections.
+
+Start at `workspace.Workspace` for the files on disk, then read `journal.Journal`.
+"""

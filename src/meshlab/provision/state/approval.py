@@ -1,4 +1,4 @@
-"""Approval: a person's word for one plan - bound to its hash, good for one run, and not for ever."""
+"""Operator approvals. Each is bound to a plan's hash, is valid for one run, and expires."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ LIFETIME_S = 900.0
 
 
 class NotApproved(MeshlabError):
-    """There is no valid approval for this plan; the text says what to type."""
+    """The plan has no valid approval. The message includes the phrase to type."""
 
 
 @dataclass(frozen=True)
 class Approval:
-    """A right to run one plan once. `nonce` names it in the journal, where its use is recorded."""
+    """Permission to run a plan once. `nonce` identifies it in the journal, which records its use."""
 
     nonce: str
     plan_hash: str
@@ -32,11 +32,10 @@ class Approval:
 
 
 def phrase(plan: Plan, purpose: Literal["apply", "override"] = "apply") -> str:
-    """Gives what a person must type to approve a plan (or to override the guard's refusals of it)."""
-    word = {"bring-up": "apply", "destroy": "destroy", "maintenance": "apply", "recovery": "recover"}[
-        plan.purpose
-    ]
-    return f"{word if purpose == 'apply' else 'override'} {plan.short}"
+    """Return the phrase that approves a plan or overrides the guard's refusal of it."""
+    verbs = {"bring-up": "apply", "destroy": "destroy", "maintenance": "apply", "recovery": "recover"}
+    verb = verbs[plan.purpose]
+    return f"{verb if purpose == 'apply' else 'override'} {plan.short}"
 
 
 def split_phrase(typed: str) -> tuple[str, tuple[str, ...]]:
@@ -61,29 +60,23 @@ def approve(
     purpose: Literal["apply", "override"] = "apply",
     lifetime_s: float = LIFETIME_S,
 ) -> Approval:
-    """Enters a person's typed word for a plan into the journal.
-
-    Raises
-    ------
-    NotApproved
-        The words are not those of this plan.
-    """
-    wanted = phrase(plan, purpose)
-    given, wipes = split_phrase(typed)
-    if given != wanted or (wipes and purpose != "apply"):
-        raise NotApproved(f"to {purpose} this plan, type exactly: {wanted}")
+    """Record an approval in the journal. Raises `NotApproved` if `typed` is not the plan's phrase."""
+    expected = phrase(plan, purpose)
+    actual, wipes = split_phrase(typed)
+    if actual != expected or (wipes and purpose != "apply"):
+        raise NotApproved(f"to {purpose} this plan, type exactly: {expected}")
     approval = Approval(secrets.token_hex(8), plan.hash, purpose, time.time() + lifetime_s, wipes)
     journal.enter_approval(approval.nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
     return approval
 
 
 def consume(approval: Approval | None, plan: Plan, journal: Journal, run: str) -> None:
-    """Uses an approval up for a run.
+    """Mark an approval as used by a run.
 
     Raises
     ------
     NotApproved
-        There is none, it is for another plan, was used before, or is too old.
+        The approval is missing, for another plan, already used or expired.
     """
     if approval is None:
         raise NotApproved(f"this plan makes {len(plan.changes)} changes: type `{phrase(plan)}` to approve it")

@@ -55,7 +55,9 @@ def missing_clients(plan: Plan, target: Target, steps: Collection[str] | None = 
     for step in plan:
         if steps is None or step.id in steps:
             needed = systems_of(step)
-            for system in (*needed, "omni") if proxied and "talos" in needed else needed:
+            if proxied and "talos" in needed:
+                needed = (*needed, "omni")
+            for system in needed:
                 if system not in available:
                     missing.setdefault(system, []).append(step.id)
     return missing
@@ -100,7 +102,9 @@ def _require_omni_role(plan: Plan, target: Target) -> None:
 def _require_node_names(plan: Plan, target: Target, steps: Collection[str] | None) -> None:
     """A drain treats a missing Node as drained, so an upgrade would reboot a Node of another name with its pods."""
     uncordoned = {step.settings["node"] for step in plan if step.operation == "kubernetes.uncordon"}
-    drains = [s for s in plan if s.operation == "kubernetes.drain" and (steps is None or s.id in steps)]
+    drains = [
+        step for step in plan if step.operation == "kubernetes.drain" and (steps is None or step.id in steps)
+    ]
     with Connections.read_only(target, plan.cluster) as connections:
         for name in (str(step.settings["node"]) for step in drains):
             if name in uncordoned and connections.kubernetes.find("v1", "Node", name) is None:

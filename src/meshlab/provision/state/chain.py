@@ -1,7 +1,8 @@
-"""The journal's rows as a hash chain: every change of a row is a link, and each link holds the one before it.
+"""A hash chain that makes the journal tamper-evident.
 
-A row that was altered, removed, added or moved by another hand does not fit its links any more. Who alters those too
-must alter all that follow, and the head of the chain is sealed in the strongbox at each approval and at each run's end.
+Every change to a row appends a link that includes the previous link's hash. A row that is edited, removed,
+added or moved outside meshlab no longer matches. Rewriting its link changes all later ones, and the chain's
+head is saved in the secret store at each approval and at the end of each run.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ CREATE TABLE IF NOT EXISTS chain (
 _KEYS = {"records": "seq", "runs": "run", "approvals": "nonce", "state": "name"}
 _NAMES = {"records": "row", "runs": "run", "approvals": "approval"}
 _PASSING = "('lease', 'hold', 'held-by')"
-"""State that says how things are this minute; it is in no chain."""
+"""State entries that are excluded from the chain."""
 
 
 def enter(db: sqlite3.Connection, part: str, name: object) -> None:
-    """Adds the link of a row as it is now; in the transaction that wrote the row."""
+    """Append a link for a row's current content. Call this in the transaction that wrote the row."""
     row = db.execute(f"SELECT * FROM {part} WHERE {_KEYS[part]} = ?", (name,)).fetchone()
     last = db.execute("SELECT link FROM chain ORDER BY seq DESC LIMIT 1").fetchone()
     digest = _hash(*row)
@@ -33,46 +34,46 @@ def enter(db: sqlite3.Connection, part: str, name: object) -> None:
 
 
 def enter_all(db: sqlite3.Connection) -> None:
-    """Begins the chain of a journal that has none yet, with every row that is in it."""
+    """Link every existing row if the journal has no chain yet."""
     if db.execute("SELECT 1 FROM chain LIMIT 1").fetchone() is None:
-        for part, name, _ in _rows(db):
-            enter(db, part, name)
+        for table, name, _ in _rows(db):
+            enter(db, table, name)
 
 
 def head(db: sqlite3.Connection) -> str:
-    """Gives number and hash of the last link, as they are sealed."""
+    """Return the sequence number and hash of the last link."""
     row = db.execute("SELECT seq, link FROM chain ORDER BY seq DESC LIMIT 1").fetchone()
     return f"{row[0]} {row[1]}" if row else "0 "
 
 
 def first_break(db: sqlite3.Connection, sealed: str = "") -> str:
-    """Says what is the first thing in the journal that is not as it was written; "" where all is.
+    """Describe the first inconsistency in the journal, or return "" if it is intact.
 
     Parameters
     ----------
-    sealed
-        A `head` that was kept elsewhere.
+    sealed_head
+        An earlier result of `read_head`, which the chain must contain.
     """
     return min(_breaks(db, sealed), default=(0, ""))[1]
 
 
 def _breaks(db: sqlite3.Connection, sealed: str) -> Iterator[tuple[int, str]]:
-    """Gives everything that does not fit, with the link where it begins."""
+    """Yield the link number and description of each inconsistency."""
     latest: dict[tuple[str, str], tuple[int, str]] = {}
     links = {0: ""}
     previous = ""
     expected = 1
-    for seq, part, name, digest, link in db.execute("SELECT * FROM chain ORDER BY seq"):
+    for seq, table, name, digest, link in db.execute("SELECT * FROM chain ORDER BY seq"):
         if seq != expected:
             yield expected, f"entry {expected} is missing"
-        elif link != _hash(previous, part, name, digest):
-            yield seq, f"entry {seq} ({_called(part, name)}) was modified or reordered"
+        elif link != _hash(previous, table, name, digest):
+            yield seq, f"entry {seq} ({_called(table, name)}) was modified or reordered"
         previous = link
         expected = int(seq) + 1
         links[int(seq)] = str(link)
-        latest[str(part), str(name)] = int(seq), str(digest)
-    written = db.execute("SELECT seq FROM sqlite_sequence WHERE name = 'chain'").fetchone()
-    if written and written[0] != expected - 1:
+        latest[str(table), str(name)] = int(seq), str(digest)
+    last_issued = db.execute("SELECT seq FROM sqlite_sequence WHERE name = 'chain'").fetchone()
+    if last_issued and last_issued[0] != expected - 1:
         yield expected, f"entry {expected} and all later entries are missing"
     number, _, link = sealed.partition(" ")
     if sealed and links.get(int(number)) != link:
@@ -80,21 +81,21 @@ def _breaks(db: sqlite3.Connection, sealed: str) -> Iterator[tuple[int, str]]:
             int(number),
             f"entry {number} does not match the hash saved at the last approval or end of a run",
         )
-    for part, name, digest in _rows(db):
-        seq, known = latest.pop((part, str(name)), (expected, ""))
-        if not known:
-            yield seq, f"{_called(part, name)} was added outside meshlab"
-        elif known != digest:
-            yield seq, f"entry {seq} ({_called(part, name)}) was altered"
-    for (part, name), (seq, _) in latest.items():
-        yield seq, f"entry {seq} ({_called(part, name)}) was removed"
+    for table, name, digest in _rows(db):
+        seq, linked_digest = latest.pop((table, str(name)), (expected, ""))
+        if not linked_digest:
+            yield seq, f"{_called(table, name)} was added outside meshlab"
+        elif linked_digest != digest:
+            yield seq, f"entry {seq} ({_called(table, name)}) was altered"
+    for (table, name), (seq, _) in latest.items():
+        yield seq, f"entry {seq} ({_called(table, name)}) was removed"
 
 
 def _rows(db: sqlite3.Connection) -> Iterator[tuple[str, object, str]]:
-    for part, key in _KEYS.items():
-        where = f"WHERE name NOT IN {_PASSING}" if part == "state" else ""
-        for name, *row in db.execute(f"SELECT {key}, * FROM {part} {where} ORDER BY rowid"):
-            yield part, name, _hash(*row)
+    for table, key in _KEYS.items():
+        where = f"WHERE name NOT IN {_PASSING}" if table == "state" else ""
+        for name, *row in db.execute(f"SELECT {key}, * FROM {table} {where} ORDER BY rowid"):
+            yield table, name, _hash(*row)
 
 
 def _called(part: str, name: object) -> str:
@@ -106,5 +107,5 @@ def _hash(*parts: object) -> str:
 
 
 def _plain(value: object) -> object:
-    """Numbers that are names are text in the chain."""
+    """Convert integers to text, because the chain stores row keys as text."""
     return str(value) if isinstance(value, int) else value

@@ -1,4 +1,4 @@
-"""The live clients of one cluster, made when first asked for and closed together."""
+"""The API clients of one cluster, created on first use and closed together."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ KUBECONFIG = "kubeconfig"
 JOIN_TOKEN = "omni join token"
 JOIN_CONFIG = "omni join configuration"
 VAULT_AUTHORITY = "vault authority"
-"""Names in the strongbox."""
+"""Entry names in the secret store."""
 _ASKING = ("describe", "get", "list", "simulate")
 
 
@@ -54,7 +54,7 @@ def _named(kubeconfig: str) -> Secret[bytes]:
 
 
 class Connections:
-    """Gives the clients of AWS, Talos, Kubernetes and Vault for one cluster on one target."""
+    """The AWS, Omni, Talos, Kubernetes and Vault clients for one cluster on one target."""
 
     def __init__(self, target: Target, cluster: str, strongbox: Strongbox) -> None:
         self.target = target
@@ -102,7 +102,7 @@ class Connections:
             stored = self.talosconfig
             if stored is None or stored is bound.talos or stored.cluster != bound.talos.cluster:
                 return True
-            # During a CA rotation one of the two trusts both authorities.
+            # During a CA rotation, one of the two trusts both CAs.
             if stored.ca not in bound.talos.ca and bound.talos.ca not in stored.ca:
                 return True
         return (bound.kubernetes is not None or bound.vault is not None) and KUBECONFIG not in self.strongbox
@@ -116,30 +116,32 @@ class Connections:
         self.close()
 
     def close(self) -> None:
-        """Closes what was opened."""
         self._open.close()
         self.reach.close()
 
     @contextmanager
     def one_look(self) -> Iterator[None]:
-        """Takes all questions in the block as one look: who is silent twice is not asked, and waited for, again.
+        """Share responses and connections among the read-only probes in a `with` block.
 
-        AWS is not asked the same twice, and one connection to a machine serves as long as it answers.
+        A host that fails to respond twice is not contacted again. AWS responses are cached, and each Talos
+        connection is reused until it fails.
         """
-        before, self._silence = self._silence, Silence()
+        outer_breaker = self._silence
+        self._silence = Silence()
         try:
             with self._looking:
                 if self._aws is not None:
                     self._looking.enter_context(self._aws.one_look())
                 yield
         finally:
-            self._silence, self._kept = before, Once()
+            self._silence = outer_breaker
+            self._kept = Once()
 
     # -- AWS
 
     @property
     def aws(self) -> AwsSession:
-        """The one session to AWS."""
+        """The shared AWS session."""
         from meshlab.live.aws.session import AwsSession
 
         with self._lock:
@@ -151,11 +153,11 @@ class Connections:
 
     def _hear(self, exchange: Exchange) -> None:
         if exchange.request_id and not exchange.operation.partition(".")[2].startswith(_ASKING):
-            heard = getattr(self._heard, "ids", [])
-            self._heard.ids = [*heard, exchange.request_id][-20:]
+            previous_ids = getattr(self._heard, "ids", [])
+            self._heard.ids = [*previous_ids, exchange.request_id][-20:]
 
     def request_ids(self) -> str:
-        """Gives the ids of this thread's changing requests since it last asked; CloudTrail finds them by these."""
+        """Return and clear the ids of this thread's mutating AWS requests, which identify them in CloudTrail."""
         ids = getattr(self._heard, "ids", [])
         self._heard.ids = []
         return " ".join(ids)
@@ -164,13 +166,7 @@ class Connections:
 
     @contextmanager
     def omni(self, *, timeout_s: float | None = None) -> Iterator[OmniClient]:
-        """Gives a client of Omni for a `with` block.
-
-        Raises
-        ------
-        NoWay
-            There is no endpoint of it, or no key.
-        """
+        """Yield an Omni client. Raises `NoRouteError` if the endpoint or key is missing."""
         from meshlab.live.omni.client import OmniClient
         from meshlab.live.omni.reach import account_for
 
@@ -196,22 +192,22 @@ class Connections:
 
     @property
     def talosconfig(self) -> Talosconfig | None:
-        """The stored credentials for the machines, else the user's; None before they were made."""
+        """The stored Talos credentials, else the user's, else None."""
         from meshlab.live.secret import Secret
         from meshlab.live.talos.talosconfig import Talosconfig
 
-        kept = self.strongbox.get(TALOSCONFIG)
-        if kept is None:
+        stored = self.strongbox.get(TALOSCONFIG)
+        if stored is None:
             bound: Talosconfig | None = self._bound.talos
             return bound
         with self._lock:
-            if self._access is None or self._access[0] != kept:
-                self._access = kept, Talosconfig.from_yaml(Secret(kept.reveal_text(), name="talosconfig"))
+            if self._access is None or self._access[0] != stored:
+                self._access = stored, Talosconfig.from_yaml(Secret(stored.reveal_text(), name="talosconfig"))
             return self._access[1]
 
     @property
     def talos_secrets(self) -> SecretsBundle:
-        """The cluster's Talos secrets. Reading them checks every key, and is done once."""
+        """The cluster's Talos secrets. They are cached because parsing validates every key."""
         from meshlab.live.secret import Secret
         from meshlab.live.talos.secrets_bundle import SecretsBundle
 
@@ -220,11 +216,11 @@ class Connections:
                 f"the Talos secrets of the bound cluster are not in {self.target.directory}: import the cluster with"
                 " `meshlab import --live TALOSCONFIG` and bind its target file"
             )
-        kept = self.strongbox.need(TALOS_SECRETS)
+        stored = self.strongbox.need(TALOS_SECRETS)
         with self._lock:
-            if self._bundle is None or self._bundle[0] != kept:
-                text = Secret(kept.reveal_text(), name=TALOS_SECRETS)
-                self._bundle = kept, SecretsBundle.from_yaml(text)
+            if self._bundle is None or self._bundle[0] != stored:
+                text = Secret(stored.reveal_text(), name=TALOS_SECRETS)
+                self._bundle = stored, SecretsBundle.from_yaml(text)
             return self._bundle[1]
 
     @contextmanager
@@ -236,21 +232,21 @@ class Connections:
         timeout_s: float | None = None,
         fingerprint: str = "",
     ) -> Iterator[TalosClient]:
-        """Gives a client of one machine for a `with` block.
+        """Yield a Talos client for one machine.
 
         Parameters
         ----------
         address
-            The machine's cluster address; the target says where that is dialled.
+            The machine's cluster address, which the target maps to an address to dial.
         maintenance
-            Without credentials, as a machine without a configuration is spoken to.
+            Connect without credentials, to a machine in maintenance mode.
         fingerprint
-            Of the one certificate that it may show; empty: any.
+            The fingerprint that the server certificate must have. If empty, it is not pinned.
 
         Raises
         ------
         TalosError
-            The machine was silent before in this look (`one_look`).
+            The machine was already unreachable in this `probe_session`.
         """
         from meshlab.live.talos.errors import TalosError
 
@@ -258,41 +254,41 @@ class Connections:
         if config is None and not maintenance and self.foreign:
             raise NoWay(not_bound("talos"))
         timeout = self.target.patience.call if timeout_s is None else timeout_s
-        silence = self._silence
-        if silence is not None:
-            silence.broken_by(address)
-        way = address, maintenance, timeout, fingerprint
+        breaker = self._silence
+        if breaker is not None:
+            breaker.broken_by(address)
+        cache_key = address, maintenance, timeout, fingerprint
 
-        def connected(until: ExitStack) -> TalosClient:
+        def open_client(until: ExitStack) -> TalosClient:
             return until.enter_context(
                 self.reach.talos(address, config, timeout_s=timeout, fingerprint=fingerprint)
             )
 
         try:
-            with ExitStack() as block:
+            with ExitStack() as stack:
                 yield (
-                    connected(block)
-                    if silence is None
-                    else self._kept.asked(way, lambda: connected(self._looking))
+                    open_client(stack)
+                    if breaker is None
+                    else self._kept.asked(cache_key, lambda: open_client(self._looking))
                 )
         except TalosError as error:
-            self._kept.forget(way)
-            if silence is not None and error.silent:
-                silence.heard_nothing(address, error)
+            self._kept.forget(cache_key)
+            if breaker is not None and error.silent:
+                breaker.heard_nothing(address, error)
             raise
 
     # -- Kubernetes, and Vault through it
 
     @property
     def kubernetes(self) -> KubernetesApi:
-        """The Kubernetes API over all control planes.
+        """The Kubernetes client, with failover across control-plane nodes.
 
         Raises
         ------
         StrongboxError
             There is no kubeconfig yet.
         KubernetesError
-            403: the one that the target names cannot be read.
+            The target's kubeconfig file cannot be read (reported as 403).
         """
         if self._bound.kubernetes is not None:
             from meshlab.live.kubernetes_bound import BoundKubernetesApi
@@ -304,13 +300,15 @@ class Connections:
                 return self._kubernetes
         if self.target.clients is not None and KUBECONFIG not in self.strongbox:
             raise StrongboxError(not_bound("kubernetes"))
-        kept = self.strongbox.need(KUBECONFIG)  # before there is that one, there is no cluster to ask
+        stored = self.strongbox.need(
+            KUBECONFIG
+        )  # without a stored kubeconfig, the cluster does not exist yet
         if self.target.kubeconfig:
-            kept = _named(self.target.kubeconfig)
+            stored = _named(self.target.kubeconfig)
         with self._lock:
-            if self._kubernetes is None or self._asked_with != kept:
-                self._asked_with = kept
-                self._kubernetes = self._open.enter_context(self._connect(kept))
+            if self._kubernetes is None or self._asked_with != stored:
+                self._asked_with = stored
+                self._kubernetes = self._open.enter_context(self._connect(stored))
             return self._kubernetes
 
     def stored_kubernetes(self) -> KubernetesApi:
@@ -335,44 +333,45 @@ class Connections:
     def _timeouts(self) -> Timeouts:
         from meshlab.live.kubernetes import Timeouts
 
-        answer = self.target.patience.call
-        return Timeouts(connect_s=min(3.0, answer), answer_s=answer)
+        timeout_s = self.target.patience.call
+        return Timeouts(connect_s=min(3.0, timeout_s), answer_s=timeout_s)
 
     def _connect(self, kubeconfig: Secret[bytes]) -> KubernetesApi:
         from meshlab.live.kubernetes import connect
 
         config = self.talosconfig
-        masters = config.endpoints if config and not config.through_omni else ()
-        endpoints = self.reach.api_servers(masters)
+        control_plane = config.endpoints if config and not config.through_omni else ()
+        endpoints = self.reach.api_servers(control_plane)
         return connect(kubeconfig, dial=self.reach.dial, timeouts=self._timeouts, endpoints=endpoints)
 
     def api_ready(self, master: str) -> bool:
-        """Tells whether the API server of a control plane says that it is ready; through Omni, whether any does."""
+        """Return whether a control-plane node's API server is ready. Through Omni, any ready server counts."""
         api = self.kubernetes
         if self._bound.kubernetes is not None:  # the user's client has one URL
             return api.ready()
-        # Of the kubeconfigs in a strongbox, only Omni's have a token.
+        # Among stored kubeconfigs, only Omni's have a token.
         through_omni = self.through_omni if self.target.kubeconfig else bool(api.proof)
         if through_omni or self.target.way_to(master).by == "endpoint":
             return api.ready()
         if master not in api.hosts:
             with self._lock:
-                self._kubernetes = None  # the cluster may have another master since this was opened
+                self._kubernetes = None  # a control-plane node may have joined since the client was created
             api = self.kubernetes
         return master in api.hosts and api.ready(master)
 
     @contextmanager
     def vault(self, pod: str, token: Secret[str] | None = None) -> Iterator[VaultClient]:
-        """Gives a client of one Vault pod for a `with` block.
+        """Yield a client for one Vault pod.
 
-        It speaks Vault's own TLS, over a port that the Kubernetes API forwards: no API server, kubelet or Omni reads a
-        token or a key, and none is sent to who has no certificate of Vault's authority for that pod. With
-        `BOUND_VAULT_TOKEN` the user's client is used instead, once it is known to reach the same Vault cluster.
+        The client uses Vault's own TLS over a Kubernetes port-forward, so the API server, kubelet and Omni
+        cannot read tokens or keys. These are sent only to a server with that pod's certificate from the Vault
+        CA. With `BOUND_VAULT_TOKEN` the user's client is used instead, once it is known to reach the same Vault
+        cluster.
 
         Raises
         ------
         VaultError
-            The pod was silent before in this look (`one_look`).
+            The pod was already unreachable in this `probe_session`.
         """
         from meshlab.live.kubernetes_streams import secured
         from meshlab.live.vault import VaultClient, VaultError
@@ -393,53 +392,53 @@ class Connections:
                     raise VaultError("invalid", f"this is not the Vault cluster of {pod}", bound.name)
                 yield bound
             return
-        silence = self._silence
-        if silence is not None:
-            silence.broken_by(pod)
+        breaker = self._silence
+        if breaker is not None:
+            breaker.broken_by(pod)
         api = self.kubernetes
-        # The API server in use answers now, or this moves on to one that does.
+        # Fail over to a responsive API server before forwarding the port.
         api.text("GET", "/version")
 
         def dial(proven: bool) -> ssl.SSLSocket:
             if not proven:
                 return secured(api, NAMESPACE, pod, PORT, None)
-            kept = self.strongbox.get(VAULT_AUTHORITY)
-            if kept is None:
+            stored = self.strongbox.get(VAULT_AUTHORITY)
+            if stored is None:
                 raise NotTrusted(
                     "the Vault CA certificate is not in the secret store, so Vault's TLS cannot be verified"
                 )
-            return secured(api, NAMESPACE, pod, PORT, (kept.reveal_text().partition("\0")[0], host(pod)))
+            return secured(api, NAMESPACE, pod, PORT, (stored.reveal_text().partition("\0")[0], host(pod)))
 
         url = f"https://{host(pod)}:{PORT}"
-        patience = self.target.patience.call
+        timeout_s = self.target.patience.call
         try:
-            with VaultClient(url, name=pod, token=token, timeout_s=patience, dial=dial) as client:
+            with VaultClient(url, name=pod, token=token, timeout_s=timeout_s, dial=dial) as client:
                 yield client
         except VaultError as error:
-            if silence is not None and error.kind == "unreachable":
-                silence.heard_nothing(pod, error)
+            if breaker is not None and error.kind == "unreachable":
+                breaker.heard_nothing(pod, error)
             raise
 
     def machines_down(self, topology: Topology) -> Iterable[str]:
-        """Gives the machines that do not answer on the Talos API now."""
+        """Return the machines that do not respond on the Talos API."""
         from concurrent.futures import ThreadPoolExecutor
 
         from meshlab.live.talos.errors import TalosError
 
-        def down(name: str, address: str) -> str:
-            """A question may get lost on the way, and so may the next; nobody waits more than twice for an answer."""
-            waited = 0
+        def probe_machine(name: str, address: str) -> str:
+            """Return `name` after five failures or two timeouts, and "" if the machine responds."""
+            timeouts = 0
             for _ in range(5):
                 try:
                     with self.talos(address, timeout_s=3.0) as client:
                         client.version()
                     return ""
                 except TalosError as error:
-                    waited += error.code == "DEADLINE_EXCEEDED"
-                if waited == 2:
+                    timeouts += error.code == "DEADLINE_EXCEEDED"
+                if timeouts == 2:
                     break
             return name
 
-        machines = [(m.name, m.address) for m in topology.machines]
+        machines = [(machine.name, machine.address) for machine in topology.machines]
         with ThreadPoolExecutor(len(machines) or 1) as pool:
-            return [name for name in pool.map(lambda m: down(*m), machines) if name]
+            return [name for name in pool.map(lambda machine: probe_machine(*machine), machines) if name]

@@ -1,4 +1,4 @@
-"""Copies of a cluster's data, sealed in its workspace: what etcd holds are the secrets of everybody on the cluster."""
+"""Encrypted etcd and Vault snapshots in a cluster's workspace. An etcd snapshot contains every Kubernetes Secret."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ _END = b"end"
 
 
 class CopyDamaged(LiveError):
-    """A copy does not open: it was cut off or altered, or is another cluster's."""
+    """A snapshot is truncated, was altered, or belongs to another cluster."""
 
 
 class Copies:
-    """Copies by name, each a file that only the cluster's strongbox opens; written and read in pieces.
+    """Named snapshots, streamed in chunks and encrypted with a key from the cluster's secret store.
 
-    Each piece is encrypted with AES-256-GCM under a key of the file's own, numbered, and the last one says that it is
-    the last: what was cut off, altered or put in another order does not open.
+    Each chunk is encrypted with AES-256-GCM under a per-file key. Chunks are numbered and the last one is
+    marked, so truncation, modification and reordering are detected.
     """
 
     def __init__(self, workspace: Workspace, strongbox: Strongbox) -> None:
@@ -36,68 +36,61 @@ class Copies:
         self._strongbox = strongbox
 
     def names(self) -> tuple[str, ...]:
-        """Gives the names of all copies, sorted."""
+        """Return the sorted names of all snapshots."""
         return tuple(sorted(path.name for path in self._folder.glob("*") if path.suffix != ".part"))
 
     def keep(self, name: str, pieces: Iterable[bytes]) -> int:
-        """Writes a copy, whole or not at all, and gives how many bytes it holds; on disk when this returns."""
+        """Write a snapshot atomically and durably, and return its plaintext size in bytes."""
         make_folder(self._folder)
         salt = os.urandom(_SALT)
-        scratch = self._folder / f"{name}.part"
+        temporary = self._folder / f"{name}.part"
         size = 0
         cipher = self._cipher(salt)
         try:
-            with os.fdopen(
-                os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600), "wb"
-            ) as file:
+            descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+            with os.fdopen(descriptor, "wb") as file:
                 file.write(_MAGIC + salt)
                 number = 0
-                for number, piece in enumerate(pieces, 1):
-                    self._write(file, cipher, number, piece, _MORE)
-                    size += len(piece)
+                for number, chunk in enumerate(pieces, 1):
+                    self._write(file, cipher, number, chunk, _MORE)
+                    size += len(chunk)
                 self._write(file, cipher, number + 1, b"", _END)
-            sync(scratch)
-            scratch.replace(self._folder / name)
+            sync(temporary)
+            temporary.replace(self._folder / name)
             sync(self._folder)
         finally:
-            scratch.unlink(missing_ok=True)
+            temporary.unlink(missing_ok=True)
         return size
 
     def read(self, name: str) -> Iterator[bytes]:
-        """Gives a copy in pieces.
-
-        Raises
-        ------
-        CopyDamaged
-            It does not open, or ends too soon.
-        """
+        """Yield a snapshot's chunks. Raises `SnapshotDamaged` if it is truncated or cannot be decrypted."""
         from cryptography.exceptions import InvalidTag
 
         with (self._folder / name).open("rb") as file:
-            head = file.read(len(_MAGIC) + _SALT)
-            check_format("copy", head.partition(b"\n")[0], self._folder / name)
-            cipher = self._cipher(head[len(_MAGIC) :])
+            header = file.read(len(_MAGIC) + _SALT)
+            check_format("copy", header.partition(b"\n")[0], self._folder / name)
+            cipher = self._cipher(header[len(_MAGIC) :])
             number = 0
             while True:
                 number += 1
-                sealed = file.read(int.from_bytes(file.read(4), "big"))
-                at = number.to_bytes(12, "big")
+                ciphertext = file.read(int.from_bytes(file.read(4), "big"))
+                nonce = number.to_bytes(12, "big")
                 try:
-                    piece = cipher.decrypt(at, sealed, _MORE)
+                    chunk = cipher.decrypt(nonce, ciphertext, _MORE)
                 except (InvalidTag, ValueError):
                     try:
-                        cipher.decrypt(at, sealed, _END)
+                        cipher.decrypt(nonce, ciphertext, _END)
                     except (InvalidTag, ValueError):
                         raise CopyDamaged(
                             f"the snapshot {name} is damaged after chunk {number - 1}: use another snapshot"
                         ) from None
                     return
-                yield piece
+                yield chunk
 
     @staticmethod
     def _write(file: Any, cipher: Any, number: int, piece: bytes, mark: bytes) -> None:
-        sealed = cipher.encrypt(number.to_bytes(12, "big"), piece, mark)
-        file.write(len(sealed).to_bytes(4, "big") + sealed)
+        ciphertext = cipher.encrypt(number.to_bytes(12, "big"), piece, mark)
+        file.write(len(ciphertext).to_bytes(4, "big") + ciphertext)
 
     def _cipher(self, salt: bytes) -> Any:
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM

@@ -1,4 +1,4 @@
-"""Files that are there after a loss of power: their bytes, their names, and the names of the folders above."""
+"""File writes that survive power loss, by syncing both contents and directory entries."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 
 def write_durably(path: Path, data: bytes) -> None:
-    """Writes a private file (mode 0600) and syncs its bytes; its name is durable once its folder is synced."""
+    """Write and sync a file with mode 0600. The caller must sync its directory."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
         view = memoryview(data)
@@ -22,30 +22,30 @@ def write_durably(path: Path, data: bytes) -> None:
 
 
 def replace_durably(path: Path, data: bytes) -> None:
-    """Makes a private file hold these bytes: whenever the power goes, it has all of them or what it had before."""
-    scratch = path.with_name(path.name + ".new")
-    write_durably(scratch, data)
-    scratch.replace(path)
+    """Replace a private file atomically, so that a power loss leaves either the old or the new content."""
+    temporary = path.with_name(path.name + ".new")
+    write_durably(temporary, data)
+    temporary.replace(path)
     sync(path.parent)
 
 
 def create_durably(path: Path, data: bytes, *, replace: bool = False) -> None:
     """Create a private file atomically, without needing a lock. An existing file is kept unless `replace`."""
-    scratch = path.with_name(f".{secrets.token_hex(4)}")
+    temporary = path.with_name(f".{secrets.token_hex(4)}")
     try:
-        write_durably(scratch, data)
+        write_durably(temporary, data)
         if replace:
-            scratch.replace(path)
+            temporary.replace(path)
         else:
             with suppress(FileExistsError):
-                path.hardlink_to(scratch)
+                path.hardlink_to(temporary)
     finally:
-        scratch.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
     sync(path.parent)
 
 
 def sync(path: Path) -> None:
-    """Makes the bytes of a file durable, or the names in a folder."""
+    """Flush a file's content, or a directory's entries, to disk."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         _sync(descriptor)
@@ -54,15 +54,15 @@ def sync(path: Path) -> None:
 
 
 def make_folder(path: Path) -> None:
-    """Makes a private folder, and those above it that are missing, each with a durable name."""
-    missing = [one for one in (path, *path.parents) if not one.is_dir()]
+    """Durably create a private directory and any missing parents."""
+    missing = [folder for folder in (path, *path.parents) if not folder.is_dir()]
     path.mkdir(parents=True, exist_ok=True, mode=0o700)
-    for one in missing:
-        sync(one.parent)
+    for folder in missing:
+        sync(folder.parent)
 
 
 def _sync(descriptor: int) -> None:
-    """On macOS fsync ends at the drive's own cache (its manual page, fsync(2))."""
+    """Flush a descriptor. On macOS, plain fsync does not flush the drive's cache; see fsync(2)."""
     os.fsync(descriptor)
     if hasattr(fcntl, "F_FULLFSYNC"):
         with suppress(OSError):  # not every file system has it

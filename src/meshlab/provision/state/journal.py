@@ -1,4 +1,8 @@
-"""The journal: the intent is durable before the call, the result after it. SQLite in WAL mode, synchronous=FULL."""
+"""The write-ahead journal of a cluster's runs.
+
+A step's intent is made durable before its API call, and its result afterwards. Storage is SQLite in WAL mode
+with synchronous=FULL.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from meshlab.provision.state.records import SETTLED, Kind, Outcome, Record, chec
 from meshlab.provision.state.stuck import end_who_blocks, mark_if_protected
 
 PATIENCE_S = 10.0
-"""How long another writer is waited for; no write of a healthy one takes a hundredth of that."""
+"""How long to wait for another writer. A healthy write takes less than a hundredth of this."""
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS records (
     seq INTEGER PRIMARY KEY AUTOINCREMENT, run TEXT NOT NULL, step TEXT NOT NULL, kind TEXT NOT NULL,
@@ -41,19 +45,19 @@ CREATE TABLE IF NOT EXISTS state (name TEXT PRIMARY KEY, value TEXT NOT NULL);
 COLUMNS = (
     "seq, run, step, kind, attempt, life, token, natural_key, request_id, time, fence, text, data, digest"
 )
-"""Of the table of records, as `read_record` wants them."""
+"""The columns of the records table, in the order that `read_record` expects."""
 
 
 _SERIAL = re.compile(r"-(\d+)-[0-9a-f]{12}$")
-"""Where the name of a run (`Plan.run`) has its number."""
+"""Extracts the serial number from a run id (`Plan.run`)."""
 
 
 class JournalError(LiveError):
-    """The journal cannot be written or read; nothing may be done on the live systems without it."""
+    """The journal cannot be read or written, so the live systems must not be changed."""
 
 
 class JournalDamaged(JournalError):
-    """The journal is not as it was written."""
+    """The journal is corrupt or was modified outside meshlab."""
 
     def __init__(self, message: str) -> None:
         super().__init__(f"{message}; run `meshlab journal repair` to keep the intact records")
@@ -65,7 +69,7 @@ class Fenced(LiveError):
 
 @dataclass(frozen=True)
 class Run:
-    """One run of a plan, as the journal knows it."""
+    """A row of the runs table."""
 
     run: str
     plan_hash: str
@@ -78,16 +82,16 @@ class Run:
 
 
 class Journal:
-    """The durable memory of one cluster's runs. Rows are only added; each write checks the fence.
+    """The durable log of a cluster's runs. Records are append-only, and each append checks the fencing token.
 
     Parameters
     ----------
     path
-        The SQLite file; made if it is not there (unless read-only).
+        The SQLite file. It is created if missing, unless `read_only`.
     fence
-        The fencing token of this writer (see `lease`); 0 for viewers, which write only approvals and the hold flag.
+        This writer's fencing token (see `lease`). Viewers use 0 and write only approvals and the hold flag.
     clock
-        Gives Unix time; replaced in tests.
+        Returns Unix time.
     prepare
         Creates the file's directory. With it, a missing journal reads as empty and is created at the first write.
     """
@@ -139,7 +143,7 @@ class Journal:
             version = check_format("journal", self._db.execute("PRAGMA user_version").fetchone()[0], path)
             _write_ahead(self._db)
             self._db.execute("PRAGMA synchronous=FULL")
-            self._db.execute("PRAGMA fullfsync=ON")  # what it takes on macOS; elsewhere it means nothing
+            self._db.execute("PRAGMA fullfsync=ON")  # needed on macOS, ignored elsewhere
             self._db.execute(f"PRAGMA busy_timeout={PATIENCE_S * 1000:.0f}")
             if not read_only:
                 path.chmod(0o600)
@@ -152,8 +156,8 @@ class Journal:
                         db.execute(f"PRAGMA user_version={VERSIONS['journal']}")
             on_failure.pop_all()
         except (sqlite3.Error, OSError) as error:
-            kind = JournalDamaged if type(error) is sqlite3.DatabaseError else JournalError
-            raise kind(f"the journal {path.name} cannot be opened: {error}") from error
+            error_class = JournalDamaged if type(error) is sqlite3.DatabaseError else JournalError
+            raise error_class(f"the journal {path.name} cannot be opened: {error}") from error
         finally:
             on_failure.close()
 
@@ -183,14 +187,14 @@ class Journal:
         request_id: str = "",
         data: Mapping[str, Any] | None = None,
     ) -> Record:
-        """Adds one row; when this returns, it is on disk.
+        """Durably append a record.
 
         Raises
         ------
         Fenced
-            A newer runner has taken over since.
+            A newer runner has taken over.
         JournalError
-            The row could not be made durable (disk full, read-only); nothing may be done then.
+            The write failed, for example on a full or read-only disk. The caller must not proceed.
         """
         record = Record(
             0, run, step, kind, attempt, self.life(), token, natural_key, request_id, self._clock(),
@@ -202,25 +206,21 @@ class Journal:
         return Record(**{**record.__dict__, "seq": seq})
 
     def begin_with(self, records: Iterable[Record], life: int) -> None:
-        """Fills a new journal with what is left of an older one."""
+        """Fill a new journal with the records salvaged from a damaged one."""
         with self._transaction() as db:
             for record in records:
                 _insert(db, record)
             self._write(db, "life", str(life))
 
     def next_serial(self) -> int:
-        """Gives the number of the next run: no name is given twice, also where only the rows of a run are left."""
+        """Return the next run's serial number. Numbers are not reused, even if only a run's records survive."""
         names = [str(row[0]) for row in self._rows("SELECT DISTINCT run FROM records", ())]
-        used = [int(found[1]) + 1 for found in map(_SERIAL.search, names) if found]
+        used = [int(match[1]) + 1 for match in map(_SERIAL.search, names) if match]
         return max([len(self.runs()), *used])
 
     def records(self, run: str | None = None, *, after: int = 0) -> list[Record]:
-        """Gives the rows after a sequence number, of one run or of all.
-
-        Raises
-        ------
-        JournalDamaged
-            A row does not match its checksum.
+        """Return the records after a sequence number, optionally for one run. Raises `JournalDamaged` on a bad
+        checksum.
         """
         where, values = ("seq > ?", (after,)) if run is None else ("seq > ? AND run = ?", (after, run))
         rows = self._rows(
@@ -230,24 +230,24 @@ class Journal:
         return [read_record(row) for row in rows]
 
     def of_step(self, step: str) -> list[Record]:
-        """Gives the rows of one step, of all runs and lives."""
+        """Return a step's records from all runs and generations."""
         rows = self._rows(f"SELECT {COLUMNS} FROM records WHERE step = ? ORDER BY seq", (step,))
         return [read_record(row) for row in rows]
 
     def settled(self, run: str) -> dict[str, Mapping[str, Any]]:
-        """Gives the durable results of a run, by step."""
+        """Return the results of a run's completed steps, by step id."""
         return {record.step: record.data for record in self.records(run) if record.kind in SETTLED}
 
     def ever(self, step: str) -> list[Record]:
-        """Gives what any run of this cluster's present life says of a step (intents, results, adoptions)."""
-        life = self.life()
+        """Return a step's intents and their resolutions from all runs of the current generation."""
+        generation = self.life()
         kinds = {Kind.INTENT, Kind.RESULT, Kind.ADOPTED, Kind.NEVER_HAPPENED}
-        return [r for r in self.of_step(step) if r.life == life and r.kind in kinds]
+        return [record for record in self.of_step(step) if record.life == generation and record.kind in kinds]
 
     # -- runs
 
     def begin(self, run: str, plan_hash: str, purpose: str, serial: int) -> None:
-        """Enters a new run as pending; one that another command began in the same moment stays as it is."""
+        """Register a run as pending, unless a concurrent command already has."""
         with self._transaction() as db:
             cursor = db.execute(
                 "INSERT INTO runs (run, plan_hash, purpose, serial, outcome, started, text) VALUES (?,?,?,?,?,?,'')"
@@ -258,7 +258,6 @@ class Journal:
                 chain.enter(db, "runs", run)
 
     def set_outcome(self, run: str, outcome: Outcome, text: str = "") -> None:
-        """Says how a run stands now."""
         with self._transaction() as db:
             self._check_fence(db)
             db.execute(
@@ -268,7 +267,7 @@ class Journal:
             chain.enter(db, "runs", run)
 
     def supersede(self, run: str, text: str) -> None:
-        """Closes an unfinished run for good, on a person's word. Who carried it may write no more."""
+        """Close an unfinished run permanently at the operator's request, and fence off its runner."""
         with self._transaction() as db:
             self._write(db, "fence", str(self._number("fence") + 1))
             db.execute(
@@ -278,7 +277,7 @@ class Journal:
             chain.enter(db, "runs", run)
 
     def runs(self) -> list[Run]:
-        """Gives all runs of the cluster, oldest first."""
+        """Return all runs, oldest first."""
         rows = self._rows(
             "SELECT run, plan_hash, purpose, serial, outcome, started, finished, text FROM runs"
             " ORDER BY serial, started",
@@ -290,8 +289,8 @@ class Journal:
             raise JournalDamaged(f"the journal {self.path.name} has an invalid run record: {error}") from None
 
     def run(self, run: str) -> Run | None:
-        """Gives one run; None where there is none of that name."""
-        return next((found for found in self.runs() if found.run == run), None)
+        """Return the run with this id, or None."""
+        return next((entry for entry in self.runs() if entry.run == run), None)
 
     # -- approvals
 
@@ -304,7 +303,7 @@ class Journal:
             chain.enter(db, "approvals", nonce)
 
     def use_approval(self, nonce: str, plan_hash: str, purpose: str, run: str) -> bool:
-        """Takes an approval for a run, if it is for this plan, not used and not expired. It works once."""
+        """Consume an approval. Return False if it is for another plan, already used or expired."""
         with self._transaction() as db:
             cursor = db.execute(
                 "UPDATE approvals SET used_by = ? WHERE nonce = ? AND plan_hash = ? AND purpose = ?"
@@ -320,7 +319,7 @@ class Journal:
         return bool(self._rows("SELECT 1 FROM approvals WHERE purpose = 'apply' AND used_by = ?", (run,)))
 
     def overrides(self, plan_hash: str, run: str) -> bool:
-        """Says whether the guard's refusals were overridden for this run of this plan."""
+        """Return whether the guard's refusals were overridden for this run of the plan."""
         rows = self._rows(
             "SELECT 1 FROM approvals WHERE plan_hash = ? AND purpose = 'override' AND used_by = ?",
             (plan_hash, run),
@@ -336,10 +335,10 @@ class Journal:
         )
         return frozenset(str(row[0]).removeprefix("wipe ") for row in rows)
 
-    # -- state: hold flag, fence, lease, the cluster's life
+    # -- state: hold flag, fencing token, lease, generation
 
     def hold(self, on: bool, by: str = "") -> None:
-        """Sets or clears the hold flag, which the runner reads between effects, and who did. Durable."""
+        """Durably set or clear the hold flag, which pauses the runner between changes. `by` is the user's name."""
         with self._transaction() as db:
             self._write(db, "hold", "1" if on else "0")
             self._write(db, "held-by", by if on else "")
@@ -350,26 +349,26 @@ class Journal:
 
     @property
     def held_by(self) -> str:
-        """Who set the hold flag; "" where it is not set, or that was not said."""
+        """The user who set the hold flag, or "" if it is unset or the user is unknown."""
         return self._get("held-by", "")
 
     def life(self) -> int:
-        """Gives how many times this cluster was destroyed to the end: the number of its present life."""
+        """Return the cluster's generation: the number of times it has been completely destroyed."""
         return self._number("life")
 
     def end_life(self) -> None:
-        """Says that the cluster is gone for good: what was irreversible in that life does not bind the next."""
+        """Record a complete destroy, after which irreversible steps may run again."""
         with self._transaction() as db:
             self._check_fence(db)
             self._write(db, "life", str(self.life() + 1))
 
     def seize(self, take: Callable[[float], float]) -> None:
-        """Makes this writer the only one; nobody else can decide the same meanwhile.
+        """Atomically become the only writer by incrementing the fencing token.
 
         Parameters
         ----------
-        take
-            Is given the end of the lease that stands, and gives the end of the new one; it raises where it must not be.
+        acquire
+            Receives the current lease's expiry and returns the new one. Raises if the lease cannot be taken.
         """
         with self._transaction() as db:
             until = take(self.lease_until)
@@ -379,7 +378,7 @@ class Journal:
         self.fence = fence
 
     def beat(self, until: float) -> None:
-        """Renews this writer's lease until then, by the clock of leases."""
+        """Extend this writer's lease to `until`, measured on the lease clock."""
         with self._transaction() as db:
             self._check_fence(db)
             self._write(db, "lease", json.dumps({"fence": self.fence, "until": until}))
@@ -395,35 +394,33 @@ class Journal:
             ) from None
 
     def drop_lease(self) -> None:
-        """Ends this writer's lease, where it is still its own."""
+        """Release the lease if this writer still holds it."""
         with suppress(Fenced):
             self.beat(0.0)
 
     def head(self) -> str:
-        """Gives the head of the chain, for somebody who keeps it elsewhere."""
+        """Return the head of the hash chain."""
         with self._lock:
             self._open_deferred()
             return chain.head(self._db)
 
     def check(self, sealed: str = "") -> str:
-        """Reads everything: SQLite's own integrity check, each row's checksum, and the chain of all changes.
-
-        Gives the `head` of what was checked, whatever is written meanwhile.
+        """Verify SQLite's integrity, every checksum and the hash chain. Return the head that was verified.
 
         Parameters
         ----------
-        sealed
-            A `head` of earlier, which must be in the chain.
+        sealed_head
+            An earlier `head`, which the chain must contain.
 
         Raises
         ------
         JournalDamaged
-            Something does not match; the text names the first entry that does not.
+            Verification failed. The message names the first bad entry.
         """
         verdict = self._rows("PRAGMA integrity_check", ())
         if verdict != [("ok",)]:
             raise JournalDamaged(f"the journal {self.path.name} is damaged: {verdict[0][0]}")
-        with self._transaction() as db:  # nobody writes meanwhile
+        with self._transaction() as db:  # blocks other writers
             broken = chain.first_break(db, sealed)
             head = chain.head(db)
         if broken:
@@ -431,7 +428,7 @@ class Journal:
         self.records()
         return head
 
-    # -- inside
+    # -- database access
 
     @contextmanager
     def snapshot(self) -> Iterator[None]:
@@ -521,21 +518,15 @@ def _insert(db: sqlite3.Connection, record: Record) -> int:
         dumps(record.data),
         record.digest(),
     )
-    written = COLUMNS.removeprefix("seq, ")
-    cursor = db.execute(f"INSERT INTO records ({written}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?)", values)
+    columns = COLUMNS.removeprefix("seq, ")
+    cursor = db.execute(f"INSERT INTO records ({columns}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?)", values)
     seq = cursor.lastrowid or 0
     chain.enter(db, "records", seq)
     return seq
 
 
 def read_record(row: tuple[Any, ...]) -> Record:
-    """Gives a row with these `COLUMNS` as a record.
-
-    Raises
-    ------
-    JournalDamaged
-        It does not match its checksum, or is none.
-    """
+    """Parse a row of `COLUMNS`. Raises `JournalDamaged` if it is invalid or fails its checksum."""
     digest = checksum(*row[1:9], repr(row[9]), *row[10:13])
     if digest != row[13]:
         raise JournalDamaged(f"row {row[0]} of the journal does not match its checksum")
@@ -549,7 +540,7 @@ def read_record(row: tuple[Any, ...]) -> Record:
 
 
 def _write_ahead(db: sqlite3.Connection) -> None:
-    """Lets readers and a writer work side by side; while another switches a new journal, SQLite refuses at once."""
+    """Switch to WAL mode. Retry, because SQLite fails immediately while another process is switching."""
     deadline = time.monotonic() + PATIENCE_S
     while True:
         try:

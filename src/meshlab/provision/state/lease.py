@@ -1,4 +1,8 @@
-"""Who may act: one runner at a time. A lock dies with its process, a lease ends a hung one, a fence stops both."""
+"""Ensure that only one runner acts on a cluster at a time.
+
+A file lock is released when its process dies. A lease expires when its runner hangs. A fencing token stops a
+replaced runner from writing.
+"""
 
 from __future__ import annotations
 
@@ -16,26 +20,26 @@ from meshlab.provision.state.workspace import Workspace
 
 LEASE_S = 10.0
 GRACE_S = 0.3
-"""How long a taken lock is tried again: a viewer that looks whether somebody holds it has it for microseconds."""
+"""How long to retry the lock. A viewer holds it for microseconds when it checks for a runner."""
 
 
 class Busy(LiveError):
-    """Another runner is at work on this cluster."""
+    """Another runner is active on this cluster."""
 
 
 class Lease:
-    """The right to act on one cluster, held while its `with` block runs.
+    """Exclusive permission to act on a cluster during a `with` block.
 
-    The lock file is released by the kernel when its process dies, so a killed runner leaves no stale lock. A
-    runner that hangs (or is stopped) keeps the lock but not its lease: after `LEASE_S` seconds another may take
-    over. It then holds a lock file of its own under the same name, and the older one, if it ever goes on, is told so
-    at its next row and before its next request (`insist`).
+    The kernel releases the file lock when its process dies, so a killed runner leaves no stale lock. A hung or
+    stopped runner keeps the lock, but its lease expires after `LEASE_S`. Another runner may then replace the
+    lock file. If the old runner resumes, it gets `Fenced` at its next journal write and before its next request
+    (`ensure_held`).
 
     Parameters
     ----------
     clock
-        Seconds that pass alike for all processes since the machine's start, whatever is done to its date. While the
-        machine sleeps they may stand still, for then no runner could renew anything.
+        A monotonic clock shared by all processes. It may stop while the machine sleeps, when no lease can be
+        renewed.
     """
 
     def __init__(
@@ -68,15 +72,16 @@ class Lease:
         if not _try_lock(self._lock, GRACE_S):
             os.close(self._lock)
             self._lock = None
-            left = stands_until - self._clock()
-            if left > 0:
+            remaining_s = stands_until - self._clock()
+            if remaining_s > 0:
                 raise Busy(
-                    f"another runner is active on this cluster (its lease has {left:.0f} s left): attach to it instead"
+                    f"another runner is active on this cluster (its lease has {remaining_s:.0f} s left):"
+                    " attach to it instead"
                 )
-            own = path.with_suffix(".new")
-            self._lock = os.open(own, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            replacement = path.with_suffix(".new")
+            self._lock = os.open(replacement, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            own.replace(path)
+            replacement.replace(path)
         self._until = self._clock() + self._lease_s
         return self._until
 
@@ -91,7 +96,7 @@ class Lease:
         self._close()
 
     def insist(self) -> None:
-        """Returns where this runner may act for half a lease from now; a lease that ran low is renewed first.
+        """Ensure that at least half of the lease remains, renewing it if necessary.
 
         Raises
         ------
@@ -129,19 +134,13 @@ class Lease:
 
 
 def runner_alive(workspace: Workspace, clock: Callable[[], float] = time.monotonic) -> bool:
-    """Says whether a runner is at work on the cluster now: it holds the lock, and its lease stands."""
+    """Return whether a runner holds the cluster's lock and an unexpired lease."""
     return lock_held(workspace) and _lease_until(workspace) > clock()
 
 
 @contextmanager
 def no_runner(workspace: Workspace) -> Iterator[None]:
-    """Keeps every runner from the cluster while its `with` block runs; the journal is not asked.
-
-    Raises
-    ------
-    Busy
-        One is at work.
-    """
+    """Hold the cluster's lock without opening the journal. Raises `Busy` if a runner is active."""
     descriptor = os.open(workspace.lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         if not _try_lock(descriptor, 0.0):
@@ -152,7 +151,7 @@ def no_runner(workspace: Workspace) -> Iterator[None]:
 
 
 def runner_hangs(workspace: Workspace, clock: Callable[[], float] = time.monotonic) -> bool:
-    """Says whether a runner holds the cluster's lock and has let its lease run out: another may take over."""
+    """Return whether a runner holds the lock with an expired lease, so that another may take over."""
     return lock_held(workspace) and _lease_until(workspace) <= clock()
 
 

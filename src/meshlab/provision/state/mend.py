@@ -1,4 +1,4 @@
-"""The way on from a damaged journal: it is put aside, and a new one begins with the rows that are whole."""
+"""Repair a damaged journal by archiving it and copying its intact records to a new one."""
 
 from __future__ import annotations
 
@@ -20,49 +20,49 @@ _RETIRED = re.compile(r"retired/(\d+)/")
 
 @dataclass(frozen=True)
 class Mended:
-    """What became of a damaged journal: where it is now, and how many of its rows the new one has."""
+    """The location of the archived journal and the number of records recovered."""
 
     aside: Path
     rows: int
 
 
 def mend(workspace: Workspace, secrets: Iterable[str]) -> Mended:
-    """Puts the journal aside and begins a new one with every row of it that can be read and fits its checksum.
+    """Archive the journal and start a new one with every readable record that passes its checksum.
 
-    What the lost rows told of is found again by the next plan, which looks at everything before it acts.
+    Resources whose records were lost are rediscovered by the next plan, which probes before it acts.
 
     Parameters
     ----------
-    secrets
-        Names in the strongbox: they tell how many lives the cluster had, where the journal no longer does.
+    secret_names
+        The secret store's entry names. They reveal the cluster's generation if the journal has lost it.
 
     Raises
     ------
     Busy
-        A runner is at work on the cluster.
+        A runner is active on the cluster.
     """
     with no_runner(workspace):
         return _begun_anew(workspace.journal, secrets)
 
 
 def _begun_anew(path: Path, secrets: Iterable[str]) -> Mended:
-    rows, life = _whole(path)
-    ended = [int(found[1]) + 1 for found in map(_RETIRED.match, secrets) if found]
-    life = max([life, *ended, *(row.life for row in rows)])
+    rows, generation = _whole(path)
+    destroy_counts = [int(match[1]) + 1 for match in map(_RETIRED.match, secrets) if match]
+    generation = max([generation, *destroy_counts, *(row.life for row in rows)])
     number = sum(1 for _ in path.parent.glob(f"{path.name}.damaged-*")) + 1
-    aside = path.with_name(f"{path.name}.damaged-{number}")
-    for end in ("-wal", "-shm", ""):
+    archive = path.with_name(f"{path.name}.damaged-{number}")
+    for suffix in ("-wal", "-shm", ""):
         with suppress(FileNotFoundError):
-            path.with_name(path.name + end).rename(aside.with_name(aside.name + end))
+            path.with_name(path.name + suffix).rename(archive.with_name(archive.name + suffix))
     with Journal(path) as journal:
-        journal.begin_with(rows, life)
-    return Mended(aside, len(rows))
+        journal.begin_with(rows, generation)
+    return Mended(archive, len(rows))
 
 
 def _whole(path: Path) -> tuple[list[Record], int]:
-    """Reads what can be read, from both ends; gives it in order, and the number of the life that it tells of."""
-    found: dict[int, Record] = {}
-    life = 0
+    """Scan the table from both ends. Return the intact records in order, and the cluster's generation."""
+    records: dict[int, Record] = {}
+    generation = 0
     with suppress(sqlite3.Error), closing(sqlite3.connect(path)) as db:
         with suppress(sqlite3.Error):
             check_format("journal", db.execute("PRAGMA user_version").fetchone()[0], path)
@@ -70,7 +70,7 @@ def _whole(path: Path) -> tuple[list[Record], int]:
             with suppress(sqlite3.Error):
                 for row in db.execute(f"SELECT {COLUMNS} FROM records ORDER BY seq {order}"):
                     with suppress(JournalDamaged):
-                        found[row[0]] = read_record(row)
+                        records[row[0]] = read_record(row)
         with suppress(sqlite3.Error, ValueError, TypeError):
-            life = int(db.execute("SELECT value FROM state WHERE name = 'life'").fetchone()[0])
-    return [found[seq] for seq in sorted(found)], life
+            generation = int(db.execute("SELECT value FROM state WHERE name = 'life'").fetchone()[0])
+    return [records[seq] for seq in sorted(records)], generation

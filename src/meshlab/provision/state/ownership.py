@@ -104,8 +104,8 @@ class Ownership:
     @cached_property
     def current_rows(self) -> list[Record]:
         """The journal since the last complete destroy."""
-        life = self._journal.life() if self._journal else 0
-        return [row for row in self.rows if row.life == life]
+        generation = self._journal.life() if self._journal else 0
+        return [row for row in self.rows if row.life == generation]
 
     def legacy_rows(self, step: str) -> list[Record]:
         """Return a step's rows from before this state marked its first resource."""

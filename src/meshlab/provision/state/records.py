@@ -1,4 +1,4 @@
-"""The rows of a journal: what was intended, what came of it, and what was said meanwhile."""
+"""Journal record types and their checksums."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any
 
 
 class Kind(StrEnum):
-    """What one journal row says."""
+    """The type of a journal record."""
 
     INTENT = "intent"
     RESULT = "result"
@@ -25,7 +25,7 @@ class Kind(StrEnum):
 
 
 class Outcome(StrEnum):
-    """How a run stands."""
+    """The state of a run."""
 
     PENDING = "pending"
     RUNNING = "running"
@@ -39,17 +39,20 @@ class Outcome(StrEnum):
 
     @property
     def final(self) -> bool:
-        """Whether no runner will go on with it unless somebody starts one again."""
+        """Whether the run has stopped and will not continue unless it is restarted."""
         return self not in (Outcome.PENDING, Outcome.RUNNING, Outcome.HELD)
 
 
 SETTLED = frozenset({Kind.RESULT, Kind.ADOPTED})
-"""Rows after which a step's result is known and durable."""
+"""The record kinds that complete a step."""
 
 
 @dataclass(frozen=True)
 class Record:
-    """One row of a journal; rows are only ever added. `time` is Unix time, `seq` gives their order."""
+    """An immutable journal row, ordered by `seq`.
+
+    `time` is Unix time. `life` is the cluster's generation: the number of complete destroys before this record.
+    """
 
     seq: int
     run: str
@@ -66,7 +69,7 @@ class Record:
     data: Mapping[str, Any] = field(default_factory=dict)
 
     def digest(self) -> str:
-        """Gives the checksum over everything but the sequence number."""
+        """Return the checksum of all fields except `seq`."""
         return checksum(
             self.run,
             self.step,
@@ -84,18 +87,17 @@ class Record:
 
 
 def open_intent(history: list[Record]) -> Record | None:
-    """Gives the last intent whose outcome no later row says; None where all are known.
+    """Return the last intent if its outcome is unknown, else None.
 
-    A failure with the reaction ``unknown`` leaves its intent open; every other failure closes it: the
-    live side answered that nothing was done.
+    A failure closes an intent only if its reaction is ``retry``, which means that the call had no effect.
     """
-    found: Record | None = None
+    intent: Record | None = None
     for record in history:
         if record.kind is Kind.INTENT:
-            found = record
+            intent = record
         elif record.kind in SETTLED or record.kind is Kind.NEVER_HAPPENED or _nothing_done(record):
-            found = None
-    return found
+            intent = None
+    return intent
 
 
 def _nothing_done(record: Record) -> bool:
@@ -103,10 +105,10 @@ def _nothing_done(record: Record) -> bool:
 
 
 def dumps(data: Mapping[str, Any]) -> str:
-    """Gives the one JSON text of a value: sorted keys, no spaces. A Secret in it is refused by json itself."""
+    """Return canonical JSON, with sorted keys and no spaces. `json` itself rejects a `Secret`."""
     return json.dumps(data, sort_keys=True, separators=(",", ":"))
 
 
 def checksum(*parts: object) -> str:
-    """Gives a short checksum of the parts in order."""
+    """Return a short, order-dependent checksum."""
     return hashlib.sha256("\0".join(str(part) for part in parts).encode()).hexdigest()[:24]

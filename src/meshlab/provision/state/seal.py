@@ -1,6 +1,6 @@
-"""The head of the journal's chain, kept in the strongbox: who alters the journal alone is found out.
+"""Seal the journal by saving its hash chain's head in the secret store, so that tampering is detected.
 
-A seal belongs to one journal on one machine: it is in no backup of the strongbox (`Strongbox.fill`).
+A seal applies to one journal on one machine, so backups omit it (`SecretStore.copy_to`).
 """
 
 from __future__ import annotations
@@ -13,29 +13,28 @@ HEAD = ".journal"
 
 
 def seal(journal: Journal, strongbox: Strongbox) -> None:
-    """Signs everything that the journal says up to now, by putting its head where only the owner's key writes.
+    """Verify the journal and save its current head, which only the holder of the store's key can change.
 
     Raises
     ------
     JournalDamaged
-        It does not continue what was sealed before, and that seal stays; the text names the first entry that does
-        not fit.
+        The journal does not extend the previous seal, which is kept. The message names the first bad entry.
     """
     _put(journal.check(_sealed(strongbox)), strongbox)
 
 
 def seal_anew(journal: Journal, strongbox: Strongbox) -> None:
-    """Seals a journal that continues none, on the word of a person who goes on with it."""
+    """Seal a journal regardless of the previous seal, at the operator's request."""
     _put(journal.check(), strongbox)
 
 
 def verify(journal: Journal, strongbox: Strongbox) -> bool:
-    """Checks the whole journal, and that it continues what was sealed; says whether anything was.
+    """Verify the journal against its seal, and return whether it has one.
 
     Raises
     ------
     JournalDamaged
-        It is not as it was written; the text names the first entry that is not.
+        The journal was modified. The message names the first bad entry.
     """
     sealed = _sealed(strongbox)
     journal.check(sealed)
@@ -43,8 +42,8 @@ def verify(journal: Journal, strongbox: Strongbox) -> bool:
 
 
 def _sealed(strongbox: Strongbox) -> str:
-    found = strongbox.get(HEAD)
-    return found.reveal_text() if found else ""
+    stored = strongbox.get(HEAD)
+    return stored.reveal_text() if stored else ""
 
 
 def _put(head: str, strongbox: Strongbox) -> None:

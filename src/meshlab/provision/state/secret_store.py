@@ -1,4 +1,4 @@
-"""The one place where secrets of a cluster rest: a single encrypted file, replaced whole and made durable."""
+"""A cluster's secrets, stored in one encrypted file that is replaced atomically."""
 
 from __future__ import annotations
 
@@ -24,27 +24,27 @@ from meshlab.provision.state.workspace import Workspace
 _MAGIC = b"meshlab strongbox 1\n"
 _NONCE = 12
 _TAG = 16
-"""Bytes of the seal at the end; what is shorter was cut off."""
+"""The size of the GCM authentication tag. A shorter ciphertext is truncated."""
 
 
 class StrongboxError(LiveError):
-    """The strongbox cannot be opened or written; the text says why and holds no secret."""
+    """The secret store cannot be opened or written. The message never contains a secret."""
 
 
 class Strongbox:
-    """Named secrets of one cluster in one file, encrypted with AES-256-GCM.
+    """The named secrets of one cluster, encrypted with AES-256-GCM.
 
-    The key is 32 random bytes in a file of mode 0600, or comes from a passphrase through scrypt. Each write makes a
-    new file beside the old one, syncs it, renames it over and syncs the directory: a crash leaves the old or the new.
+    The key is 32 random bytes in a file of mode 0600, or is derived from a passphrase with scrypt. Writes are
+    atomic and durable, so a crash leaves either the old or the new content.
 
     Parameters
     ----------
     path
-        The encrypted file; made at the first write.
+        The encrypted file, created at the first write.
     key_file
-        Where the key is; made when neither it nor the box exists.
+        The key's location. A key is generated if neither it nor the store exists.
     passphrase
-        Used instead of a key file where given.
+        An alternative to `key_file`.
     """
 
     def __init__(
@@ -60,33 +60,33 @@ class Strongbox:
 
     @classmethod
     def of(cls, workspace: Workspace) -> Strongbox:
-        """Gives the strongbox of a cluster, a new one only where the cluster has no secrets yet.
+        """Return a cluster's secret store. A new one is allowed only if the cluster has no secrets yet.
 
         Raises
         ------
-        StrongboxError
-            It is gone, and the journal says that the cluster lives: with new keys nobody could speak to its machines.
+        SecretStoreError
+            The store is missing but the journal shows an existing cluster, whose machines would reject new keys.
         """
         if not workspace.strongbox.exists() and workspace.journal.exists():
             with Journal(workspace.journal) as journal:
-                life = journal.life()
-                kept = [
-                    r
-                    for r in journal.records()
-                    if r.life == life and r.data.get("kept") and r.kind in SETTLED
+                generation = journal.life()
+                secret_records = [
+                    record
+                    for record in journal.records()
+                    if record.life == generation and record.data.get("kept") and record.kind in SETTLED
                 ]
-            if kept:
+            if secret_records:
                 raise StrongboxError(
                     f"the secret store {workspace.strongbox} is missing, but its cluster was created (run"
-                    f" {kept[-1].run}): put it back with its key file, or `meshlab restore` a backup; without a backup,"
-                    " `meshlab restore --lost` lists your options"
+                    f" {secret_records[-1].run}): put it back with its key file, or `meshlab restore` a backup;"
+                    " without a backup, `meshlab restore --lost` lists your options"
                 )
         store = cls(workspace.strongbox, workspace.strongbox_key)
         store._workspace = workspace
         return store
 
     def names(self) -> tuple[str, ...]:
-        """Gives the names of what is in it; names are not secret. What it keeps for itself begins with a dot."""
+        """Return the entry names, which are not secret. Internal entries start with a dot and are omitted."""
         with self._lock:
             return tuple(sorted(name for name in self._read() if not name.startswith(".")))
 
@@ -94,28 +94,21 @@ class Strongbox:
         return name in self.names()
 
     def get(self, name: str) -> Secret[bytes] | None:
-        """Gives a secret, or None where there is none of that name."""
         with self._lock:
             value = self._read().get(name)
         return None if value is None else Secret(value, name=name)
 
     def need(self, name: str) -> Secret[bytes]:
-        """Gives a secret that must be there.
-
-        Raises
-        ------
-        StrongboxError
-            It is not.
-        """
-        found = self.get(name)
-        if found is None:
+        """Return a secret, or raise `SecretStoreError` if it is missing."""
+        secret = self.get(name)
+        if secret is None:
             raise StrongboxError(
                 f"the secret store {self._path.name} has no {name!r}: the step that creates it has not run"
             )
-        return found
+        return secret
 
     def put(self, name: str, secret: Secret[str] | Secret[bytes], *, replace: bool = False) -> None:
-        """Puts a secret in; when this returns it is on disk. A name that is taken is refused unless `replace`."""
+        """Durably store a secret. Overwriting a different value requires `replace`."""
         with self._alone():
             content = self._read()
             value = secret.reveal_bytes()
@@ -125,7 +118,7 @@ class Strongbox:
             self._write(content)
 
     def change(self, secrets: Mapping[str, Secret[str] | Secret[bytes] | None]) -> None:
-        """Puts several secrets in, over what is there, and takes away those that are None: all of it or nothing."""
+        """Atomically set several secrets, and delete those whose value is None."""
         with self._alone():
             content = self._read()
             for name, secret in secrets.items():
@@ -136,10 +129,7 @@ class Strongbox:
             self._write(content)
 
     def retire(self, names: tuple[str, ...], life: int) -> None:
-        """Moves secrets of a cluster that is gone out of the way, under ``retired/<life>/``; nothing is lost.
-
-        Where that number was taken by an earlier one, the next free one is.
-        """
+        """Archive a destroyed cluster's secrets under ``retired/<generation>/``, or the next unused number."""
         with self._alone():
             content = self._read()
             while any(name.startswith(f"retired/{life}/") for name in content):
@@ -150,12 +140,12 @@ class Strongbox:
             self._write(content)
 
     def prove_writable(self) -> None:
-        """Writes, syncs and reads back a mark: what is asked before a call whose reply is the only copy of a key.
+        """Write, sync and read back a marker. Call this before a request whose response is the only copy of a key.
 
         Raises
         ------
-        StrongboxError
-            The box cannot be written now.
+        SecretStoreError
+            The store cannot be written.
         """
         mark = os.urandom(16)
         with self._alone():
@@ -170,9 +160,9 @@ class Strongbox:
             self._write(content)
 
     def fill(self, other: Strongbox) -> None:
-        """Makes another box hold the secrets of this one, and nothing else: a backup, or what is restored from one.
+        """Replace another store's content with these secrets, for a backup or restore.
 
-        What this one keeps for itself is of its own machine and stays: the seal is that of the journal beside it.
+        Internal entries, such as the journal's seal, are specific to this machine and are not copied.
         """
         with self._lock:
             content = {name: value for name, value in self._read().items() if not name.startswith(".")}
@@ -180,13 +170,13 @@ class Strongbox:
             other._write(content)
 
     def empty(self) -> None:
-        """Makes a box with nothing in it."""
+        """Write an empty store."""
         with self._alone():
             self._write({})
 
     @contextmanager
     def _alone(self) -> Iterator[None]:
-        """Lets one writer at a time in, of all processes: each reads all, adds its own, and writes all."""
+        """Serialize read-modify-write cycles across threads and processes."""
         with self._lock:
             if self._workspace is not None:
                 self._workspace.create()
@@ -215,14 +205,14 @@ class Strongbox:
         check_format("strongbox", raw[:40].partition(b"\n")[0], self._path)
         if not raw.startswith(_MAGIC):
             raise StrongboxError(f"{self._path.name} is not a secret store in a supported format")
-        head = len(_MAGIC) + 16
-        salt = raw[len(_MAGIC) : head]
-        nonce = raw[head : head + _NONCE]
-        sealed = raw[head + _NONCE :]
-        if len(sealed) < _TAG:
+        header_bytes = len(_MAGIC) + 16
+        salt = raw[len(_MAGIC) : header_bytes]
+        nonce = raw[header_bytes : header_bytes + _NONCE]
+        encrypted = raw[header_bytes + _NONCE :]
+        if len(encrypted) < _TAG:
             raise StrongboxError(f"the secret store {self._path.name} is truncated: restore it from a backup")
         try:
-            content = json.loads(AESGCM(key or self._key(salt)).decrypt(nonce, sealed, _MAGIC))
+            content = json.loads(AESGCM(key or self._key(salt)).decrypt(nonce, encrypted, _MAGIC))
             return {name: base64.b64decode(value, validate=True) for name, value in content.items()}
         except InvalidTag:
             raise StrongboxError(
@@ -242,9 +232,9 @@ class Strongbox:
         text = json.dumps(
             {name: base64.b64encode(value).decode() for name, value in content.items()}
         ).encode()
-        sealed = _MAGIC + salt + nonce + AESGCM(self._key(salt)).encrypt(nonce, text, _MAGIC)
+        encrypted = _MAGIC + salt + nonce + AESGCM(self._key(salt)).encrypt(nonce, text, _MAGIC)
         try:
-            replace_durably(self._path, sealed)
+            replace_durably(self._path, encrypted)
         except OSError as error:
             raise StrongboxError(f"the secret store {self._path.name} cannot be written: {error}") from error
 

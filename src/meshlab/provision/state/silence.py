@@ -1,4 +1,4 @@
-"""Who gave no answer during one look at everything, so that nobody waits for them again and again."""
+"""Fail fast on hosts that have already failed to respond during a probe session."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from collections import Counter
 from meshlab.model.errors import LiveError
 
 TRIES = 2
-"""One question may get lost on a busy machine or path; the second one counts."""
+"""A busy machine or network may drop one request, so only the second failure opens the breaker."""
 
 
 class Silence:
-    """Keeps what the last question to each silent party ended in: who is silent stays so during one look."""
+    """Count failures per host and remember the last error. An open breaker never resets."""
 
     def __init__(self, tries: int = TRIES) -> None:
         self._tries = tries
@@ -21,19 +21,12 @@ class Silence:
         self._errors: dict[str, LiveError] = {}
 
     def heard_nothing(self, who: str, error: LiveError) -> None:
-        """Notes a question that waited in vain."""
         with self._lock:
             self._counts[who] += 1
             self._errors[who] = error
 
     def broken_by(self, who: str) -> None:
-        """Ends at once a question that would wait in vain.
-
-        Raises
-        ------
-        LiveError
-            What the last question ended in, where there were enough of them.
-        """
+        """Re-raise the host's last error if it has reached the failure limit."""
         with self._lock:
             if self._counts[who] >= self._tries:
                 raise self._errors[who].with_traceback(None)

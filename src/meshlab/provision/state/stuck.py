@@ -1,7 +1,7 @@
-"""A process that stopped in the middle of writing the journal keeps everybody else from it: here it is ended.
+"""Terminate a process that hangs during a journal write and blocks all other writers.
 
-Writing a row takes milliseconds. Who is at one for longer than a lease lasts was stopped, or hangs; SQLite undoes the
-half-written row, and what was begun on the live systems is found out as after any other kill.
+A write takes milliseconds, so a writer that outlasts a lease is stopped or hung. SQLite rolls back its
+transaction, and its in-flight steps are resolved as after any crash.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _protected: set[Path] = set()
 
 
 def protect_this_process(journal: Path) -> None:
-    """Exempt this process from `end_who_blocks`: it is the user's own, such as a notebook kernel.
+    """Exempt this process from `kill_hung_writer`: it is the user's own, such as a notebook kernel.
 
     If the cluster has no state yet, the exemption is written when this process first opens the journal.
     """
@@ -46,7 +46,7 @@ def _protection(journal: Path, pid: int) -> Path:
 
 
 def end_who_blocks(journal: Path) -> bool:
-    """Ends the process that writes the journal all the while we look, for a second; says whether there was one."""
+    """Kill the process that holds the journal's write lock for a full second. Return whether there was one."""
     try:
         # Never closed: closing it would drop the locks that SQLite itself holds on this file for this process.
         descriptor = os.open(f"{journal}-shm", os.O_RDWR | os.O_CLOEXEC)
@@ -65,13 +65,13 @@ def end_who_blocks(journal: Path) -> bool:
 
 
 def _writer(descriptor: int) -> int:
-    """Gives the process that holds the lock, as the kernel knows it; 0 where there is none, or it is ourselves."""
+    """Return the pid that holds the write lock, or 0 if no other process does."""
     # struct flock: type, whence, start, length, pid on Linux; start, length, pid, type, whence on macOS.
     if sys.platform == "darwin":
-        asked = struct.pack("@qqihh", _WRITE_LOCK, 1, 0, fcntl.F_WRLCK, os.SEEK_SET)
-        _, _, pid, kind, _ = struct.unpack("@qqihh", fcntl.fcntl(descriptor, fcntl.F_GETLK, asked))
+        query = struct.pack("@qqihh", _WRITE_LOCK, 1, 0, fcntl.F_WRLCK, os.SEEK_SET)
+        _, _, pid, lock_type, _ = struct.unpack("@qqihh", fcntl.fcntl(descriptor, fcntl.F_GETLK, query))
     else:
-        asked = struct.pack("@hhqqi", fcntl.F_WRLCK, os.SEEK_SET, _WRITE_LOCK, 1, 0)
-        kind, _, _, _, pid = struct.unpack("@hhqqi", fcntl.fcntl(descriptor, fcntl.F_GETLK, asked))
-    # A lock may belong to no process of this machine (-1, as of a network file system): that one is not ours to end.
-    return 0 if kind == fcntl.F_UNLCK else max(0, int(pid))
+        query = struct.pack("@hhqqi", fcntl.F_WRLCK, os.SEEK_SET, _WRITE_LOCK, 1, 0)
+        lock_type, _, _, _, pid = struct.unpack("@hhqqi", fcntl.fcntl(descriptor, fcntl.F_GETLK, query))
+    # A lock without a local process, as on a network file system, has pid -1, which must never be signalled.
+    return 0 if lock_type == fcntl.F_UNLCK else max(0, int(pid))

@@ -58,7 +58,10 @@ def relocate_key(workspace: Workspace, decrypts: Callable[[bytes], bool]) -> Pat
 
     # The source is read first: a concurrent move removes it only after the destination exists.
     original = _read_trusted(source)
-    key = next((one for one in (original, _read_copy(destination)) if one and decrypts(one)), None)
+    key = next(
+        (candidate for candidate in (original, _read_copy(destination)) if candidate and decrypts(candidate)),
+        None,
+    )
     if key is None:
         raise KeyUnavailable(_explain(workspace, source, destination, trusted=original is not None))
     try:

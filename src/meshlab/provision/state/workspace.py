@@ -1,4 +1,4 @@
-"""The directory of one cluster on one target: its journal, its strongbox, and one directory per run."""
+"""The directory layout of one cluster on one target: its journal, secret store and runs."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ class ClientsRequired(MeshlabError):
 
 
 def keys_root() -> Path:
-    """Gives the folder with the keys to the strongboxes of real clusters: ``$MESHLAB_KEYS``, else one of the user's."""
+    """Return the directory of real clusters' secret store keys: ``$MESHLAB_KEYS`` or ``~/.config/meshlab/keys``."""
     chosen = os.environ.get("MESHLAB_KEYS")
     return Path(chosen).expanduser().absolute() if chosen else Path.home() / ".config" / "meshlab" / "keys"
 
 
 @dataclass(frozen=True)
 class Workspace:
-    """Where everything durable about one cluster is kept.
+    """The directory that holds a cluster's durable state.
 
-    The journal spans all runs, so that what happened once in the cluster's life is known to each of them.
+    All runs share one journal, so each knows which one-time steps have already happened.
     """
 
     directory: Path
@@ -70,10 +70,10 @@ class Workspace:
                 make_folder(key_file.parent)
                 create_durably(self._key_place, os.fsencode(key_file))
         except (OSError, ValueError) as error:
-            why = getattr(error, "strerror", None) or str(error)
+            reason = getattr(error, "strerror", None) or str(error)
             raise InputError.single(
                 self.directory,
-                f"the folder of the cluster's journal cannot be made: {why.lower()}",
+                f"the folder of the cluster's journal cannot be made: {reason.lower()}",
                 "choose a writable directory with `directory` in the target file, or $MESHLAB_STATE",
             ) from None
 
@@ -82,7 +82,7 @@ class Workspace:
         return Journal(self.journal, prepare=self.create if self.target else None)
 
     def set_key_location(self, key_file: Path) -> None:
-        """Point `strongbox_key` at another file, atomically and durably."""
+        """Point `secret_store_key` at another file, atomically and durably."""
         create_durably(self._key_place, os.fsencode(key_file), replace=True)
 
     @property
@@ -99,7 +99,7 @@ class Workspace:
 
     @property
     def strongbox_key(self) -> Path:
-        """The file with the strongbox' key: where `strongbox.key-at` says, else beside the box."""
+        """The secret store's key file: the path in ``strongbox.key-at``, or else a file next to the store."""
         if not self._key_place.exists():
             return self.directory / "strongbox.key"
         location = os.fsdecode(read_bytes(self._key_place)).removeprefix("\ufeff").strip()
@@ -116,13 +116,13 @@ class Workspace:
         return self.directory / "strongbox.key-at"
 
     def run(self, run: str) -> RunDirectory:
-        """Gives the directory of one run."""
+        """Return the directory of one run."""
         return RunDirectory(self.directory / "runs" / run)
 
 
 @dataclass(frozen=True)
 class RunDirectory:
-    """What a runner is given: the plan, the topology and the target, as files; and where its log goes."""
+    """The files of one run: its plan, topology, target, stop points and log."""
 
     path: Path
 
