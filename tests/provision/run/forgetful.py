@@ -1,4 +1,4 @@
-"""A real ext4 that loses its power: what was not synced is gone, as the kernel's own tests do it (xfstests, godown)."""
+"""A loop-mounted ext4 file system that loses unsynced data on a simulated power loss, like xfstests' godown."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from support import needs
 from support.clock import until
 
 _LAZY = "loop,data=writeback,noauto_da_alloc,commit=3600"
-"""No kindness that POSIX does not ask for: a rename carries no data with it, and nothing is written of itself."""
+"""Only POSIX guarantees: a rename does not flush data, and there are no periodic commits."""
 
 
 class Disk:
@@ -24,7 +24,7 @@ class Disk:
         self._image = within / "disk.img"
 
     def power_on(self) -> None:
-        """Mounts it anew, with what had reached the disk."""
+        """Remount the image, keeping only the data that was synced."""
         self.unmount()
         mounted = subprocess.run(
             ["mount", "-o", _LAZY, self._image, self.folder], capture_output=True, check=False
@@ -33,16 +33,16 @@ class Disk:
             needs.skip("a loop device", mounted.stderr.decode().strip())
 
     def unmount(self) -> None:
-        def free() -> bool:
+        def try_unmount() -> bool:
             subprocess.run(["umount", self.folder], capture_output=True, check=False)
             return not self.folder.is_mount()
 
-        until(free, "everybody to let go of the disk")
+        until(try_unmount, "everybody to let go of the disk")
 
 
 @contextmanager
 def forgetful(within: Path) -> Iterator[Disk]:
-    """Gives an empty one; skips the test where none can be had."""
+    """Yield an empty disk, or skip the test if loop devices are unavailable."""
     if os.geteuid() != 0 or not shutil.which("mkfs.ext4"):
         needs.skip("a loop device")
     disk = Disk(within)

@@ -1,4 +1,4 @@
-"""One step and its journal: what each kind of failure leads to, and what a run that goes on makes of it."""
+"""How a step handles each kind of failure, and how a resumed run interprets its journal."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from support.provision.operation_context import context
 
 @dataclass
 class Script:
-    """What the live side answers, look after look and call after call; then nothing is there, and a call works."""
+    """Scripted probe results and call errors. Once they run out, probes return `Absent` and calls succeed."""
 
     looks: list[Probe | Exception] = field(default_factory=list)
     calls: list[Exception] = field(default_factory=list)
@@ -42,11 +42,11 @@ SCRIPTS: dict[str, Script] = {}
 @operation("fake.scripted")
 class Scripted(Operation):
     def probe(self, context: Context) -> Probe:
-        looks = SCRIPTS[self.step.id].looks
-        answer = looks.pop(0) if looks else Absent()
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        probes = SCRIPTS[self.step.id].looks
+        response = probes.pop(0) if probes else Absent()
+        if isinstance(response, Exception):
+            raise response
+        return response
 
     def perform(self, context: Context) -> Result:
         script = SCRIPTS[self.step.id]
@@ -116,9 +116,9 @@ def test_what_was_done_without_an_answer_is_found_and_not_done_again(bench: Benc
 
 
 def test_what_was_not_done_after_all_is_written_down_as_such_and_done(bench: Bench) -> None:
-    looks: list[Probe | Exception] = [Absent(), Unreachable("dark"), StepFailed("busy", "retry")]
+    probes: list[Probe | Exception] = [Absent(), Unreachable("dark"), StepFailed("busy", "retry")]
     assert (
-        bench.run(plan_of(bench.step("a", Script(looks, [StepFailed("no answer", "unknown")]))))
+        bench.run(plan_of(bench.step("a", Script(probes, [StepFailed("no answer", "unknown")]))))
         is Outcome.DONE
     )
     assert bench.told() == [Kind.INTENT, Kind.FAILED, Kind.NEVER_HAPPENED, Kind.INTENT, Kind.RESULT]
@@ -151,26 +151,26 @@ def test_what_was_not_done_after_all_is_written_down_as_such_and_done(bench: Ben
 def test_a_look_decides_whether_anything_is_called(
     bench: Bench, script: Callable[[], Script], outcome: Outcome, calls: int
 ) -> None:
-    given = script()
-    assert (bench.run(plan_of(bench.step("a", given))), len(given.tokens)) == (outcome, calls)
-    last = {Outcome.DONE: (Kind.RESULT, Kind.ADOPTED), Outcome.FAILED: (Kind.FAILED,)}.get(
+    responses = script()
+    assert (bench.run(plan_of(bench.step("a", responses))), len(responses.tokens)) == (outcome, calls)
+    expected_kinds = {Outcome.DONE: (Kind.RESULT, Kind.ADOPTED), Outcome.FAILED: (Kind.FAILED,)}.get(
         outcome, (Kind.NEEDS_YOU,)
     )
-    assert bench.told()[-1] in last
+    assert bench.told()[-1] in expected_kinds
 
 
-@pytest.mark.parametrize(("look", "calls"), [(Found(), 1), (Unclear("perhaps"), 1), (Absent(), 0)])
-def test_only_what_is_sure_to_be_gone_needs_no_removal(bench: Bench, look: Probe, calls: int) -> None:
-    script = Script([look])
+@pytest.mark.parametrize(("probe", "calls"), [(Found(), 1), (Unclear("perhaps"), 1), (Absent(), 0)])
+def test_only_what_is_sure_to_be_gone_needs_no_removal(bench: Bench, probe: Probe, calls: int) -> None:
+    script = Script([probe])
     assert bench.run(plan_of(bench.step("a", script, intent="remove"), purpose="maintenance")) is Outcome.DONE
     assert len(script.tokens) == calls
 
 
-@pytest.mark.parametrize("silence", [Unreachable("dark"), StepFailed("dark", "retry")])
+@pytest.mark.parametrize("outage", [Unreachable("dark"), StepFailed("dark", "retry")])
 def test_silence_after_a_lost_answer_ends_the_run_and_settles_nothing(
-    bench: Bench, silence: Probe | Exception
+    bench: Bench, outage: Probe | Exception
 ) -> None:
-    plan = plan_of(bench.step("a", script := Script([silence])))
+    plan = plan_of(bench.step("a", script := Script([outage])))
     bench.journal.add("earlier", "a", Kind.INTENT)
     assert (bench.run(plan, retries=0.0), script.tokens) == (Outcome.FAILED, [])
 
@@ -189,35 +189,35 @@ def test_a_call_that_keeps_failing_is_given_up_at_the_deadline_or_when_the_run_i
 
 
 def test_a_failure_ends_what_needs_it_and_nothing_else_and_all_failures_are_named(bench: Bench) -> None:
-    below = Script()
-    beside = Script()
+    dependent = Script()
+    independent = Script()
     steps = [bench.step(name, Script(calls=[StepFailed("no")])) for name in "ab"]
-    plan = plan_of(*steps, bench.step("c", below, "a"), bench.step("d", beside))
+    plan = plan_of(*steps, bench.step("c", dependent, "a"), bench.step("d", independent))
     assert bench.run(plan) is Outcome.FAILED
-    assert (len(below.tokens), len(beside.tokens)) == (0, 1)
+    assert (len(dependent.tokens), len(independent.tokens)) == (0, 1)
     assert bench.said in ("no; also failed: a", "no; also failed: b")
 
 
-@pytest.mark.parametrize(("look", "taken"), [(Found({"id": "it"}), True), (Absent(), False)])
+@pytest.mark.parametrize(("probe", "adopted"), [(Found({"id": "it"}), True), (Absent(), False)])
 def test_what_the_plan_found_in_place_is_taken_up_below_a_failure_but_never_made_there(
-    bench: Bench, look: Probe, taken: bool
+    bench: Bench, probe: Probe, adopted: bool
 ) -> None:
-    script = Script([look])
+    script = Script([probe])
     plan = plan_of(bench.step("a", Script(calls=[StepFailed("no")])), bench.step("b", script, "a"))
     assert bench.run(replace(plan, actions={"a": Action.CREATE, "b": Action.UNCHANGED})) is Outcome.FAILED
-    assert (bench.told("b"), script.tokens) == ([Kind.ADOPTED] if taken else [], [])
+    assert (bench.told("b"), script.tokens) == ([Kind.ADOPTED] if adopted else [], [])
 
 
-@pytest.mark.parametrize("trouble", [ValueError("hunter2"), LiveError("it is in our own words")])
+@pytest.mark.parametrize("error", [ValueError("hunter2"), LiveError("it is in our own words")])
 def test_an_error_that_no_step_foresaw_is_in_the_journal_in_our_own_words_only(
-    bench: Bench, trouble: Exception
+    bench: Bench, error: Exception
 ) -> None:
-    assert bench.run(plan_of(bench.step("a", Script(calls=[trouble])))) is Outcome.FAILED
+    assert bench.run(plan_of(bench.step("a", Script(calls=[error])))) is Outcome.FAILED
     assert bench.told() == [Kind.INTENT, Kind.FAILED]
-    own = isinstance(trouble, LiveError)
-    assert (str(trouble) in bench.said, "unexpected ValueError at run/test_attempt.py" in bench.said) == (
-        own,
-        not own,
+    is_meshlab_error = isinstance(error, LiveError)
+    assert (str(error) in bench.said, "unexpected ValueError at run/test_attempt.py" in bench.said) == (
+        is_meshlab_error,
+        not is_meshlab_error,
     )
 
 
@@ -250,7 +250,7 @@ def test_what_may_be_repeated_is_sent_again_only_by_the_run_whose_token_it_had(
 
 
 @pytest.mark.parametrize(
-    ("look", "intent", "kind", "text"),
+    ("probe", "intent", "kind", "text"),
     [
         (Absent("it is not listed"), "ensure", Kind.NEVER_HAPPENED, "it is not listed"),
         (Absent(), "ensure", Kind.NEVER_HAPPENED, "not found, even after waiting for eventual consistency"),
@@ -260,11 +260,11 @@ def test_what_may_be_repeated_is_sent_again_only_by_the_run_whose_token_it_had(
     ],
 )
 def test_the_journal_says_what_became_of_an_earlier_runs_call_and_how_that_is_known(
-    bench: Bench, look: Probe, intent: str, kind: Kind, text: str
+    bench: Bench, probe: Probe, intent: str, kind: Kind, text: str
 ) -> None:
     bench.journal.add("earlier", "a", Kind.INTENT)
     assert (
-        bench.run(plan_of(bench.step("a", Script([look]), intent=intent), purpose="maintenance"))
+        bench.run(plan_of(bench.step("a", Script([probe]), intent=intent), purpose="maintenance"))
         is Outcome.DONE
     )
     assert (kind, text) in [(row.kind, row.text) for row in bench.journal.records()]
@@ -301,11 +301,11 @@ def test_after_a_stop_nothing_more_is_begun_although_it_waits_for_nobody(bench: 
 
 
 @pytest.mark.parametrize(
-    ("waits", "outcome", "said"),
+    ("waits", "outcome", "message"),
     [(False, Outcome.HELD, "held"), (True, Outcome.FAILED, "the runner was stopped while")],
 )
 def test_a_held_run_begins_nothing_and_says_how_it_was_left(
-    bench: Bench, waits: bool, outcome: Outcome, said: str
+    bench: Bench, waits: bool, outcome: Outcome, message: str
 ) -> None:
     stop = threading.Event()
     seen = list[Outcome]()
@@ -317,7 +317,7 @@ def test_a_held_run_begins_nothing_and_says_how_it_was_left(
     bench.journal.hold(True)
     plan = plan_of(bench.step("a", script := Script()))
     assert bench.executor(plan, stop, waits_on_hold=waits, permit=permit).run() is outcome
-    assert bench.said.startswith(said) and not script.tokens and seen == [Outcome.HELD] * waits
+    assert bench.said.startswith(message) and not script.tokens and seen == [Outcome.HELD] * waits
 
 
 def test_a_run_that_is_let_go_runs_again(bench: Bench) -> None:
@@ -338,12 +338,12 @@ def test_a_destroy_that_failed_ends_no_life(bench: Bench) -> None:
     assert (bench.journal.life(), bench.said) == (0, "no")
 
 
-@pytest.mark.parametrize(("reads", "taken"), [("a", False), ("c", True)])
+@pytest.mark.parametrize(("reads", "adopted"), [("a", False), ("c", True)])
 def test_a_step_is_taken_up_early_only_when_what_its_look_reads_is_known(
-    bench: Bench, reads: str, taken: bool
+    bench: Bench, reads: str, adopted: bool
 ) -> None:
     failing = bench.step("a", Script(calls=[StepFailed("no")]))
     other = bench.step("c", Script())
     plan = plan_of(failing, other, bench.step("b", Script([Found()]), "a", "c", reads=(reads,)))
     bench.run(replace(plan, actions={"a": Action.CREATE, "c": Action.CREATE, "b": Action.UNCHANGED}))
-    assert bench.told("b") == [Kind.ADOPTED] * taken
+    assert bench.told("b") == [Kind.ADOPTED] * adopted

@@ -51,27 +51,27 @@ def test_a_killed_run_goes_on_and_does_everything_exactly_once(
     assert (tmp_path / "killed").exists()
     assert run.outcome is Outcome.RUNNING
 
-    again = start_or_attach(plan, cluster, target, runner=fake_runner)
+    resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
-    assert again.wait() is Outcome.DONE
+    assert resumed.wait() is Outcome.DONE
     assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
-    assert set(again.results()) == {s.id for s in plan}
+    assert set(resumed.results()) == {s.id for s in plan}
 
 
-@pytest.mark.parametrize("looks", range(6))
+@pytest.mark.parametrize("polls", range(6))
 def test_a_lease_that_runs_out_between_any_two_looks_is_taken_over(
-    looks: int, world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    polls: int, world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plan = small_plan(world.path)
-    seen = itertools.count()
-    carried = []
+    counter = itertools.count()
+    restarts = []
     Workspace.of(target, plan.cluster)
     monkeypatch.setattr(attach, "POLL_S", 0.0)
-    monkeypatch.setattr(attach, "runner_alive", lambda workspace: next(seen) < looks)
-    monkeypatch.setattr(attach, "runner_hangs", lambda workspace: next(seen) >= looks)
-    monkeypatch.setattr(Attached, "_carry", lambda viewer: carried.append(viewer))
+    monkeypatch.setattr(attach, "runner_alive", lambda workspace: next(counter) < polls)
+    monkeypatch.setattr(attach, "runner_hangs", lambda workspace: next(counter) >= polls)
+    monkeypatch.setattr(Attached, "_carry", lambda handle: restarts.append(handle))
     assert list(Attached(plan, cluster, target).follow()) == []
-    assert len(carried) == 1
+    assert len(restarts) == 1
 
 
 @pytest.mark.long
@@ -85,7 +85,7 @@ def test_a_runner_that_hangs_is_replaced_and_makes_nothing_when_it_goes_on(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """CreateVpc has no client token: whoever sends it late makes a second one."""
+    """CreateVpc has no client token, so a late request would create a second VPC."""
     monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:vpc")
     monkeypatch.setenv("MESHLAB_TEST_SIGNAL", str(int(signal.SIGSTOP)))
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "stopped"))
@@ -98,7 +98,7 @@ def test_a_runner_that_hangs_is_replaced_and_makes_nothing_when_it_goes_on(
     try:
         second = start_or_attach(plan, cluster, target, runner=fake_runner)
         assert second.wait() is Outcome.DONE, second.text
-        with suppress(ProcessLookupError):  # one that stopped while it wrote the journal was ended
+        with suppress(ProcessLookupError):  # it was killed if it stopped during a journal write
             os.kill(hanging, signal.SIGCONT)
         until(lambda: not psutil.pid_exists(hanging), "the older runner to give up")
     finally:
@@ -121,10 +121,10 @@ def test_an_irreversible_step_that_nothing_shows_is_left_to_a_person(
     plan = plan_of(step(world.path, "init", "blind-once"))
     start(plan, cluster, target, fake_runner).wait()
 
-    again = start_or_attach(plan, cluster, target, runner=fake_runner)
+    resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
-    assert again.wait() is Outcome.NEEDS_YOU
-    assert "outcome is unknown" in again.text
+    assert resumed.wait() is Outcome.NEEDS_YOU
+    assert "outcome is unknown" in resumed.text
     assert world.created("init") == 1
 
 
@@ -142,7 +142,7 @@ def test_two_commands_at_once_carry_one_run(
 def test_a_runner_that_comes_too_late_leaves_a_run_that_is_done_as_it_is(
     world: World, cluster: Topology, target: Target, fake_runner: tuple[str, str]
 ) -> None:
-    """It had the run "running" again for a moment, and who looked then saw nothing done."""
+    """A finished run must not return to "running", even briefly."""
     plan = small_plan(world.path)
     assert start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
     workspace = Workspace.of(target, plan.cluster)
@@ -162,9 +162,9 @@ def test_running_the_cell_again_attaches_and_applies_nothing(
     assert start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
     before = world.log()
 
-    again = start_or_attach(plan, cluster, target, runner=fake_runner)
+    resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
-    assert again.wait() is Outcome.DONE
+    assert resumed.wait() is Outcome.DONE
     assert world.log() == before
 
 

@@ -1,4 +1,4 @@
-"""Walking a plan: order, adoption, retries, hold, refusals, and secrets that stay shut away."""
+"""Plan execution: ordering, adoption, retries, pausing, approvals and secret handling."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ def test_a_dependent_step_starts_only_when_what_it_needs_is_durable(world: World
     plan = small_plan(world.path)
     assert carry(plan, target) is Outcome.DONE
     with journal_of(target) as journal:
-        rows = [(r.step, r.kind) for r in journal.records()]
-    for each in plan:
-        for need in each.needs:
-            assert rows.index((need, Kind.RESULT)) < rows.index((each.id, Kind.INTENT))
+        rows = [(record.step, record.kind) for record in journal.records()]
+    for dependent in plan:
+        for need in dependent.needs:
+            assert rows.index((need, Kind.RESULT)) < rows.index((dependent.id, Kind.INTENT))
 
 
 def test_what_is_there_already_is_adopted(world: World, target: Target) -> None:
@@ -47,7 +47,7 @@ def test_what_is_there_already_is_adopted(world: World, target: Target) -> None:
     assert carry(plan, target) is Outcome.DONE
     assert world.created("vpc") == 1
     with journal_of(target) as journal:
-        assert [r.kind for r in journal.records()] == [Kind.ADOPTED]
+        assert [record.kind for record in journal.records()] == [Kind.ADOPTED]
 
 
 def test_a_plan_after_apply_is_empty(world: World, target: Target) -> None:
@@ -72,9 +72,9 @@ def test_a_throttled_call_is_tried_again_with_the_same_token(world: World, targe
     plan = plan_of(step(world.path, "vpc", "flaky"))
     assert carry(plan, target) is Outcome.DONE
     with journal_of(target) as journal:
-        intents = [r for r in journal.records() if r.kind is Kind.INTENT]
+        intents = [record for record in journal.records() if record.kind is Kind.INTENT]
     assert len(intents) == 3
-    assert len({r.token for r in intents}) == 1
+    assert len({record.token for record in intents}) == 1
     assert world.created("vpc") == 1
 
 
@@ -92,18 +92,18 @@ def test_an_irreversible_step_that_a_record_says_was_done_is_refused(world: Worl
 
 def test_destroy_removes_everything_and_opens_a_new_life(world: World, target: Target) -> None:
     carry(plan_of(step(world.path, "vpc", "named"), step(world.path, "boot", "once", "vpc")), target)
-    gone = plan_of(
+    teardown = plan_of(
         step(world.path, "boot", "once", intent="remove"),
         step(world.path, "vpc", "named", "boot", intent="remove"),
         purpose="destroy",
         serial=1,
     )
-    assert carry(gone, target) is Outcome.DONE
+    assert carry(teardown, target) is Outcome.DONE
     assert world.find("vpc") is None and world.find("boot") is None
-    again = plan_of(
+    rebuild = plan_of(
         step(world.path, "vpc", "named"), step(world.path, "boot", "once", "vpc"), life=1, serial=2
     )
-    assert carry(again, target) is Outcome.DONE
+    assert carry(rebuild, target) is Outcome.DONE
     assert world.created("boot") == 2
 
 
@@ -183,7 +183,7 @@ def test_independent_steps_run_side_by_side(world: World, target: Target) -> Non
 def _open_when_all_wait(target: Target, world: World, count: int) -> None:
     def all_wait() -> bool:
         with journal_of(target) as journal:
-            return sum(r.kind is Kind.INTENT for r in journal.records()) == count
+            return sum(record.kind is Kind.INTENT for record in journal.records()) == count
 
     until(all_wait)
     (world.path / "gate").touch()

@@ -1,4 +1,4 @@
-"""The computer loses its power around an effect: the same command goes on from what had reached its disk."""
+"""After a power loss at any point in a step, the run resumes from the data that reached the disk."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ pytestmark = [pytest.mark.long, pytest.mark.nightly]
 
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[Disk]:
-    with forgetful(tmp_path) as made:
-        yield made
+    with forgetful(tmp_path) as mounted:
+        yield mounted
 
 
 def test_the_disk_forgets_what_was_not_synced(disk: Disk) -> None:
@@ -60,21 +60,21 @@ def test_after_a_loss_of_power_everything_is_done_exactly_once_and_no_key_is_los
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
     monkeypatch.setenv("MESHLAB_TEST_POWER", str(disk.folder))
     monkeypatch.setenv("MESHLAB_KEYS", str(disk.folder / "home/keys"))
-    # As of a real cluster, whose strongbox has its key elsewhere.
+    # Use a real target, which stores its key outside the state directory.
     target = replace(quick_target(disk.folder / "home/state"), real=True, aws_endpoint="", dial_rules=())
     first, *rest = small_plan(world.path)
     plan = replace(
         small_plan(world.path),
         steps=(step(world.path, "keys", "kept"), replace(first, needs=("keys",)), *rest),
     )
-    with suppress(MeshlabError, OSError):  # who began it has the same disk
+    with suppress(MeshlabError, OSError):  # this process loses the same disk
         start(plan, cluster, target, fake_runner).wait()
     until((tmp_path / "killed").exists, "the power to go")
     disk.power_on()
 
-    again = start_or_attach(plan, cluster, target, runner=fake_runner)
+    resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
-    assert again.wait() is Outcome.DONE, again.text
+    assert resumed.wait() is Outcome.DONE, resumed.text
     assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
     workspace = Workspace.of(target, plan.cluster)
     assert Strongbox.of(workspace).need("kept").reveal_text() == CANARY

@@ -1,4 +1,4 @@
-"""What became of a call without an answer, and what AWS only still shows, when looking itself takes long."""
+"""Eventual consistency is handled correctly even when the probes themselves are slow."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from support.provision.operation_context import context
 
 @dataclass
 class SlowLooks:
-    """Answers of looks, each as of the moment when it began, and each so long under way."""
+    """A probe that takes `duration_s` and reports the state at the time it started."""
 
     clock: HandClock
     visible_at: float
@@ -34,32 +34,32 @@ class SlowLooks:
 
 
 def resolved(world: World, target: Target, monkeypatch: pytest.MonkeyPatch, takes_s: float) -> Resolution:
-    """Resolves a creation that reads show after four fifths of the lag that is waited for."""
+    """Resolve a creation that becomes visible after 80% of the allowed read lag."""
     clock = HandClock()
     lag = target.patience.read_lag
-    looks = SlowLooks(clock, visible_at=clock.now() + 0.8 * lag, takes_s=takes_s * lag)
+    slow_probe = SlowLooks(clock, visible_at=clock.now() + 0.8 * lag, takes_s=takes_s * lag)
     operation = operation_for(plan_of(step(world.path, "gateway", "lagging"))["gateway"])
-    monkeypatch.setattr(operation, "probe", looks.probe)
-    found = resolve(operation, context(target), intended_at=0.0, clock=clock.now)
-    assert len(looks.begun) <= 20
-    return found
+    monkeypatch.setattr(operation, "probe", slow_probe.probe)
+    resolution = resolve(operation, context(target), intended_at=0.0, clock=clock.now)
+    assert len(slow_probe.begun) <= 20
+    return resolution
 
 
-@pytest.mark.parametrize("takes_s", [0.1, 0.7, 3.0])
+@pytest.mark.parametrize("lag_fraction", [0.1, 0.7, 3.0])
 def test_a_look_that_began_before_reads_had_time_does_not_settle_it(
-    world: World, target: Target, monkeypatch: pytest.MonkeyPatch, takes_s: float
+    world: World, target: Target, monkeypatch: pytest.MonkeyPatch, lag_fraction: float
 ) -> None:
-    assert resolved(world, target, monkeypatch, takes_s).verdict == "adopted"
+    assert resolved(world, target, monkeypatch, lag_fraction).verdict == "adopted"
 
 
 def test_what_aws_shows_is_final_only_if_looks_that_began_far_enough_apart_all_saw_it(
     world: World, target: Target
 ) -> None:
-    """On a busy machine the proof of a destroy asked for a person: two late answers had shown what was gone."""
+    """Two slow, stale responses that show a deleted resource must not fail a destroy's verification."""
     clock = HandClock()
     lag = target.patience.read_lag
 
-    class Look(AwsLook):
+    class SlowAwsCheck(AwsLook):
         name = "aws.look"
         there = True
         takes_s = 0.0
@@ -68,9 +68,9 @@ def test_what_aws_shows_is_final_only_if_looks_that_began_far_enough_apart_all_s
             clock.sleep(self.takes_s)
             return self.lasting(context, StepFailed("vpc-1", "needs-you")) if self.there else Found()
 
-    look = Look(plan_of(step(world.path, "proof", "lagging"))["proof"], clock.now)
-    for look.there, look.takes_s in ((True, 0.5 * lag), (True, 3 * lag), (False, 0.0), (True, 0.5 * lag)):
-        assert look.probe(context(target)) == (Absent("vpc-1") if look.there else Found())
+    check = SlowAwsCheck(plan_of(step(world.path, "proof", "lagging"))["proof"], clock.now)
+    for check.there, check.takes_s in ((True, 0.5 * lag), (True, 3 * lag), (False, 0.0), (True, 0.5 * lag)):
+        assert check.probe(context(target)) == (Absent("vpc-1") if check.there else Found())
     clock.sleep(lag)
     with pytest.raises(StepFailed, match="vpc-1"):
-        look.probe(context(target))
+        check.probe(context(target))

@@ -1,1 +1,4 @@
-"""Walking a plan: the runner process, the executor, attempts and how their outcomes are resolved."""
+"""Plan execution: the runner process, step attempts, crash recovery and progress reporting.
+
+Start at `attach.start_or_attach` for the client side and `executor` for the scheduling of steps.
+"""

@@ -1,4 +1,4 @@
-"""What a notebook or a command line holds of a run: start it or attach to it, watch it, hold it, go on."""
+"""Start, attach to, watch, pause and resume a run from a notebook or the command line."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Wor
 RUNNER = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
 POLL_S = 0.1
 START_S = 300.0
-"""No verdict hangs on it: a busy machine takes long to start a process, and one that failed is not waited for."""
+"""Generous, because a busy machine starts processes slowly. A runner that exits is noticed immediately."""
 
 
 @dataclass(frozen=True)
 class Progress:
-    """Something that happened in a run: a step was begun, got done, says what it waits for, failed."""
+    """An event in a run, such as a step starting, waiting, completing or failing."""
 
     seq: int
     time: float
@@ -57,7 +57,7 @@ class Progress:
 
 
 class RunStillOpen(MeshlabError):
-    """Another run of this cluster was begun and not finished."""
+    """Another run of this cluster is unfinished."""
 
 
 def start_or_attach(
@@ -72,18 +72,17 @@ def start_or_attach(
     step: bool = False,
     pause_before_irreversible: bool = False,
 ) -> Attached:
-    """Starts the one run of a plan, or attaches to it if it was started before. It never applies twice.
+    """Start a plan's run, or attach to it if it exists. A plan is never applied twice.
 
-    A run that was interrupted goes on (its approval was given); a finished one is only looked at. Repeating a call
-    never passes a stop point: only a new `until` moves it, or the methods of `Attached`.
+    An interrupted run resumes under its original approval, and a finished run is left unchanged. Repeating a
+    call never passes a stop point: only a new `until` or the methods of `RunHandle` move it.
 
     Parameters
     ----------
     approval
-        The person's word for this plan; not needed where the plan changes nothing or the run exists already.
+        The operator's approval. Not needed if the plan changes nothing or the run already exists.
     override
-        The person's word against the guard's refusals, bound to the same hash; also for a run that was refused on
-        its way and is to go on.
+        Approval to override the guard, bound to the same hash. It also resumes a run that the guard stopped.
     until
         Run the steps up to and including this one, in plan order, then pause.
     step
@@ -99,45 +98,45 @@ def start_or_attach(
         A step before the stop point needs a client that is not bound.
     NotApproved, Refused, RunStillOpen, ClientsRequired
     JournalDamaged
-        The journal is not as it was written, or not the one that was sealed; the text names the first entry.
+        The journal was modified or does not match its seal.
     """
     check_stop(plan, until, step)
     stops = Stops(until, pause_before_irreversible, requested=(until,) if until else ())
     if step and (first := next_steps(plan, ())):
         stops = replace(stops, until=first[-1].id, confirmed=(first[0].id,))
-    attached = Attached(plan, topology, target, runner)
+    handle = Attached(plan, topology, target, runner)
     workspace = Workspace.locate(target, plan.cluster)
     with workspace.open_journal() as journal:
-        known = journal.run(plan.run)
-        if known is None:
+        existing = journal.run(plan.run)
+        if existing is None:
             plan.check_executable()
             require_clients(plan, target, Stops(stops.until).allowed(plan, ()))
-            strongbox = Strongbox.of(workspace)
-            # First of all: a row that was altered and is then written anew could no longer be told from ours.
-            verify(journal, strongbox)
+            store = Strongbox.of(workspace)
+            # Verify before any write: updating a tampered row would give it a valid link.
+            verify(journal, store)
             _check_no_other(journal, workspace, plan.run)
             if override is None:
                 with live_guard(topology, target) as guard:
                     guard.insist(plan)
             if plan.changes or approval is not None:
                 consume(approval, plan, journal, plan.run)
-                seal(journal, strongbox)
+                seal(journal, store)
             _lay_out(workspace.run(plan.run), plan, topology, target)
             update_stops(workspace.run(plan.run), plan, lambda _: stops)
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         if override is not None:
             consume(override, plan, journal, plan.run)
-    if known is not None and known.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
-        return attached
-    if known is None or stops == Stops():
-        attached.go_on()
+    if existing is not None and existing.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
+        return handle
+    if existing is None or stops == Stops():
+        handle.go_on()
     else:
-        attached.reattach(until, pause_before_irreversible, step=step)
-    return attached
+        handle.reattach(until, pause_before_irreversible, step=step)
+    return handle
 
 
 class Attached:
-    """A viewer of one run. Losing it loses nothing: make another one."""
+    """A handle for watching and controlling a run. All state is on disk, so a handle can be recreated at any time."""
 
     def __init__(
         self, plan: Plan, topology: Topology, target: Target, runner: Sequence[str] = RUNNER
@@ -167,7 +166,7 @@ class Attached:
 
     @property
     def next_steps(self) -> tuple[Step, ...]:
-        """What `step` runs: the next step, or a whole time-critical sequence."""
+        """The steps that `step` would run: the next one, or a whole time-critical sequence."""
         return next_steps(self.plan, self.results())
 
     @property
@@ -195,12 +194,12 @@ class Attached:
 
     @property
     def alive(self) -> bool:
-        """Whether a runner is at work on this cluster now."""
+        """Whether a runner is active on this cluster."""
         return runner_alive(self._workspace)
 
     @property
     def runner_pid(self) -> int | None:
-        """The process that carries the run, as it wrote it down; None before there was one, or in-process."""
+        """The runner's recorded pid. None before it starts, and for in-process runs."""
         try:
             return int(self._directory.pid.read_text())
         except (OSError, ValueError):
@@ -214,7 +213,7 @@ class Attached:
 
     @property
     def text(self) -> str:
-        """Why the run stands as it does, where it is not done."""
+        """The reason for the run's state, if it is not done."""
         with self._journal() as journal:
             run = journal.run(self.plan.run)
         return run.text if run else ""
@@ -244,43 +243,46 @@ class Attached:
     ) -> None:
         """Restart a stopped run up to its stop point, or this call's if earlier. Only a new `until` ends a pause."""
         check_stop(self.plan, until)
-        now = self.standing()
+        status = self.standing()
         if pause_before_irreversible:
             self.pause_before_irreversible = True
-        if until is not None and until not in now.stops.requested:
+        if until is not None and until not in status.stops.requested:
             self._advance(until)
-            update_stops(self._directory, self.plan, lambda s: replace(s, requested=(*s.requested, until)))
-        elif now.open and not (now.held or now.paused):
-            limit = steps[-1].id if step and (steps := self.next_steps) else until
-            wanted = Stops(limit).allowed(self.plan, now.settled)
-            allowed = now.stops.allowed(self.plan, now.settled)
+            update_stops(
+                self._directory, self.plan, lambda stops: replace(stops, requested=(*stops.requested, until))
+            )
+        elif status.open and not (status.held or status.paused):
+            upcoming = self.next_steps if step else ()
+            limit = upcoming[-1].id if upcoming else until
+            wanted = Stops(limit).allowed(self.plan, status.settled)
+            allowed = status.stops.allowed(self.plan, status.settled)
             self._check_clients()
             require_clients(self.plan, self.target, allowed & wanted)
             if allowed - wanted and not self._working():
-                update_stops(self._directory, self.plan, lambda s: replace(s, until=limit))
+                update_stops(self._directory, self.plan, lambda stops: replace(stops, until=limit))
             self._carry()
 
     def _advance(self, until: str | None, *, single: bool = False) -> None:
-        now = self.standing()
-        if now.outcome is Outcome.DONE:
+        status = self.standing()
+        if status.outcome is Outcome.DONE:
             return
-        if now.outcome is Outcome.SUPERSEDED:
+        if status.outcome is Outcome.SUPERSEDED:
             raise NotApproved(
-                f"run {self.plan.run} was superseded ({now.text}): create and approve a new plan"
+                f"run {self.plan.run} was superseded ({status.text}): create and approve a new plan"
             )
         if not self.started:
             raise NotApproved(f"the plan has not been applied: approve it with `{phrase(self.plan)}`")
         with self._journal() as journal:
             verify(journal, Strongbox.of(self._workspace))
         self._check_clients()
-        steps = Stops(until).allowed(self.plan, now.settled)
+        steps = Stops(until).allowed(self.plan, status.settled)
         require_clients(self.plan, self.target, steps)
-        if now.paused and self.target.clients and not RunnerThread.running(self._directory, self.target):
+        if status.paused and self.target.clients and not RunnerThread.running(self._directory, self.target):
             self.end()  # the waiting runner has other credentials than the ones bound now
         # Continuing confirms only the step that the run has stopped in front of.
         confirmed: set[str] = set()
-        if now.next_step and (now.paused or (single and not now.alive)):
-            confirmed = {now.next_step.id} & now.stops.unconfirmed(self.plan) & steps
+        if status.next_step and (status.paused or (single and not status.alive)):
+            confirmed = {status.next_step.id} & status.stops.unconfirmed(self.plan) & steps
         update_stops(
             self._directory,
             self.plan,
@@ -302,7 +304,7 @@ class Attached:
             raise ClientsRequired(self.plan.run)
 
     def _carry(self) -> None:
-        """Starts a runner unless one is at work; one that hangs is not."""
+        """Start a runner unless one is active. A hung runner is replaced."""
         self._check_clients()
         deadline = time.monotonic() + START_S
         # A runner that has just recorded a failure still holds the lease, but will start nothing more.
@@ -339,7 +341,7 @@ class Attached:
                 start_new_session=True,
                 env=dict(os.environ),
             )
-        # Reaped when it ends, whether or not this viewer is still looked at by then.
+        # Reap the process when it exits, even if this handle has been discarded.
         reaper = threading.Thread(target=process.wait, name="reap-runner", daemon=True)
         reaper.start()
         return reaper
@@ -355,12 +357,9 @@ class Attached:
             self.hold()
 
     def end(self) -> bool:
-        """Ends the runner in order: what it waits for is given up, what it does is done. The run can be gone on with.
+        """Stop the runner gracefully, and return whether it has stopped.
 
-        Returns
-        -------
-        bool
-            Whether none is at work now.
+        Waits are cancelled and in-flight calls finish. The run can be resumed.
         """
         deadline = time.monotonic() + START_S
         while self.alive and time.monotonic() < deadline:
@@ -389,21 +388,21 @@ class Attached:
         replaced = False
         started = time.monotonic()
         while True:
-            # The order matters: who looks for the end first misses no row written before it, and a lease that runs out
-            # after this look is seen at the next one.
-            over = not self.alive
-            if over and not replaced and runner_hangs(self._workspace) and not self.outcome.final:
+            # Check for the end before reading records, so that none is missed. A lease that expires after this
+            # check is noticed in the next iteration.
+            finished = not self.alive
+            if finished and not replaced and runner_hangs(self._workspace) and not self.outcome.final:
                 replaced = True
                 self._carry()
                 continue
-            over = over or self._at_rest(stop_on_hold)
+            finished = finished or self._at_rest(stop_on_hold)
             records = self.records(after)
             for record in records:
                 after = record.seq
                 yield Progress.of(record)
-            if over and not records:
+            if finished and not records:
                 return
-            if not over and timeout_s is not None and time.monotonic() - started >= timeout_s:
+            if not finished and timeout_s is not None and time.monotonic() - started >= timeout_s:
                 raise TimeoutError(f"run {self.plan.run} is still running after {timeout_s:g} s")
             if not records:
                 time.sleep(POLL_S)
@@ -412,11 +411,11 @@ class Attached:
         """Return whether nothing more will happen in this run although the cluster has a runner."""
         with self._journal() as journal:
             runs = journal.runs()
-            held = journal.held
+            on_hold = journal.held
         closed = {run.run for run in runs if run.outcome in (Outcome.DONE, Outcome.SUPERSEDED)}
         if self.plan.run in closed:
             return len(closed) < len(runs)  # the runner belongs to another run
-        return (stop_on_hold or not held) and self.paused
+        return (stop_on_hold or not on_hold) and self.paused
 
     def wait(self) -> Outcome:
         """Wait until the run ends or reaches a stop point (held). A run whose runner died counts as failed."""
@@ -426,21 +425,21 @@ class Attached:
         return outcome if outcome.final or self.paused else Outcome.FAILED
 
     def records(self, after: int = 0) -> list[Record]:
-        """Gives the journal rows of the run."""
+        """Return the run's journal records."""
         with self._journal() as journal:
             return journal.records(self.plan.run, after=after)
 
     def steps(self) -> dict[str, str]:
-        """Gives where each step stands: waiting, working, done, adopted, failed, needs-you, refused."""
+        """Return each step's state: waiting, working, done, adopted, failed, needs-you or refused."""
         return stands(self.plan, self.records())
 
     def results(self) -> dict[str, dict[str, object]]:
-        """Gives the durable results of the steps so far."""
+        """Return the results of the completed steps."""
         with self._journal() as journal:
             return {step: dict(data) for step, data in journal.settled(self.plan.run).items()}
 
     def timeline(self) -> Timeline:
-        """Gives what was executed so far, as a history."""
+        """Return the timeline of the steps executed so far."""
         return executed(self.plan, self.topology, self.records())
 
     def _journal(self) -> Journal:
@@ -451,7 +450,7 @@ class Attached:
 
 
 def open_runs(target: Target, cluster: str) -> list[str]:
-    """Gives the runs of a cluster that were begun and are not finished, oldest first."""
+    """Return the ids of a cluster's unfinished runs, oldest first."""
     path = Workspace(target.cluster_directory(cluster)).journal
     if not path.exists():
         return []
@@ -461,7 +460,7 @@ def open_runs(target: Target, cluster: str) -> list[str]:
 
 
 def begun(target: Target, cluster: str, wanted: Callable[[Plan], bool]) -> Plan | None:
-    """Gives the plan of the last begun, unfinished run whose plan is wanted; None where there is none."""
+    """Return the plan of the latest unfinished run that `matches`, or None."""
     for run in reversed(open_runs(target, cluster)):
         plan = Plan.load(Workspace(target.cluster_directory(cluster)).run(run).plan)
         if plan.executable and wanted(plan):
@@ -470,7 +469,7 @@ def begun(target: Target, cluster: str, wanted: Callable[[Plan], bool]) -> Plan 
 
 
 def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RUNNER) -> Attached:
-    """Attaches to a run by its name, from the plan and the topology saved with it."""
+    """Attach to a run by id, using its saved plan and topology."""
     from meshlab.model.spec import load
 
     directory = Workspace(target.cluster_directory(cluster)).run(run)
@@ -478,12 +477,12 @@ def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RU
 
 
 def abandon(target: Target, cluster: str, run: str) -> None:
-    """Closes an unfinished run for good. What it did stays; the next plan finds and adopts it.
+    """Close an unfinished run permanently. Its changes remain, and the next plan adopts them.
 
     Raises
     ------
     Busy
-        Its runner is at work.
+        Its runner is active.
     """
     workspace = Workspace(target.cluster_directory(cluster))
     if runner_alive(workspace):
@@ -493,6 +492,7 @@ def abandon(target: Target, cluster: str, run: str) -> None:
 
 
 def _check_no_other(journal: Journal, workspace: Workspace, own: str) -> None:
+    """Supersede all other unfinished runs, or raise `RunStillOpen` if a runner is active."""
     for run in journal.runs():
         if run.run == own or run.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
             continue
@@ -505,12 +505,12 @@ def _check_no_other(journal: Journal, workspace: Workspace, own: str) -> None:
             raise RunStillOpen(
                 f"run {run.run} is active on this cluster: wait, or stop it with `meshlab pause SPEC --stop`"
             )
-        # Nobody carries it any more, and a person has approved another plan: that plan finds what it left.
+        # The run has no runner, and the newly approved plan will discover what it left.
         journal.supersede(run.run, "another plan was approved")
 
 
 def _lay_out(directory: RunDirectory, plan: Plan, topology: Topology, target: Target) -> None:
-    """Writes what a runner needs, whole or not at all, for good; another command may do the same in this moment."""
+    """Write the runner's input files atomically and durably. A concurrent command may do the same."""
     from meshlab.model.spec import dump
 
     scratch = RunDirectory(directory.path.with_name(f".{plan.run}.{secrets.token_hex(4)}"))

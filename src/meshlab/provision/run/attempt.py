@@ -1,4 +1,4 @@
-"""One step, exactly once: what the journal knows of it, what the live side shows, and only then the effect."""
+"""Execute one step exactly once: consult the journal, probe the live system, and only then act."""
 
 from __future__ import annotations
 
@@ -26,14 +26,16 @@ from meshlab.provision.systems.outcome import Found, Result, StepFailed, Unclear
 
 T = TypeVar("T")
 Boundary = Callable[[str, str], None]
-"""Called at each boundary of a step with (boundary, step); tests kill the process there."""
+"""Called with (boundary name, step id) around each journal write and side effect. Crash tests kill the process
+there.
+"""
 
 BACKOFF_S = 0.2
 BACKOFF_CEILING_S = 15.0
 
 
 class Attempt:
-    """Brings one step to a settled result, or fails with a reason; the journal holds what happened at every instant."""
+    """Run one step to completion or failure, with retries, journaling each stage."""
 
     def __init__(
         self,
@@ -55,30 +57,24 @@ class Attempt:
         self._generation = 0
 
     def settle(self) -> Result:
-        """Gives the step's durable result.
-
-        Raises
-        ------
-        StepFailed
-            It could not be brought about; the journal says why.
-        """
+        """Complete the step and return its result. A failure is journaled and raised as `StepFailed`."""
         try:
             return self._settle()
         except (StepFailed, Fenced, JournalError) as error:
             self._note_failure(error)
             raise
-        except (StrongboxError, LiveError) as error:  # our own: they have masked what they must
+        except (StrongboxError, LiveError) as error:  # meshlab's own errors already mask secrets
             failed = StepFailed(f"{self._step.title}: {error}")
             self._note_failure(failed)
             raise failed from None
         except Exception as error:
-            # A message of a foreign exception may quote what it was given; only its kind and place are kept.
+            # A third-party message may quote secrets, so only the exception's type and location are recorded.
             failed = StepFailed(f"{self._step.title}: {_foreign(error)}")
             self._note_failure(failed)
             raise failed from None
 
     def take_up(self) -> Result | None:
-        """Adopts, before the step's turn, what is there as it should be; else does nothing and gives None."""
+        """Adopt a resource that already matches, before the step's dependencies finish. Otherwise return None."""
         if open_intent(self._history()) is not None:
             return None
         try:
@@ -87,24 +83,24 @@ class Attempt:
                 return self._adopt("already in place", probe.result)
         except (Fenced, JournalError):
             raise
-        except Exception:  # whatever it is, the step's own turn looks again, and reports it
+        except Exception:  # the step probes again when it runs in order, and reports the error then
             return None
         return None
 
     def _settle(self) -> Result:
         history = self._history()
-        own = [record for record in history if record.run == self._run]
-        self._attempts = sum(record.kind is Kind.INTENT for record in own)
-        self._generation = sum(bool(record.data.get("spent")) for record in own)
-        unknown = open_intent(history)
-        if unknown is not None:
-            settled = self._resolve(unknown)
-            if settled is not None:
-                return settled
+        run_records = [record for record in history if record.run == self._run]
+        self._attempts = sum(record.kind is Kind.INTENT for record in run_records)
+        self._generation = sum(bool(record.data.get("spent")) for record in run_records)
+        intent = open_intent(history)
+        if intent is not None:
+            result = self._resolve(intent)
+            if result is not None:
+                return result
         elif self._step.intent != "check":
-            settled = self._look()
-            if settled is not None:
-                return settled
+            result = self._look()
+            if result is not None:
+                return result
         self._refuse_repetition(history)
         return self._perform()
 
@@ -118,39 +114,39 @@ class Attempt:
     def _read(self, call: Callable[[], T]) -> T:
         """Make a read-only call, retrying transient failures."""
         deadline = time.monotonic() + self._context.target.patience.retries
-        pause = BACKOFF_S
+        backoff_s = BACKOFF_S
         while True:
             try:
                 return call()
             except StepFailed as error:
                 if error.reaction not in ("retry", "unknown") or time.monotonic() >= deadline:
                     raise
-                pause = self._pause(pause, f"cannot check the current state yet: {error}")
+                backoff_s = self._pause(backoff_s, f"cannot check the current state yet: {error}")
 
     def _check_ownership(self, *, writing: bool) -> None:
         self._read(lambda: check_step(self._operation, self._ready(), writing=writing))
 
     def _look(self) -> Result | None:
-        """Probe before acting: an owned resource that already matches settles the step."""
+        """Probe before acting, and complete the step if an owned resource already matches."""
         probe = self._read(lambda: self._operation.probe(self._ready()))
         if isinstance(probe, Unclear):
             if self._step.intent == "remove":
-                return None  # taking it away finds out, and is harmless where there is nothing
+                return None  # attempting the removal is harmless if the resource does not exist
             raise StepFailed(f"{self._step.title}: {probe.reason}", "needs-you")
-        there = isinstance(probe, Found) and not probe.differs
+        matches = isinstance(probe, Found) and not probe.differs
         if isinstance(probe, Unreachable):
-            # Only operations that wait by themselves until somebody answers say this; silence settles nothing.
+            # Only operations that wait for their host themselves report this, so proceed to run the step.
             self._context.say(probe.reason)
             return None
         if self._step.intent == "remove":
             return None if isinstance(probe, Found) else self._adopt("already removed", {})
-        if there:
+        if matches:
             assert isinstance(probe, Found)
             return self._adopt("already in place", probe.result)
         return None
 
     def _resolve(self, intent: Record) -> Result | None:
-        """Settles an outcome that nobody recorded. None: it must be (or may safely be) done again."""
+        """Resolve an intent without a recorded outcome. Return None if the step must, or safely can, be repeated."""
         repeatable = self._operation.repeatable or self._step.intent in ("remove", "check")
         if repeatable and not self._step.irreversible and intent.run == self._run:
             return None
@@ -168,21 +164,21 @@ class Attempt:
         return None
 
     def _refuse_repetition(self, history: list[Record]) -> None:
-        """An irreversible step that any record says was done is not done again, whatever the live side shows."""
+        """Refuse to repeat an irreversible step that the journal records as done, regardless of the live state."""
         if not self._step.irreversible or self._step.intent == "remove":
             return
         done = [record for record in history if record.kind in SETTLED]
         if done:
-            when = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(done[-1].time))
+            timestamp = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(done[-1].time))
             raise StepFailed(
-                f"{self._step.title}: the journal records this step as done at {when} (run {done[-1].run}), but its"
-                " result is missing. The step cannot be repeated. If the cluster is lost, destroy it first",
+                f"{self._step.title}: the journal records this step as done at {timestamp} (run {done[-1].run}),"
+                " but its result is missing. The step cannot be repeated. If the cluster is lost, destroy it first",
                 "needs-you",
             )
 
     def _perform(self) -> Result:
         deadline = time.monotonic() + self._context.target.patience.retries
-        pause = BACKOFF_S
+        backoff_s = BACKOFF_S
         while True:
             try:
                 self._check_preconditions()
@@ -195,11 +191,11 @@ class Attempt:
                 self._note_failure(error)
                 if error.reaction == "unknown":
                     self._boundary("after-effect", self._step.id)
-                    intent = open_intent([r for r in self._history() if r.run == self._run])
-                    settled = self._resolve(intent) if intent else None
-                    if settled is not None:
-                        return settled
-                pause = self._pause(pause, str(error))
+                    intent = open_intent([record for record in self._history() if record.run == self._run])
+                    result = self._resolve(intent) if intent else None
+                    if result is not None:
+                        return result
+                backoff_s = self._pause(backoff_s, str(error))
 
     def _admitted(self) -> AbstractContextManager[None]:
         if self._gate is None:
@@ -285,6 +281,7 @@ class Attempt:
         )
 
     def _pause(self, pause: float, reason: str) -> float:
+        """Wait with jitter, and return the next backoff in seconds."""
         self._context.say(reason)
         if self._context.stop.wait(pause * random.uniform(0.5, 1.0)):
             raise StepFailed("the run was stopped", "stop")
@@ -292,7 +289,7 @@ class Attempt:
 
 
 class ClaimsFailed(StepFailed):
-    """A verification looked, and not everything holds; `result` has each claim."""
+    """At least one verification check failed. `result` contains every check."""
 
     def __init__(self, message: str, result: Result) -> None:
         super().__init__(message, "stop")
@@ -301,5 +298,5 @@ class ClaimsFailed(StepFailed):
 
 def _foreign(error: BaseException) -> str:
     frames = traceback.extract_tb(error.__traceback__)
-    place = f" at {Path(frames[-1].filename).name}:{frames[-1].lineno}" if frames else ""
-    return f"unexpected {type(error).__name__}{place}"
+    location = f" at {Path(frames[-1].filename).name}:{frames[-1].lineno}" if frames else ""
+    return f"unexpected {type(error).__name__}{location}"

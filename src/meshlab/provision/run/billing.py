@@ -1,4 +1,4 @@
-"""What an unfinished run leaves running on AWS, and what that costs. Read from the journal, so it works offline."""
+"""The AWS resources that an unfinished run leaves billed. They are read from the journal, so this works offline."""
 
 from __future__ import annotations
 
@@ -55,17 +55,19 @@ class Billing:
         """Return the rate, the resources and how to stop the charges."""
         if not self.charges:
             return ["No billed AWS resources are recorded for this cluster."]
-        monthly = money(self.usd_per_month, dict.fromkeys(c.unpriced for c in self.charges if c.unpriced), "")
+        monthly = money(
+            self.usd_per_month,
+            dict.fromkeys(charge.unpriced for charge in self.charges if charge.unpriced),
+            "",
+        )
         subject = "Real AWS would be billing" if self.emulated else "AWS is billing"
-        return [
-            f"{subject} about {self.usd_per_month / _HOURS_PER_MONTH:.3f} USD per hour ({monthly}) at list prices:",
-            *(
-                f"  {c.resource}{f', {c.id}' if c.id else ''}: {c.usd_per_month:,.2f} USD per month"
-                + ("" if c.confirmed else ", if it exists")
-                for c in self.charges
-            ),
-            self.how_to_stop,
-        ]
+        hourly = self.usd_per_month / _HOURS_PER_MONTH
+        lines = [f"{subject} about {hourly:.3f} USD per hour ({monthly}) at list prices:"]
+        for charge in self.charges:
+            label = f"{charge.resource}, {charge.id}" if charge.id else charge.resource
+            caveat = "" if charge.confirmed else ", if it exists"
+            lines.append(f"  {label}: {charge.usd_per_month:,.2f} USD per month{caveat}")
+        return [*lines, self.how_to_stop]
 
     def to_dict(self) -> dict[str, Any]:
         """Return the same information as JSON values."""
@@ -81,7 +83,7 @@ class Billing:
 def billing_of(
     plan: Plan, records: Iterable[Record], plan_of: Callable[[str], Plan], *, runner_alive: bool
 ) -> Billing:
-    """Return what is billed after the journal `records` of all runs; `plan_of` loads the plan of a run."""
+    """Return the billed resources according to the `records` of all runs. `load_plan` loads a run's plan."""
     history = _history(records)
     steps = {step.id.removeprefix("remove/"): step for step in plan}
     charges = {}
@@ -95,17 +97,17 @@ def billing_of(
             exists = _seen_by(plan, steps[name], exists)
         if not (exists or pending):
             continue
-        # An earlier plan has the price of what exists, if this one changes it or no longer includes it.
-        made = plan_of(last.run) if last else plan
-        step = next((one for one in made if one.id == name), steps.get(name))
+        # Price a resource from the plan that created it: this plan may change or omit it.
+        source_plan = plan_of(last.run) if last else plan
+        step = next((candidate for candidate in source_plan if candidate.id == name), steps.get(name))
         if step is not None and step.operation in _RESOURCES:
             cost = Cost(prices()["public-ipv4"].mid) if step.operation == "aws.address" else step.cost
             resource = _RESOURCES[step.operation].format(**step.settings)
-            known = str(last.data.get("id", "")) if last and exists else ""
+            resource_id = str(last.data.get("id", "")) if last and exists else ""
             confirmed = exists and (pending is None or pending.step == name)
             if step.operation == "aws.instance" and last and last.seq < failed_launch:
                 confirmed = False
-            charges[name] = Charge(name, resource, known, cost.monthly, confirmed, cost.missing)
+            charges[name] = Charge(name, resource, resource_id, cost.monthly, confirmed, cost.missing)
     included = {name.replace("aws/", "aws/address-", 1) for name in charges}  # priced with their instances
     billed = tuple(charge for name, charge in charges.items() if name not in included)
     emulated = plan.target == "embedded"

@@ -1,4 +1,4 @@
-"""A plan in a few lines, as it is shown above the question whether to run it."""
+"""The short summary of a plan that is shown before the approval prompt."""
 
 from __future__ import annotations
 
@@ -12,52 +12,52 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.run.histories import left
 
 FEW = 20
-"""So many changes are named one by one."""
+"""Plans with more changes are summarized by system only."""
 GUARD_WORDS = {
     "not-founded": "affects a voter of a Raft group that is not bootstrapped yet",
     "safe": "takes a voter out of service, but keeps quorum",
     "declared": "removes voters of a Raft group that this plan destroys",
     "refused": "must not run now: it would endanger a quorum",
 }
-"""What the guard's rulings mean; a step that touches no voter has none."""
+"""The meaning of each guard ruling, except for steps that affect no voter."""
 
 
 def brief(plan: Plan, verdicts: Mapping[str, Verdict] | None = None) -> str:
-    """Gives what changes by system, what cannot be undone, what it costs, and where the guard objects."""
+    """Summarize a plan's changes by system, irreversible steps, cost and guard verdicts."""
     lines = [f"{plan.name} on {plan.target}: {counted(plan)}; about {seconds(left(plan, ()))}{_money(plan)}"]
     by_system: dict[str, list[Step]] = {}
     for step in plan.changes:
         by_system.setdefault(step.system, []).append(step)
-    wide = max(map(len, by_system), default=0)
+    width = max(map(len, by_system), default=0)
     for system, steps in by_system.items():
-        lines.append(f"  {system:{wide}}  {_actions(plan, steps)}{_dollars(steps)}")
+        lines.append(f"  {system:{width}}  {_actions(plan, steps)}{_dollars(steps)}")
         if len(plan.changes) <= FEW or steps[0].operation == "strongbox.adopt":
-            lines += [f"  {'':{wide}}    {step.title}" for step in steps]
-    final = [step for step in plan.changes if step.irreversible]
-    if final:
+            lines += [f"  {'':{width}}    {step.title}" for step in steps]
+    irreversible = [step for step in plan.changes if step.irreversible]
+    if irreversible:
         lines.append("irreversible, run only once per cluster:")
-        lines += [f"  {step.title} ({step.id})" for step in final]
+        lines += [f"  {step.title} ({step.id})" for step in irreversible]
     if plan.purpose == "destroy":
         lines.append("irreversible: deleted resources and their data cannot be recovered")
     return "\n".join([*lines, *objections(verdicts or {}), *cautions(plan)])
 
 
 def cautions(plan: Plan) -> list[str]:
-    """Gives what can still go wrong while the plan runs, and for how long, where its steps know."""
-    told = [*plan.changes, *(step for step in plan if step.intent == "check")]
-    return [f"caution: {step.caution}" for step in told if step.caution]
+    """Return the caution of each change or check that has one."""
+    steps = [*plan.changes, *(step for step in plan if step.intent == "check")]
+    return [f"caution: {step.caution}" for step in steps if step.caution]
 
 
 def counted(plan: Plan) -> str:
-    """Gives how many steps change something, and how many may: those that could not be looked at."""
-    may = [*plan.unseen, *(step for step in plan.changes if step.id in plan.unlooked)]
-    sure = len(plan.changes) - len(may)
-    changes = f"{sure} change{'' if sure == 1 else 's'} in {len(plan)} steps"
-    return changes + (f", {len(may)} more that cannot be checked yet" if may else "")
+    """Describe the number of known changes and of steps that could not be checked."""
+    unchecked = [*plan.unseen, *(step for step in plan.changes if step.id in plan.unlooked)]
+    confirmed = len(plan.changes) - len(unchecked)
+    changes = f"{confirmed} change{'' if confirmed == 1 else 's'} in {len(plan)} steps"
+    return changes + (f", {len(unchecked)} more that cannot be checked yet" if unchecked else "")
 
 
 def objections(verdicts: Mapping[str, Verdict]) -> list[str]:
-    """Gives what the guard says of the steps that touch a voter; what it refuses one by one."""
+    """Count the guard's rulings on steps that affect a voter, and list each refusal."""
     rulings = Counter(verdict.ruling for verdict in verdicts.values() if verdict.ruling in GUARD_WORDS)
     lines = [
         f"the quorum guard rates {count} step{'' if count == 1 else 's'} {ruling_label(ruling)}:"
@@ -69,20 +69,20 @@ def objections(verdicts: Mapping[str, Verdict]) -> list[str]:
 
 
 def nearest(verdicts: Mapping[str, Verdict]) -> list[str]:
-    """Gives, by raft group, the step that the guard lets pass and that comes nearest to losing its quorum."""
+    """Describe, for each Raft group, the allowed step with the highest risk of quorum loss."""
     worst: dict[str, tuple[float, str, str]] = {}
     for verdict in verdicts.values():
         for margin in verdict.margins if verdict.ruling == "safe" else ():
-            found = (margin.risk, verdict.step, str(margin))
-            worst[margin.group] = max(worst.get(margin.group, found), found)
+            candidate = (margin.risk, verdict.step, str(margin))
+            worst[margin.group] = max(worst.get(margin.group, candidate), candidate)
     return [f"  {step}: {text}" for _, step, text in worst.values()]
 
 
 def _actions(plan: Plan, steps: list[Step]) -> str:
     if not plan.actions:
         return f"{len(steps)} not compared yet"
-    words = Counter(_action(plan, step) for step in steps)
-    return ", ".join(f"{count} {word}" for word, count in sorted(words.items()))
+    counts = Counter(_action(plan, step) for step in steps)
+    return ", ".join(f"{count} {label}" for label, count in sorted(counts.items()))
 
 
 def _action(plan: Plan, step: Step) -> str:
@@ -93,8 +93,8 @@ def _action(plan: Plan, step: Step) -> str:
 
 
 def _dollars(steps: list[Step]) -> str:
-    cost = sum(-s.cost.monthly if s.intent == "remove" else s.cost.monthly for s in steps)
-    unpriced = dict.fromkeys(s.cost.missing for s in steps if s.cost.missing)
+    cost = sum(-step.cost.monthly if step.intent == "remove" else step.cost.monthly for step in steps)
+    unpriced = dict.fromkeys(step.cost.missing for step in steps if step.cost.missing)
     return f", {money(cost, unpriced)}" if cost or unpriced else ""
 
 

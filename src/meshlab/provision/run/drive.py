@@ -45,58 +45,58 @@ def drive(
     status: Say | None = None,
     offered: str | None = None,
 ) -> Attached:
-    """Runs a plan, or joins its run, until it is over or reaches a stop point.
+    """Start or resume a plan's run, and follow it until it ends or reaches a stop point.
 
     Parameters
     ----------
-    words
-        Asked once, with the words that approve this plan, for what the person said; not asked where the run was
-        approved before or the plan changes nothing.
-    show
-        Called before anything is asked, with what the guard says of each step; not called where nothing is asked.
+    prompt
+        Receives the approval phrase and returns the user's input. Not called if the run is already approved or
+        the plan changes nothing.
+    show_verdicts
+        Receives the guard's verdict on each step, just before `prompt` is called.
     override
-        What the person typed against the guard's refusals; None where nothing was.
-    say
-        Told each step's end and what it waits for.
+        The phrase that the user typed to override the guard, if any.
+    report
+        Receives each progress line.
     pace
         Where to pause. It replaces the stop points of a run that has already started.
     status
-        Redraws a progress line. If given, `say` receives only phases, problems and slow steps.
+        Redraws a progress line. If given, `report` receives only phases, problems and slow steps.
     offered
-        A phrase given without being asked. If it is that of a plan without changes, the plan may run its probe pods.
+        An approval phrase supplied in advance. It allows a plan without changes to run its probe pods.
 
     Raises
     ------
     NotApproved
-        The words were not those of this plan.
+        The input was not this plan's phrase.
     Refused
-        The guard refuses a step of it, before it starts or on its way.
+        The guard refused a step, before or during the run.
     CheckFailed
-        Everything was done, but a verification does not hold.
+        All changes were made, but verification failed.
     LiveError
-        The live side failed; the same call goes on with the run.
+        A live system failed. Repeating the call resumes the run.
     """
     pace = pace or Pace()
     check_stop(plan, pace.until, pace.step, "--until")
-    attached = Attached(plan, topology, target)
+    handle = Attached(plan, topology, target)
 
     def advance() -> None:
-        if start_if_new(attached, words, pace, override=override, show=show, offered=offered):
+        if start_if_new(handle, words, pace, override=override, show=show, offered=offered):
             return
-        now = attached.standing()
-        if not now.open:
+        run_status = handle.standing()
+        if not run_status.open:
             return
-        attached.pause_before_irreversible = pace.pause_before_irreversible
-        say(f"resuming run {plan.run}: {now.place} steps done")
+        handle.pause_before_irreversible = pace.pause_before_irreversible
+        say(f"resuming run {plan.run}: {run_status.place} steps done")
         if pace.step:
-            attached.step()
+            handle.step()
         elif pace.until is not None:
-            attached.run_to(pace.until)
+            handle.run_to(pace.until)
         else:
-            attached.resume()
+            handle.resume()
 
-    watch(attached, say, advance, "run the same command to continue", status=status)
-    return attached
+    watch(handle, say, advance, "run the same command to continue", status=status)
+    return handle
 
 
 def start_if_new(
@@ -111,25 +111,25 @@ def start_if_new(
 ) -> bool:
     """Approve and start a plan's run, and return True. If the run exists, only record the override.
 
-    With `replace_paused`, a paused run of another plan is ended once this one has passed the guard and is approved.
-    The other parameters are those of `drive`.
+    With `replace_paused`, a paused run of another plan is stopped once this one has passed the guard and is
+    approved. The other parameters are those of `run_interactively`.
     """
     plan = attached.plan
     topology = attached.topology
     target = attached.target
-    approval = overriding = None
+    approval = override_approval = None
     with Workspace.locate(target, plan.cluster).open_journal() as journal:
         if override is not None:
-            overriding = approve(plan, override, journal, purpose="override")
+            override_approval = approve(plan, override, journal, purpose="override")
         if journal.run(plan.run) is not None:
-            if overriding is not None:
-                consume(overriding, plan, journal, plan.run)
+            if override_approval is not None:
+                consume(override_approval, plan, journal, plan.run)
             return False
         if plan.changes:
             with live_guard(topology, target) as guard:
                 if show is not None:
                     show({verdict.step: verdict for verdict in guard.verdicts(plan)})
-                if overriding is None:
+                if override_approval is None:
                     guard.insist(plan)
             approval = approve(plan, words(phrase(plan)), journal)
         elif offered == phrase(plan):
@@ -143,7 +143,7 @@ def start_if_new(
         topology,
         target,
         approval,
-        override=overriding,
+        override=override_approval,
         until=pace.until,
         step=pace.step,
         pause_before_irreversible=pace.pause_before_irreversible,
@@ -172,29 +172,31 @@ def watch(
     """
     plan = attached.plan
     records = attached.records()
-    settled = [s for s, word in stands(plan, records).items() if word in SETTLED_WORDS]
-    quiet = PhaseTelling(plan, settled, say, status, phases(plan, attached.topology)) if status else None
-    telling = quiet or Telling(plan, settled, say)
+    completed = [step_id for step_id, state in stands(plan, records).items() if state in SETTLED_WORDS]
+    phase_reporter = (
+        PhaseTelling(plan, completed, say, status, phases(plan, attached.topology)) if status else None
+    )
+    reporter = phase_reporter or Telling(plan, completed, say)
     try:
         advance()
         after = max((record.seq for record in records), default=0)
-        with quiet.refreshing() if quiet else nullcontext():
+        with phase_reporter.refreshing() if phase_reporter else nullcontext():
             for event in attached.follow(after, stop_on_hold=stop_on_hold, timeout_s=timeout_s):
-                telling.tell(event)
+                reporter.tell(event)
     except KeyboardInterrupt:
         if attached.started:
             attached.pause()
-            telling.flush()
-            say(f"pausing at {telling.place.strip()}: steps in progress finish first; {how_to_continue}")
+            reporter.flush()
+            say(f"pausing at {reporter.place.strip()}: steps in progress finish first; {how_to_continue}")
             for line in attached.standing().billing_notes():
                 say(line)
         raise
-    telling.flush()
-    now = attached.standing()
-    if error := _failure(now, attached.target, how_to_continue):
-        if now.billing:
-            error.details = {"billing": now.billing.to_dict()}
-            error.add_note("\n".join(now.billing.lines()))
+    reporter.flush()
+    run_status = attached.standing()
+    if error := _failure(run_status, attached.target, how_to_continue):
+        if run_status.billing:
+            error.details = {"billing": run_status.billing.to_dict()}
+            error.add_note("\n".join(run_status.billing.lines()))
         raise error
 
 

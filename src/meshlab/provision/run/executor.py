@@ -1,7 +1,7 @@
-"""Walks a plan: independent steps side by side, a dependent one only when the results it needs are durable.
+"""Execute a plan's steps concurrently, each once the results of its dependencies are durable.
 
-A part that fails or is silent stops only what depends on it: a failure ends the steps below it and no others, and what
-the plan found in place is taken up before its turn.
+A failed or unreachable step blocks only its dependents. Resources that the plan found in place are adopted
+early, without waiting for their dependencies.
 """
 
 from __future__ import annotations
@@ -30,22 +30,22 @@ STOPS_POLL_S = 1.0
 
 
 def nowhere(boundary: str, step: str) -> None:
-    """Does nothing at a boundary; what everybody but a test wants."""
+    """Do nothing. This is the `BoundaryHook` outside crash tests."""
 
 
 class Executor:
-    """Runs one plan to its end, its first failure, or a hold. What is settled already is not touched again.
+    """Run a plan until it completes, can make no further progress, or pauses. Completed steps are skipped.
 
     Parameters
     ----------
     workers
-        How many steps may run side by side.
+        The maximum number of concurrent steps.
     topology, guard
-        The cluster, and who judges each step just before its effect; without them nobody does (a test).
+        Used to check quorum safety just before each change. Without them, as in tests, nothing is checked.
     waits_on_hold
-        Whether to wait while the hold flag is set (the runner) or to return (a test).
+        Whether to wait while the hold flag is set, as the runner does, instead of returning.
     permit
-        Asked before each request to a live system and while the run is held; raises where this runner may not act.
+        Raises if this runner has lost its lease. Called before each live request and while paused.
     stops
         Reads the current stop points; called before each step starts.
     on_pause
@@ -88,12 +88,12 @@ class Executor:
         self._text = ""
 
     def run(self) -> Outcome:
-        """Walks the plan and gives how the run stands; the same is in the journal.
+        """Execute the plan, then journal and return its outcome.
 
         Raises
         ------
         Fenced, JournalError
-            This runner may not act any more.
+            This runner may no longer act.
         """
         run = self._plan.run
         self._results = {step: dict(data) for step, data in self._journal.settled(run).items()}
@@ -113,7 +113,7 @@ class Executor:
         return self._outcome
 
     def _feed(self, pool: ThreadPoolExecutor) -> bool:
-        """Starts what may start now. True where something is left that may still start later."""
+        """Start as many steps as possible, and return whether any is in flight."""
         while not self._halted and len(self._flying) < self._workers:
             step = self._next()
             if step is not None:
@@ -129,16 +129,18 @@ class Executor:
         if not self._waits_on_hold:
             self._halt(Outcome.HELD, "held")
             return
-        held = self._journal.held
+        on_hold = self._journal.held
         text = (
-            "paused by the operator; no step is running" if held else f"paused before {self._ready()[0].id}"
+            "paused by the operator; no step is running"
+            if on_hold
+            else f"paused before {self._ready()[0].id}"
         )
         self._on_pause()
         self._journal.set_outcome(self._plan.run, Outcome.HELD, text)
         while self._next() is None:
             self._permit()
             if self._context.stop.wait(HOLD_POLL_S):
-                if held:
+                if on_hold:
                     self._halt(Outcome.FAILED, "the runner was stopped while the run was paused")
                 else:
                     self._halt(Outcome.HELD, text)
@@ -162,15 +164,19 @@ class Executor:
 
     def _next(self) -> Step | None:
         # The flag is read first: viewers move the stop point before they clear it.
-        held = self._journal.held
-        if held and self._context.stop.is_set():
+        on_hold = self._journal.held
+        if on_hold and self._context.stop.is_set():
             return None
-        allowed = self._stops().allowed(self._plan, self._results, held=held)
+        allowed = self._stops().allowed(self._plan, self._results, held=on_hold)
         return next((step for step in self._ready() if step.id in allowed), None)
 
     def _ready(self) -> list[Step]:
-        taken = {*self._results, *self._failed, *(step.id for step in self._flying.values())}
-        return [s for s in self._plan if s.id not in taken and (self._its_turn(s) or self._early(s))]
+        started = {*self._results, *self._failed, *(step.id for step in self._flying.values())}
+        return [
+            step
+            for step in self._plan
+            if step.id not in started and (self._its_turn(step) or self._early(step))
+        ]
 
     def _its_turn(self, step: Step) -> bool:
         return all(need in self._results for need in step.needs)
@@ -179,16 +185,16 @@ class Executor:
         return step.id not in self._in_order and all(name in self._results for name in step.reads)
 
     def _work(self, step: Step) -> Result | None:
-        """Settles a step; None: it was taken up before its turn, and is no longer as the plan found it."""
+        """Execute a step. Return None if an early adoption failed, so that it must run in order."""
 
-        def say(text: str) -> None:
+        def report_progress(text: str) -> None:
             self._journal.add(self._plan.run, step.id, Kind.PROGRESS, text)
 
-        needed = dict(self._results)
-        context = self._context.within(results=needed, say=say, journal=self._journal)
+        results = dict(self._results)
+        context = self._context.within(results=results, say=report_progress, journal=self._journal)
         attempt = Attempt(self._plan.run, step, context, self._journal, self._boundary, self._gate)
         with permission.given_by(self._permit):
-            return attempt.settle() if all(need in needed for need in step.needs) else attempt.take_up()
+            return attempt.settle() if all(need in results for need in step.needs) else attempt.take_up()
 
     def _collect(self) -> None:
         if not self._flying:
@@ -216,7 +222,7 @@ class Executor:
                 self._fail(step, Outcome.FAILED, error)
 
     def _fail(self, step: Step, outcome: Outcome, error: MeshlabError) -> None:
-        """Ends a step, and with it those that need it; all others go on."""
+        """Record a failed step. Only its dependents are blocked."""
         self._failed.append(step.id)
         if self._outcome is Outcome.DONE:
             self._outcome, self._text = outcome, str(error)
@@ -224,7 +230,7 @@ class Executor:
             self._halted = True
 
     def _halt(self, outcome: Outcome, text: str) -> None:
-        """Starts nothing more."""
+        """Stop starting new steps."""
         self._halted = True
         if self._outcome is Outcome.DONE:
             self._outcome = outcome
@@ -232,6 +238,6 @@ class Executor:
 
 
 def _in_place(plan: Plan, step: Step) -> bool:
-    """Whether a step may be taken up before its turn: not a wait, which says that what came before it ended well."""
-    found = plan.actions.get(step.id) in (Action.UNCHANGED, Action.ADOPT)
-    return found and step.intent == "ensure" and not isinstance(operation_for(step), Waiting)
+    """Return whether a step may be adopted early. A wait may not, since it confirms that earlier steps succeeded."""
+    exists = plan.actions.get(step.id) in (Action.UNCHANGED, Action.ADOPT)
+    return exists and step.intent == "ensure" and not isinstance(operation_for(step), Waiting)

@@ -1,7 +1,7 @@
-"""Where the Lease is kept that says whose turn it is: in the cluster, and in its account on AWS.
+"""Storage for the lease that coordinates runs across computers: Kubernetes and AWS Parameter Store.
 
-The cluster keeps it for all who work on it, with whatever credentials. The account keeps it also where there is no API:
-before there is a cluster, while it is destroyed, and when its quorum is lost.
+The Kubernetes Lease is visible to all of a cluster's operators. The AWS parameter also works without a
+Kubernetes API: before bring-up, during a destroy and after quorum loss.
 """
 
 from __future__ import annotations
@@ -25,43 +25,43 @@ if TYPE_CHECKING:
 
 Lease = dict[str, Any]
 PLAN = "meshlab/plan"
-"""Annotation of the Lease: what is done."""
+"""The Lease annotation that describes the running plan."""
 _WHERE = ("coordination.k8s.io/v1", "Lease", "meshlab", "kube-system")
 _LEASES = "leases.coordination.k8s.io"
 RIGHTS = frozenset(
     on_kubernetes("get update", _LEASES, "kube-system", "meshlab")
     | on_kubernetes("create", _LEASES, "kube-system")
 )
-"""What taking the turn takes; RBAC knows no name of what is still to be created."""
+"""The permissions needed to acquire the Lease. RBAC cannot restrict ``create`` by resource name."""
 
 
 class Forbidden(LiveError):
-    """The Lease may not be read or written, or is none: unlike silence, that is no reason to work without it."""
+    """Access to the lease is denied, or meshlab did not create it. Unlike an outage, this blocks the run."""
 
 
 class Keeper(Protocol):
-    """Keeps one Lease. Each call raises `Forbidden`, or another MeshlabError where nobody can be asked."""
+    """Storage for one lease. Calls raise `LeaseForbidden`, or another `MeshlabError` if it is unreachable."""
 
     def read(self) -> Lease:
-        """Gives the Lease; a new one where there is none."""
+        """Return the lease, or a blank one if it does not exist."""
 
     def write(self, lease: Lease) -> bool:
-        """Writes it where nobody else has since it was read; says whether."""
+        """Write the lease. Return False if it has changed since it was read."""
 
 
 @dataclass(frozen=True)
 class InCluster:
-    """The Lease ``kube-system/meshlab``; `api` raises a MeshlabError where there is no cluster yet."""
+    """The Lease ``kube-system/meshlab``. `api` raises a `MeshlabError` if the cluster does not exist yet."""
 
     api: Callable[[], KubernetesApi]
 
     def read(self) -> Lease:
         version, kind, name, namespace = _WHERE
         with self._refusals():
-            found = self.api().find(*_WHERE)
-        if found and PLAN not in found["metadata"].get("annotations", {}):
+            lease = self.api().find(*_WHERE)
+        if lease and PLAN not in lease["metadata"].get("annotations", {}):
             raise Forbidden(f"Lease {namespace}/{name} was not created by meshlab: rename or delete it")
-        return found or {
+        return lease or {
             "apiVersion": version,
             "kind": kind,
             "metadata": {"name": name, "namespace": namespace, "annotations": {PLAN: ""}},
@@ -91,14 +91,14 @@ class InCluster:
 
 @dataclass(frozen=True)
 class InAccount:
-    """The same Lease as a parameter. It stays between runs, so that no number of a version comes twice.
+    """The lease as an SSM parameter. It persists between runs, so that version numbers never repeat.
 
     Parameters
     ----------
-    needed
-        Whether who may not ask must not work: not so for a plan that does nothing on AWS.
-    last
-        Whether it goes when it is given back: so for a destroy.
+    required
+        Whether denied access blocks the run. False for a plan without AWS steps.
+    delete_on_release
+        Whether releasing the lease deletes the parameter, as after a destroy.
     """
 
     aws: Callable[[], AwsSession]
@@ -139,37 +139,35 @@ class InAccount:
         except Foreign as error:
             raise Forbidden(str(error)) from None
         except AwsError as error:
-            # Who is not signed in is told so by the first step.
+            # Missing credentials are reported by the first step instead.
             if self.needed and error.code.startswith("AccessDenied"):
                 raise Forbidden(f"{error} (`meshlab plan --policy` lists the required permissions)") from None
             raise
 
 
 def to_ask(topology: Topology, connections: Connections) -> list[Keeper]:
-    """Gives all who may know of somebody at work on a cluster."""
-    keepers: list[Keeper] = [InCluster(lambda: connections.kubernetes)]
+    """Return every backend that may hold this cluster's lease."""
+    backends: list[Keeper] = [InCluster(lambda: connections.kubernetes)]
     if in_a_cloud(topology) and reaches_a_cloud(connections.target):
-        keepers.append(InAccount(lambda: connections.aws, topology.name))
-    return keepers
+        backends.append(InAccount(lambda: connections.aws, topology.name))
+    return backends
 
 
 def works_on_aws(plan: Plan) -> bool:
-    """Says whether a plan cannot do without the account."""
     return any(step.operation.startswith("aws.") for step in plan)
 
 
 def reaches_a_cloud(target: Target) -> bool:
-    """Says whether AWS may be asked: an embedded target without a cloud of its own never asks the real one."""
+    """Return whether AWS may be called. An emulated target without an AWS endpoint never calls the real service."""
     if target.clients is not None:
         return target.clients.aws is not None
     return target.real or bool(target.aws_endpoint)
 
 
 def in_a_cloud(topology: Topology) -> bool:
-    """Says whether a cluster has an account."""
     return any(site.place == "aws-region" for site in topology.sites)
 
 
 def asks_the_account(plan: Plan, topology: Topology) -> bool:
-    """Says whether a plan takes its turn in the account too."""
+    """Return whether a plan also acquires the lease in AWS."""
     return works_on_aws(plan) or (plan.purpose == "recovery" and in_a_cloud(topology))

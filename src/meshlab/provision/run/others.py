@@ -1,4 +1,4 @@
-"""What somebody else does on a cluster, as the cluster knows it or else its account. Nothing is written."""
+"""Observe a run that another workspace started, by reading the cluster's distributed lease."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from meshlab.provision.systems.session import opened
 
 
 def at_work(topology: Topology, target: Target) -> str:
-    """Says who works on the cluster from another workspace; nothing where nobody is known to."""
+    """Describe the run of another workspace, or return "" if none is known."""
     with opened(target, topology.name) as context:
         return other_at_work(to_ask(topology, context.connections), Workspace.locate(target, topology.name))
 
 
 def following(topology: Topology, target: Target) -> Iterator[str]:
-    """Says how the work stands whenever that changes, until nobody is at work; raises what `followed` does."""
+    """Yield the run's status on each change until it ends. See `follow_lease` for errors."""
     with opened(target, topology.name) as context:
         yield from followed(to_ask(topology, context.connections))

@@ -1,4 +1,4 @@
-"""What a run tells a person while it goes on: how far it is and how long it may take, no line that says nothing."""
+"""Turn a run's events into concise progress lines with an estimate of the remaining time."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ _LOUD = {Kind.FAILED: "failed", Kind.REFUSED: "refused", Kind.NEEDS_YOU: "action
 
 
 class Telling:
-    """Turns what happens in a run into lines.
+    """Report a run step by step.
 
-    Steps that were found done are one line together; claims that hold are not told one by one, and what a step waits
-    for is told once.
+    Consecutive adopted steps share one line. Passing checks are not listed individually, and each wait reason
+    is reported once.
 
     Parameters
     ----------
-    settled
-        The steps that were done before.
-    say
-        Told each line.
+    completed
+        The steps that are already done.
+    report
+        Receives each line.
     """
 
     def __init__(self, plan: Plan, settled: Collection[str], say: Callable[[str], None]) -> None:
@@ -48,14 +48,13 @@ class Telling:
         self._waits: set[tuple[str, str]] = set()
 
     def tell(self, event: Progress) -> None:
-        """Takes one thing that happened."""
-        known = {step.id: step.title for step in self._plan}
-        title = known.get(event.step, event.step)
+        titles = {step.id: step.title for step in self._plan}
+        title = titles.get(event.step, event.step)
         if event.kind is Kind.RESULT:
             self.flush()
-        if event.kind in (Kind.RESULT, Kind.ADOPTED) and event.step in known:
+        if event.kind in (Kind.RESULT, Kind.ADOPTED) and event.step in titles:
             self._settled.add(event.step)
-        if event.kind is Kind.ADOPTED and event.step in known:
+        if event.kind is Kind.ADOPTED and event.step in titles:
             self._found.append(self._plan[event.step])
             return
         if event.kind is Kind.RESULT:
@@ -76,31 +75,32 @@ class Telling:
         return new
 
     def flush(self) -> None:
-        """Tells what was found done since the last line."""
-        found, self._found = self._found, []
-        if not found:
+        """Report the steps adopted since the last line."""
+        adopted, self._found = self._found, []
+        if not adopted:
             return
-        checks = sum(status_label(step, "adopted") == "passed" for step in found)
-        others = len(found) - checks
-        there = "removed" if any(step.intent == "remove" for step in found) else "in place"
-        if len(found) == 1:
-            parts = [f"{found[0].title}: " + ("passed" if checks else f"already {there}")]
+        checks = sum(status_label(step, "adopted") == "passed" for step in adopted)
+        others = len(adopted) - checks
+        state = "removed" if any(step.intent == "remove" for step in adopted) else "in place"
+        if len(adopted) == 1:
+            parts = [f"{adopted[0].title}: " + ("passed" if checks else f"already {state}")]
         else:
-            parts = [f"{others} step{'' if others == 1 else 's'} already {there}"] if others else []
+            parts = [f"{others} step{'' if others == 1 else 's'} already {state}"] if others else []
             parts += [f"{checks} check{'' if checks == 1 else 's'} passed"] if checks else []
         self._say(f"{self.place}  {', '.join(parts)}")
 
     @property
     def place(self) -> str:
-        """How many steps are done, of how many."""
+        """The count of completed steps, such as ``3 of 12``."""
         total = len(self._plan)
         return f"{len(self._settled):>{len(str(total))}} of {total}"
 
     def _rest(self) -> str:
-        """How long it may take still, where that is another word than the last time."""
-        rest = left(self._plan, self._settled)
-        said, self._said = self._said, f" (about {seconds(rest)} left)" if rest >= 1 else ""
-        return self._said if self._said != said else ""
+        """Return the remaining time as a suffix, or "" if it is unchanged."""
+        remaining_s = left(self._plan, self._settled)
+        previous = self._said
+        self._said = f" (about {seconds(remaining_s)} left)" if remaining_s >= 1 else ""
+        return self._said if self._said != previous else ""
 
 
 class PhaseTelling(Telling):
@@ -123,7 +123,6 @@ class PhaseTelling(Telling):
         self._lock = threading.Lock()
 
     def tell(self, event: Progress) -> None:
-        """Take one event of the run."""
         with self._lock:
             if event.kind is Kind.FAILED and event.step in self._phases:
                 # Report retries once; the caller raises the error that ends the run.
@@ -147,8 +146,8 @@ class PhaseTelling(Telling):
             elif event.kind in _LOUD:
                 self._due.pop(event.step, None)
             else:
-                usual = self._plan[event.step].duration.quantile(0.95)
-                self._due.setdefault(event.step, time.monotonic() + min(max(usual, SLOW_S[0]), SLOW_S[1]))
+                p95_s = self._plan[event.step].duration.quantile(0.95)
+                self._due.setdefault(event.step, time.monotonic() + min(max(p95_s, SLOW_S[0]), SLOW_S[1]))
                 self._reasons[event.step] = event.text if event.kind is Kind.PROGRESS else ""
 
     def _needs_attention(self, event: Progress) -> bool:
@@ -170,18 +169,18 @@ class PhaseTelling(Telling):
                 self._due[step] = now + SLOW_S[1]
                 self._line(f"still waiting: {titled(self._plan[step].title, self._reasons[step])}")
             if self._due:
-                rest = seconds(left(self._plan, self._settled))
+                remaining = seconds(left(self._plan, self._settled))
                 self._status(
-                    f"{self.place} steps, about {rest} left: {self._plan[next(iter(self._due))].title}"
+                    f"{self.place} steps, about {remaining} left: {self._plan[next(iter(self._due))].title}"
                 )
 
     @contextmanager
     def refreshing(self) -> Iterator[None]:
         """Refresh every second, because a stuck step produces no events."""
-        over = threading.Event()
+        finished = threading.Event()
 
         def repeat() -> None:
-            while not over.wait(1.0):
+            while not finished.wait(1.0):
                 self.refresh(time.monotonic())
 
         thread = threading.Thread(target=repeat, name="progress", daemon=True)
@@ -189,7 +188,7 @@ class PhaseTelling(Telling):
         try:
             yield
         finally:
-            over.set()
+            finished.set()
             thread.join()
             self._status("")
 

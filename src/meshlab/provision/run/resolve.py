@@ -1,4 +1,4 @@
-"""What became of a call whose answer was never recorded: adopted, never happened, or needs you - and here is why."""
+"""Determine the outcome of a call whose response was never recorded, for example after a crash."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from meshlab.provision.systems.outcome import Found, Result, StepFailed, Unclear
 
 @dataclass(frozen=True)
 class Resolution:
-    """The one answer about an unknown outcome, with its reason; `result` where it was adopted."""
+    """The verdict on an interrupted call. `result` is set if the call took effect and was adopted."""
 
     verdict: Literal["adopted", "never-happened", "needs-you"]
     reason: str
@@ -28,37 +28,37 @@ def resolve(
     *,
     clock: Callable[[], float] = time.monotonic,
 ) -> Resolution:
-    """Finds out whether an intended effect took place, by probing with a bounded wait for read lag.
+    """Probe whether an intended change took effect, waiting a bounded time for eventual consistency.
 
     Parameters
     ----------
     intended_at
-        Unix time of the intent; the wait for read lag counts from the later of that and now.
+        The intent's Unix time, for messages. The wait always starts now.
     clock
-        Monotonic seconds.
+        Returns monotonic seconds.
 
     Raises
     ------
     StepFailed
-        The live side does not answer at all; the run stops and can be resumed.
+        The live system stays unreachable. The run stops and can be resumed.
     """
     remove = operation.step.intent == "remove"
-    patience = context.target.patience
-    lag = patience.read_lag if operation.lags else 0.0
-    lag_over = clock() + lag
-    silent_over = clock() + patience.retries
+    timeouts = context.target.patience
+    lag_s = timeouts.read_lag if operation.lags else 0.0
+    lag_deadline = clock() + lag_s
+    retry_deadline = clock() + timeouts.retries
     while True:
-        begun = clock()  # what a look shows is from between then and its end, which may be much later
+        probe_started = clock()  # a slow probe's result may be as old as its start
         try:
             probe = operation.probe(context)
         except StepFailed as error:
-            if error.reaction not in ("retry", "unknown") or clock() >= silent_over:
+            if error.reaction not in ("retry", "unknown") or clock() >= retry_deadline:
                 raise
             context.say(f"cannot check the current state yet: {error}")
             _pause(context)
             continue
         if isinstance(probe, Unreachable):
-            if clock() >= silent_over:
+            if clock() >= retry_deadline:
                 raise StepFailed(f"{operation.step.title}: {probe.reason}", "retry", silent=True)
             context.say(f"cannot check the current state yet: {probe.reason}")
             _pause(context)
@@ -69,7 +69,7 @@ def resolve(
             )
         if isinstance(probe, Found):
             return Resolution("never-happened", probe.reason or "the resource still exists")
-        if begun >= lag_over:
+        if probe_started >= lag_deadline:
             break
         _pause(context)
     if remove:

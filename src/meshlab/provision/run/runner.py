@@ -1,6 +1,6 @@
-"""The runner: a process of its own that carries one run through. `python -m meshlab.provision.run.runner RUN_DIR`.
+"""The detached process that executes one run: ``python -m meshlab.provision.run.runner RUN_DIR``.
 
-Viewers attach by reading the journal; a dead viewer loses the picture, not the run.
+Clients follow it by reading the journal, so the run survives if they exit.
 """
 
 from __future__ import annotations
@@ -51,21 +51,21 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import StepFailed
 
 EXIT = {Outcome.DONE: 0, Outcome.CHECK_FAILED: CheckFailed.exit_code, Outcome.REFUSED: 2}
-"""The runner's exit codes; every other outcome is 3: the live side failed, and the run can be resumed."""
+"""Every other outcome exits with 3: a live system failed, and the run can be resumed."""
 
 
 def main(arguments: list[str], boundary: Boundary = nowhere) -> int:
-    """Runs the run in the directory given; returns the process's exit code."""
+    """Execute the run in the given directory and return the exit code."""
     if len(arguments) != 1:
         print("usage: python -m meshlab.provision.run.runner RUN_DIR", file=sys.stderr)
         return InputError.exit_code
     directory = RunDirectory(Path(arguments[0]))
     stop = threading.Event()
 
-    def ask_to_stop(number: int, frame: FrameType | None) -> None:
+    def request_stop(number: int, frame: FrameType | None) -> None:
         stop.set()
 
-    signal.signal(signal.SIGTERM, ask_to_stop)
+    signal.signal(signal.SIGTERM, request_stop)
     try:
         return EXIT.get(carry(directory, stop, boundary), 3)
     except MeshlabError as error:
@@ -80,7 +80,7 @@ def carry(
     *,
     target: Target | None = None,
 ) -> Outcome:
-    """Carries a run to its end, its first failure or its loss to another runner; the lease is held meanwhile.
+    """Execute a run while holding its leases, until it completes, fails or is taken over.
 
     Parameters
     ----------
@@ -107,26 +107,26 @@ def carry(
     workspace = directory.workspace
     lease = Lease(workspace)
     with lease as journal:
-        known = journal.run(plan.run)
-        if known is not None and known.outcome in (Outcome.SUPERSEDED, Outcome.DONE):
+        existing = journal.run(plan.run)
+        if existing is not None and existing.outcome in (Outcome.SUPERSEDED, Outcome.DONE):
             # While this process started, another plan was approved or another runner finished.
-            return known.outcome
+            return existing.outcome
         if target.clients is None:
             directory.pid.write_text(str(os.getpid()))
-        strongbox = Strongbox.of(workspace)
-        with Connections(target, plan.cluster, strongbox) as connections:
-            context = Context(target, plan.cluster, strongbox, connections, journal, stop=stop)
-            turns = _turns(plan, topology, connections, workspace, journal)
+        store = Strongbox.of(workspace)
+        with Connections(target, plan.cluster, store) as connections:
+            context = Context(target, plan.cluster, store, connections, journal, stop=stop)
+            distributed_leases = _turns(plan, topology, connections, workspace, journal)
 
-            def permit() -> None:
+            def ensure_leases_held() -> None:
                 lease.insist()
-                for turn in turns:
-                    turn.insist()
+                for distributed_lease in distributed_leases:
+                    distributed_lease.insist()
 
             def seal_journal() -> None:
                 # On failure the previous seal remains, and the next approval is verified against it.
                 with suppress(StrongboxError, JournalDamaged):
-                    seal(journal, strongbox)
+                    seal(journal, store)
 
             executor = Executor(
                 plan,
@@ -136,7 +136,7 @@ def carry(
                 guard=guard_of(topology, connections),
                 boundary=boundary,
                 waits_on_hold=True,
-                permit=permit,
+                permit=ensure_leases_held,
                 stops=lambda: Stops.load(directory, plan, required=has_stops),
                 on_pause=seal_journal,
             )
@@ -145,14 +145,14 @@ def carry(
                     journal.set_outcome(plan.run, Outcome.FAILED, problem)
                     seal_journal()
                     return Outcome.FAILED
-                with ExitStack() as held:
-                    for turn in turns:
-                        held.enter_context(turn)
+                with ExitStack() as stack:
+                    for distributed_lease in distributed_leases:
+                        stack.enter_context(distributed_lease)
                     outcome = executor.run()
                 seal_journal()
                 return outcome
             except (Busy, Fenced) as error:
-                if not lease.lost.is_set():  # it is somebody at another computer
+                if not lease.lost.is_set():  # the conflict is with a runner on another computer
                     journal.set_outcome(plan.run, Outcome.FAILED, str(error))
                 raise
             except BaseException:
@@ -168,19 +168,19 @@ def _account_problem(plan: Plan, context: Context, journal: Journal) -> str:
     """
     if not (works_on_aws(plan) and reaches_a_cloud(context.target)):
         return ""
-    checked = journal.settled(plan.run).get(PREFLIGHT, {})
-    moved = False
+    preflight = journal.settled(plan.run).get(PREFLIGHT, {})
+    account_changed = False
     try:
         require_same_account(context)
-        if "account" in checked and not recorded_locations(journal):
-            moved = not Location.of_preflight(checked).matches(Location.of_caller(context))
-        if moved:
+        if "account" in preflight and not recorded_locations(journal):
+            account_changed = not Location.of_preflight(preflight).matches(Location.of_caller(context))
+        if account_changed:
             Attempt(plan.run, plan[PREFLIGHT], context, journal, nowhere).settle()
     except CannotPlan as error:
         return str(error)
     except StepFailed as error:
         # An AWS outage must not block repairs on premises, but a destroy wipes machines before it calls AWS.
-        if moved or plan.purpose == "destroy":
+        if account_changed or plan.purpose == "destroy":
             return str(error)
     return ""
 
@@ -200,20 +200,20 @@ def _destroy_problem(plan: Plan, context: Context) -> str:
 def _turns(
     plan: Plan, topology: Topology, connections: Connections, workspace: Workspace, journal: Journal
 ) -> list[Turn]:
-    def doing() -> str:
+    def describe_progress() -> str:
         return for_others(plan, journal)
 
     if connections.foreign and only_checks(plan):
         return []  # taking the Lease would be this plan's only write
-    # Without etcd's quorum every API server would be waited for in vain, while people wait for the recovery.
+    # Without etcd quorum, every API server would time out and delay the recovery.
     no_api = any(step.operation == "talos.recover-etcd" for step in plan)
     no_api |= plan.aws_only and plan.mode == "omni"  # the Kubernetes API is behind Omni
-    keepers: list[Keeper] = [] if no_api else [InCluster(lambda: connections.kubernetes)]
+    backends: list[Keeper] = [] if no_api else [InCluster(lambda: connections.kubernetes)]
     if asks_the_account(plan, topology) and reaches_a_cloud(connections.target):
-        needed = works_on_aws(plan)
-        last = plan.purpose == "destroy"
-        keepers.insert(0, InAccount(lambda: connections.aws, plan.cluster, needed, last))
-    return [Turn(keeper, workspace, doing) for keeper in keepers]
+        required = works_on_aws(plan)
+        delete_on_release = plan.purpose == "destroy"
+        backends.insert(0, InAccount(lambda: connections.aws, plan.cluster, required, delete_on_release))
+    return [Turn(backend, workspace, describe_progress) for backend in backends]
 
 
 def _topology(directory: RunDirectory) -> Topology:

@@ -1,4 +1,4 @@
-"""How the latest run of a cluster stands: how far it is, what it is at, who holds it."""
+"""The status of a cluster's latest run: its progress, current steps and pause state."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from meshlab.provision.state.workspace import Workspace
 CLOSED = (Outcome.DONE, Outcome.SUPERSEDED)
 SETTLED_WORDS = ("done", "adopted")
 MOST_TOLD = 3
-"""Steps that others are told of by name; the Lease that carries them has 4 KB in the account."""
+"""The number of step titles in the lease, whose AWS parameter is limited to 4 KB."""
 _WORDS = {
     Kind.INTENT: "working",
     Kind.RESULT: "done",
@@ -33,20 +33,20 @@ _WORDS = {
 
 @dataclass(frozen=True)
 class Standing:
-    """A run as it stands now.
+    """A snapshot of a run.
 
     Parameters
     ----------
     steps
-        Where each step stands: waiting, working, done, adopted, failed, needs-you, refused.
+        Each step's state: waiting, working, done, adopted, failed, needs-you or refused.
     text
-        Why the run stands as it does, where it is not done.
+        The reason for the outcome, if the run is not done.
     alive
-        Whether a runner is at work on the cluster.
+        Whether a runner is active on the cluster.
     held, held_by
-        Whether nothing more is to be started, and who said so; "" where that is not known.
+        Whether a user has paused the run, and their name ("" if unknown).
     stops
-        Where the run pauses.
+        The run's stop points.
     in_process
         Whether it uses the user's own clients, and so can only be continued from Python.
     """
@@ -69,13 +69,22 @@ class Standing:
         directory = workspace.run(plan.run)
         alive = runner_alive(workspace)
         with workspace.open_journal() as journal:
-            held = journal.held
+            on_hold = journal.held
             held_by = journal.held_by
             stops = Stops.load(directory, plan)
             steps, run = _progress(plan, journal)
         outcome, text = (run.outcome, run.text) if run else (Outcome.PENDING, "")
         return cls(
-            plan, outcome, steps, text, alive, held, held_by, stops, directory.in_process.exists(), workspace
+            plan,
+            outcome,
+            steps,
+            text,
+            alive,
+            on_hold,
+            held_by,
+            stops,
+            directory.in_process.exists(),
+            workspace,
         )
 
     @property
@@ -112,12 +121,12 @@ class Standing:
 
     @property
     def warnings(self) -> list[str]:
-        """What stays degraded or exposed during the current pause."""
+        """Warnings about anything that stays degraded or exposed during the current pause."""
         return pause_warnings(self.plan, self.settled) if self.paused else []
 
     @cached_property
     def billing(self) -> Billing | None:
-        """What AWS bills while a bring-up or destroy is unfinished and not running; None for any other run."""
+        """The AWS charges of a stopped, unfinished bring-up or destroy. None for any other run."""
         plan = self.plan
         workspace = self.workspace
         on_aws = plan.purpose in ("bring-up", "destroy") and any(step.system == "aws" for step in plan)
@@ -125,13 +134,13 @@ class Standing:
             return None
 
         @cache
-        def plan_of(run: str) -> Plan:
+        def load_plan(run: str) -> Plan:
             path = workspace.run(run).plan
             return Plan.load(path) if run != plan.run and path.exists() else plan
 
         with workspace.open_journal() as journal:
             return billing_of(
-                plan, journal.records(), plan_of, runner_alive=self.alive and not self.outcome.final
+                plan, journal.records(), load_plan, runner_alive=self.alive and not self.outcome.final
             )
 
     def billing_notes(self) -> list[str]:
@@ -139,7 +148,7 @@ class Standing:
         return self.billing.lines() if self.billing else []
 
     def pause_notes(self) -> list[str]:
-        """Describe the next step and the warnings of a paused run, and what any stopped run leaves billed."""
+        """Describe the next step and the warnings of a paused run, and the charges of any stopped run."""
         if not self.paused:
             return self.billing_notes()
         first, *rest = next_steps(self.plan, self.settled)
@@ -151,32 +160,32 @@ class Standing:
 
     @property
     def open(self) -> bool:
-        """Whether it was begun and is not finished."""
+        """Whether the run is neither done nor superseded."""
         return self.outcome not in CLOSED
 
     @property
     def settled(self) -> frozenset[str]:
-        """The steps whose results are known."""
-        return frozenset(step for step, word in self.steps.items() if word in SETTLED_WORDS)
+        """The ids of the steps that are done or adopted."""
+        return frozenset(step for step, state in self.steps.items() if state in SETTLED_WORDS)
 
     @property
     def place(self) -> str:
         return f"{len(self.settled)} of {len(self.plan)}"
 
     def sentence(self) -> str:
-        """Gives how it stands, as a person reads it."""
+        """Describe the status in one line."""
         run = f"run {self.plan.run}"
         by = f" by {self.held_by}" if self.held_by else ""
         if not self.open:
             return f"{run} is {self.outcome}: {self.place} steps"
         if self.held:
-            carried = "its runner is waiting" if self.alive else "no runner is active"
-            return f"{run} is paused at {self.place}{by}; {carried}"
+            runner_state = "its runner is waiting" if self.alive else "no runner is active"
+            return f"{run} is paused at {self.place}{by}; {runner_state}"
         if self.paused:
             return f"{run} is paused after {self.place} steps"
         if self.alive:
-            now = [self.plan[step].title for step, word in self.steps.items() if word == "working"]
-            return f"{run} is running, {self.place} done" + (f"; now: {', '.join(now)}" if now else "")
+            active = [self.plan[step].title for step, state in self.steps.items() if state == "working"]
+            return f"{run} is running, {self.place} done" + (f"; now: {', '.join(active)}" if active else "")
         if self.outcome.final:
             return f"{run} stopped at {self.place} ({self.outcome})" + (f": {self.text}" if self.text else "")
         return f"{run} was interrupted at {self.place}; no runner is active"
@@ -188,7 +197,7 @@ class Standing:
             "outcome": self.outcome.value,
             "done": len(self.settled),
             "of": len(self.plan),
-            "working": [step for step, word in self.steps.items() if word == "working"],
+            "working": [step for step, state in self.steps.items() if state == "working"],
             "held": self.held,
             "held_by": self.held_by,
             "runner_alive": self.alive,
@@ -206,12 +215,12 @@ class Standing:
 
 
 def stands(plan: Plan, records: Iterable[Record]) -> dict[str, str]:
-    """Gives where each step of a run stands, by its rows of the journal."""
-    found = {step.id: "waiting" for step in plan}
+    """Return each step's state according to a run's journal records."""
+    states = {step.id: "waiting" for step in plan}
     for record in records:
-        if record.step in found and record.kind in _WORDS:
-            found[record.step] = _WORDS[record.kind]
-    return found
+        if record.step in states and record.kind in _WORDS:
+            states[record.step] = _WORDS[record.kind]
+    return states
 
 
 def _progress(plan: Plan, journal: Journal) -> tuple[dict[str, str], Run | None]:
@@ -220,19 +229,20 @@ def _progress(plan: Plan, journal: Journal) -> tuple[dict[str, str], Run | None]
 
 
 def for_others(plan: Plan, journal: Journal) -> str:
-    """Says how a run stands to those who have neither its plan nor its journal; of a failure only where it was."""
+    """Summarize a run for operators on other computers. Failed steps are named without their error text."""
     steps, run = _progress(plan, journal)
-    told = f"{plan.name} ({sum(word in SETTLED_WORDS for word in steps.values())} of {len(plan)} steps)"
-    titles = [plan[step].title for step, word in steps.items() if word not in (*SETTLED_WORDS, "waiting")]
+    progress = f"{plan.name} ({sum(state in SETTLED_WORDS for state in steps.values())} of {len(plan)} steps)"
+    titles = [plan[step].title for step, state in steps.items() if state not in (*SETTLED_WORDS, "waiting")]
     more = f" and {len(titles) - MOST_TOLD} more" if len(titles) > MOST_TOLD else ""
-    held = journal.held or (run is not None and run.outcome is Outcome.HELD)
-    how = "held" if held else str(run.outcome) if run and run.outcome.final else ""
-    at = f"at: {' / '.join(titles[:MOST_TOLD])}{more}" if titles else ""
-    return ", ".join(filter(None, (told, how, at)))
+    on_hold = journal.held or (run is not None and run.outcome is Outcome.HELD)
+    final_outcome = str(run.outcome) if run and run.outcome.final else ""
+    outcome = "held" if on_hold else final_outcome
+    location = f"at: {' / '.join(titles[:MOST_TOLD])}{more}" if titles else ""
+    return ", ".join(filter(None, (progress, outcome, location)))
 
 
 def standing(target: Target, cluster: str) -> Standing | None:
-    """Gives how the open run of a cluster stands, else its latest; None where there was none."""
+    """Return the status of a cluster's unfinished run, else of its latest run, else None."""
     workspace = Workspace(target.cluster_directory(cluster))
     if not workspace.journal.exists():
         return None
@@ -240,5 +250,5 @@ def standing(target: Target, cluster: str) -> Standing | None:
         runs = journal.runs()
         if not runs:
             return None
-        run = next((one for one in reversed(runs) if one.outcome not in CLOSED), runs[-1])
+        run = next((entry for entry in reversed(runs) if entry.outcome not in CLOSED), runs[-1])
     return Standing.read(workspace, Plan.load(workspace.run(run.run).plan))

@@ -35,7 +35,7 @@ _DESTRUCTIVE = frozenset(
 
 @dataclass(frozen=True)
 class Stops:
-    """Where a run pauses.
+    """The points at which a run pauses.
 
     Parameters
     ----------
@@ -184,9 +184,8 @@ def find_step(plan: Plan, name: str, where: str = "step") -> Step:
     if name in ids:
         return plan[name]
     text = str(name)
-    near = [one for one in ids if one.endswith(f"/{text}") or plan[one].title == text] or near_names(
-        text, ids
-    )
+    exact = [step_id for step_id in ids if step_id.endswith(f"/{text}") or plan[step_id].title == text]
+    near = exact or near_names(text, ids)
     hint = (
         f"did you mean {near[0]!r}?" if near else "`meshlab plan --all` and plan.to_frame() list the step ids"
     )
@@ -212,18 +211,19 @@ def check_stop(plan: Plan, until: str | None, step: bool = False, where: str = "
 
 
 def pause_warnings(plan: Plan, settled: Collection[str]) -> list[str]:
-    """Describe what stays degraded or exposed for as long as the run is paused here."""
+    """Warn about anything that stays degraded or exposed while the run is paused here."""
     pending = [step for step in plan if step.id not in settled]
     warnings = [
         f"{step.settings['node']} stays cordoned until {step.id} has run"
         for step in pending
         if step.operation == "kubernetes.uncordon" and f"kubernetes/drain-{step.settings['node']}" in settled
     ]
-    for machine in dict.fromkeys(
-        effect.component for step in plan if step.id in settled for effect in step.effects if effect.disturbs
-    ):
+    effects = [effect for step in plan if step.id in settled for effect in step.effects]
+    for machine in dict.fromkeys(effect.component for effect in effects if effect.disturbs):
         unseal = [
-            s.id for s in pending if s.operation == "vault.unseal" and s.id.endswith(f"-after-{machine}")
+            step.id
+            for step in pending
+            if step.operation == "vault.unseal" and step.id.endswith(f"-after-{machine}")
         ]
         if unseal:
             warnings.append(f"Vault on {machine} may be down or sealed until {unseal[-1]} has run")

@@ -14,7 +14,7 @@ POLL_S = 0.1
 
 
 def mark_in_process(directory: RunDirectory) -> None:
-    """Mark a run as in-process, and remove what a detached runner would need or a signal could be sent to."""
+    """Mark a run as in-process. Delete its target and pid files, so it cannot be run detached or signalled."""
     replace_durably(directory.in_process, b"")
     directory.target.unlink(missing_ok=True)
     directory.pid.unlink(missing_ok=True)

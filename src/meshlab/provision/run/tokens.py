@@ -1,4 +1,4 @@
-"""Client tokens: the same for every attempt at one thing, so that a repeated call finds the first one's result."""
+"""Idempotency tokens, which let a retried call return the first call's result."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ import hashlib
 
 
 def client_token(run: str, logical_id: str, generation: int) -> str:
-    """Gives a token of at most 64 ASCII characters from (run, logical id, generation).
+    """Derive a deterministic token of at most 64 ASCII characters.
 
-    EC2 binds a token to the first call's parameters for at least 24 h after the thing is gone; another
-    attempt with other parameters needs another generation (facts: live-bringup 1.2).
+    EC2 binds a token to the first call's parameters until at least 24 h after the resource is deleted. An
+    attempt with different parameters therefore needs a new `generation`.
     """
     digest = hashlib.sha256(f"{run}\0{logical_id}\0{generation}".encode()).digest()
     return "meshlab-" + base64.b32encode(digest).decode().rstrip("=").lower()

@@ -1,9 +1,9 @@
-"""Whose turn it is: one computer at a time works on a cluster, by a Lease that others keep (`keepers`).
+"""A lease that lets only one computer at a time change a cluster. See `lease_backends` for its storage.
 
-The lock of a workspace keeps its own runners apart; this keeps two people with a computer each apart. It is the rule of
-Kubernetes' leader election (client-go v0.36, tools/leaderelection): who has the Lease writes it again and again, and
-who sees it unchanged for as long as it says takes it over, so no clocks are compared. Where its keeper gives no
-answer nobody can be asked, and the work goes on.
+A workspace's lock excludes only local runners. This lease follows Kubernetes leader election (client-go v0.36,
+tools/leaderelection): the holder keeps renewing it, and a contender takes over after seeing it unchanged for
+the lease duration. Clocks are never compared. If the backend is unreachable, the run proceeds without the
+lease.
 """
 
 from __future__ import annotations
@@ -29,17 +29,18 @@ Found = Literal["ours", "another's", "unknown"]
 
 
 def told(lease: dict[str, Any]) -> str:
-    """Says who is at work on a cluster, and on what; nothing where the Lease is nobody's."""
+    """Describe the lease's holder and plan, or return "" if it is free."""
     if not _holder(lease):
         return ""
     return f"{_at_work(lease)}; lease last renewed at {lease['spec']['renewTime'][:19]}Z"
 
 
 def other_at_work(keepers: Sequence[Keeper], workspace: Workspace) -> str:
-    """Says who works on a cluster from elsewhere; nothing where nobody is known to, or it is this workspace."""
-    return next(
-        (told(one) for one in _answers(keepers) if _holder(one) not in ("", _identity(workspace))), ""
-    )
+    """Describe the first lease that another workspace holds, or return "" if there is none."""
+    for lease in _answers(keepers):
+        if _holder(lease) not in ("", _identity(workspace)):
+            return told(lease)
+    return ""
 
 
 def followed(
@@ -48,46 +49,47 @@ def followed(
     clock: Callable[[], float] = time.monotonic,
     pause: Callable[[float], object] = time.sleep,
 ) -> Iterator[str]:
-    """Says how the work on a cluster stands whenever that changes, until nobody is at work. It only reads.
+    """Yield the holder's status on each change until the lease is released. Reads only.
 
     Raises
     ------
     LiveError
-        Who was at work is not heard of any more, or nobody can be asked: how the run has ended is not known.
+        The lease is no longer renewed or cannot be read, so the run's outcome is unknown.
     """
-    said = ""
-    heard = None
-    since = clock()
+    last_status = ""
+    last_renewal = None
+    renewal_seen_at = clock()
     while True:
         leases = list(_answers(keepers))
-        held = next(filter(_holder, leases), None)
-        if held is None and leases:
-            if said:
-                last = max(leases, key=lambda one: str((one.get("spec") or {}).get("renewTime", "")))
+        active = next(filter(_holder, leases), None)
+        if active is None and leases:
+            if last_status:
+                last = max(leases, key=lambda lease: str((lease.get("spec") or {}).get("renewTime", "")))
                 yield f"no run is active; last status: {_doing(last) or 'none'}"
             return
-        if held is not None and held["spec"]["renewTime"] != heard:
-            heard = held["spec"]["renewTime"]
-            since = clock()
-            if _at_work(held) != said:
-                yield (said := _at_work(held))
-        elif clock() - since > LEASE_S:
-            why = (
+        if active is not None and active["spec"]["renewTime"] != last_renewal:
+            last_renewal = active["spec"]["renewTime"]
+            renewal_seen_at = clock()
+            if _at_work(active) != last_status:
+                last_status = _at_work(active)
+                yield last_status
+        elif clock() - renewal_seen_at > LEASE_S:
+            problem = (
                 "the meshlab runner has not renewed its lease"
                 if leases
                 else "the run's lease has been unreadable"
             )
             raise LiveError(
-                f"{why} for {LEASE_S:g} s: the state of the run is unknown. Check whether the `meshlab"
+                f"{problem} for {LEASE_S:g} s: the state of the run is unknown. Check whether the `meshlab"
                 " apply` that started it is still running, and that the cluster is reachable"
             )
         pause(1.0)
 
 
 def _answers(keepers: Sequence[Keeper]) -> Iterator[dict[str, Any]]:
-    for keeper in keepers:
+    for backend in keepers:
         with suppress(MeshlabError):
-            yield keeper.read()
+            yield backend.read()
 
 
 def _doing(lease: dict[str, Any]) -> str:
@@ -103,18 +105,18 @@ def _holder(lease: dict[str, Any]) -> str:
 
 
 def _identity(workspace: Workspace) -> str:
-    """Gives the name of who works from a workspace: the same one for a runner that takes over from a killed one."""
-    own = hashlib.sha256(f"{platform.node()}:{workspace.directory.resolve()}".encode()).hexdigest()[:8]
-    return f"{getpass.getuser()}@{platform.node()}/{own}"
+    """Return a workspace's holder identity. It is stable, so a restarted runner keeps the lease."""
+    digest = hashlib.sha256(f"{platform.node()}:{workspace.directory.resolve()}".encode()).hexdigest()[:8]
+    return f"{getpass.getuser()}@{platform.node()}/{digest}"
 
 
 class Turn:
-    """The right of this workspace to act on one cluster, held while its `with` block runs.
+    """This workspace's exclusive permission to change a cluster during a `with` block.
 
     Parameters
     ----------
-    doing
-        Says what is done and how far that is, for people who find the cluster busy.
+    describe_progress
+        Returns the status text that other operators see.
     """
 
     def __init__(
@@ -137,15 +139,15 @@ class Turn:
         self._quit = threading.Event()
         self._renewing: threading.Thread | None = None
         self.taken = ""
-        """Who has the cluster now, in words; nothing while nobody else has."""
+        """A description of the other active holder, or "" if there is none."""
 
     def __enter__(self) -> Turn:
-        """Takes the Lease, or waits until its holder is heard of or taken for gone.
+        """Acquire the lease. If it has a holder, wait until that holder renews it or it expires.
 
         Raises
         ------
         Busy
-            Somebody else is at work, or these credentials may not find out.
+            Another run is active, or access to the lease is denied.
         """
         while self.look() == "another's":
             if self.taken:
@@ -166,36 +168,30 @@ class Turn:
             self._write(lease, "")
 
     def insist(self) -> None:
-        """Returns while the cluster is ours.
-
-        Raises
-        ------
-        Fenced
-            Somebody else has taken over.
-        """
+        """Raise `Fenced` if another workspace has taken over."""
         if self.taken:
             raise Fenced(f"{self.taken}: this runner is stopping")
 
     def look(self) -> Found:
-        """Looks whose the Lease is, and writes it anew where it is ours, nobody's, or of somebody who is gone."""
+        """Write the lease if it is ours, free or expired, and return who holds it."""
         lease = self._there()
         if lease is None:
             return "unknown"
         if _holder(lease) not in ("", self._identity):
-            record = lease["metadata"]["resourceVersion"]
-            if record != self._seen[0]:
-                if self._held or self._seen[0]:  # it has taken over, or written since the first look
+            version = lease["metadata"]["resourceVersion"]
+            if version != self._seen[0]:
+                if self._held or self._seen[0]:  # the other holder has taken over or renewed
                     self.taken = told(lease)
-                self._seen = (record, self._clock())
+                self._seen = (version, self._clock())
                 return "another's"
             if self._clock() - self._seen[1] < self._lease_s:
                 return "another's"
-        found = self._write(lease, self._identity)
-        self._held = self._held or found == "ours"
-        return found
+        ownership = self._write(lease, self._identity)
+        self._held = self._held or ownership == "ours"
+        return ownership
 
     def _there(self) -> dict[str, Any] | None:
-        """Gives the Lease, a new one where there is none; None where nobody can be asked."""
+        """Return the lease, or None if it cannot be read."""
         try:
             return self._keeper.read()
         except MeshlabError as error:
@@ -203,16 +199,16 @@ class Turn:
             return None
 
     def _write(self, lease: dict[str, Any], holder: str) -> Found:
-        """Writes the Lease where nobody else has since it was read."""
+        """Write the lease unless it has changed since it was read."""
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
-        before = lease.get("spec") or {}
-        new = before.get("holderIdentity") != holder
+        previous = lease.get("spec") or {}
+        holder_changed = previous.get("holderIdentity") != holder
         spec = {
             "holderIdentity": holder,
             "leaseDurationSeconds": int(self._lease_s) or 1,
-            "acquireTime": now if new else before.get("acquireTime", now),
+            "acquireTime": now if holder_changed else previous.get("acquireTime", now),
             "renewTime": now,
-            "leaseTransitions": int(before.get("leaseTransitions", 0)) + new,
+            "leaseTransitions": int(previous.get("leaseTransitions", 0)) + holder_changed,
         }
         metadata = lease["metadata"] | {"annotations": {PLAN: self._doing()}}
         try:
