@@ -1,4 +1,4 @@
-"""What a plan changes on a thing that is there is shown line by line, and no secret in it ever is."""
+"""Changes to existing resources are shown as diffs that never reveal secrets."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ CANARY = "canary-41c6-must-never-be-seen"
 
 @operation("fake.changed")
 class Changed(Operation):
-    """Something that is there and is not as it should be, in a place that all may see and in one that nobody may."""
+    """An existing resource that differs in one public and one secret field."""
 
     def probe(self, context: Context) -> Probe:
         hidden = Secret(CANARY, name="a password")
@@ -97,12 +97,12 @@ def lines(edits: Any) -> list[str]:
 
 
 def test_a_kubernetes_object_shows_what_its_manifest_changes() -> None:
-    wanted = {
+    desired = {
         "kind": "StatefulSet",
         "spec": {"replicas": 3, "image": "agave:2", "args": ["--full"], "paused": True},
     }
-    there = {"spec": {"replicas": 2, "image": "agave:1", "args": [f"--password={CANARY}"]}}
-    assert lines(differences(wanted, there)) == [
+    current = {"spec": {"replicas": 2, "image": "agave:1", "args": [f"--password={CANARY}"]}}
+    assert lines(differences(desired, current)) == [
         "- spec.replicas: 2",
         "+ spec.replicas: 3",
         "- spec.image: agave:1",
@@ -114,25 +114,27 @@ def test_a_kubernetes_object_shows_what_its_manifest_changes() -> None:
 
 
 def test_of_a_text_only_the_lines_that_come_are_shown() -> None:
-    """What a person wrote into a configuration may be a token."""
-    wanted = {"kind": "ConfigMap", "data": {"vault.hcl": "ui = false\nlog = 1\n"}}
-    there = {"data": {"vault.hcl": f"ui = false\ntoken = {CANARY}\n"}}
-    assert lines(differences(wanted, there)) == [f"- data.vault.hcl: {MASK}", "+ data.vault.hcl: log = 1"]
+    """A manually added line may contain a token."""
+    desired = {"kind": "ConfigMap", "data": {"vault.hcl": "ui = false\nlog = 1\n"}}
+    current = {"data": {"vault.hcl": f"ui = false\ntoken = {CANARY}\n"}}
+    assert lines(differences(desired, current)) == [f"- data.vault.hcl: {MASK}", "+ data.vault.hcl: log = 1"]
 
 
 def test_nothing_of_a_kubernetes_secret_is_shown() -> None:
-    wanted = {"kind": "Secret", "data": {"tls.key": f"{CANARY}1", "new": f"{CANARY}2"}}
-    found = list(differences(wanted, {"data": {"tls.key": f"{CANARY}3"}}))
-    assert lines(found) == [f"- data.tls.key: {MASK}", f"+ data.tls.key: {MASK}", f"+ data.new: {MASK}"]
-    assert CANARY not in repr([(edit, str(edit), edit.to_dict()) for edit in found])
+    desired = {"kind": "Secret", "data": {"tls.key": f"{CANARY}1", "new": f"{CANARY}2"}}
+    edits = list(differences(desired, {"data": {"tls.key": f"{CANARY}3"}}))
+    assert lines(edits) == [f"- data.tls.key: {MASK}", f"+ data.tls.key: {MASK}", f"+ data.new: {MASK}"]
+    assert CANARY not in repr([(edit, str(edit), edit.to_dict()) for edit in edits])
 
 
 def secrets_of(bundle: SecretsBundle) -> set[str]:
-    """Every secret of a cluster, as it is and as configurations write it."""
-    held = [getattr(bundle, field.name) for field in fields(bundle) if field.name != "beside"]
-    held += [one.authority for one in bundle.beside.values()]
-    kept = [one if isinstance(one, Secret) else one.key for one in held if not isinstance(one, str)]
-    return {text for secret in kept for text in (secret.reveal_text(), encode(secret))}
+    """Return every secret of a bundle, both raw and encoded as in a machine configuration."""
+    entries = [getattr(bundle, field.name) for field in fields(bundle) if field.name != "beside"]
+    entries += [entry.authority for entry in bundle.beside.values()]
+    keys = [
+        entry if isinstance(entry, Secret) else entry.key for entry in entries if not isinstance(entry, str)
+    ]
+    return {text for secret in keys for text in (secret.reveal_text(), encode(secret))}
 
 
 def test_no_secret_of_a_machine_configuration_is_shown_whatever_the_machine_has_instead() -> None:
@@ -144,21 +146,28 @@ def test_no_secret_of_a_machine_configuration_is_shown_whatever_the_machine_has_
 
     ours = shared_bundle()
     theirs = SecretsBundle.generate()
-    wanted = config(ours, "master-1")
-    documents = yaml_text.load_all(wanted.reveal())
+    desired = config(ours, "master-1")
+    documents = yaml_text.load_all(desired.reveal())
     documents[0]["machine"]["env"] = {"PASSWORD": CANARY}
-    lives = [
+    live_configs = [
         config(theirs, "master-2"),
         Secret("version: v1alpha1\nmachine: {type: controlplane}\n"),
         Secret(yaml_text.dump_all([*documents, {"kind": "Other", "password": CANARY}])),
     ]
-    for live in lives:
-        for edits in (config_drift(wanted, live), config_drift(live, live), config_drift(wanted, wanted)):
-            told = "\n".join(
-                [*lines(edits), *map(str, edits), *map(repr, edits), json.dumps([e.to_dict() for e in edits])]
+    for live in live_configs:
+        for edits in (config_drift(desired, live), config_drift(live, live), config_drift(desired, desired)):
+            output = "\n".join(
+                [
+                    *lines(edits),
+                    *map(str, edits),
+                    *map(repr, edits),
+                    json.dumps([edit.to_dict() for edit in edits]),
+                ]
             )
-            assert [one for one in (CANARY, *secrets_of(ours), *secrets_of(theirs)) if one in told] == []
-    assert "+ HostnameConfig:hostname: master-1" in lines(config_drift(wanted, lives[0]))
+            assert [
+                secret for secret in (CANARY, *secrets_of(ours), *secrets_of(theirs)) if secret in output
+            ] == []
+    assert "+ HostnameConfig:hostname: master-1" in lines(config_drift(desired, live_configs[0]))
 
 
 def test_vaults_autopilot_is_changed_and_not_made(cluster: Topology, target: Target) -> None:

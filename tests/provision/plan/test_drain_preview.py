@@ -87,7 +87,7 @@ def test_the_notices_of_a_long_plan_lead_with_the_blocked_node() -> None:
 
 @pytest.mark.parametrize("mode", ["direct", "omni"])
 def test_a_talos_upgrade_drains_every_machine_once(cluster, target, mode) -> None:
-    made = upgrade.plan_upgrade(cluster, replace(target, mode=mode), "talos", looked=False)
-    drains = preview_drains(made, cluster)
+    upgrade_plan = upgrade.plan_upgrade(cluster, replace(target, mode=mode), "talos", looked=False)
+    drains = preview_drains(upgrade_plan, cluster)
     assert sorted(drain.machines for drain in drains) == [(machine.name,) for machine in cluster.machines]
     assert {name for drain in drains for name in drain.interrupted} == {"solana", "ethereum", "tron"}

@@ -1,4 +1,4 @@
-"""A design for other tools: what Terraform is told is all that the plan makes on AWS, and can be read back."""
+"""Exports for Terraform, Omni and Talos are complete and can be imported again."""
 
 from __future__ import annotations
 
@@ -28,20 +28,20 @@ def test_what_is_read_back_gives_the_same_files(cluster: Topology, tmp_path: Pat
     files = exported(cluster, Target.live(), "omni")
     for name in (OMNI, AWS):
         (tmp_path / name).write_text(files[name])
-    back = import_design(tmp_path / OMNI, tmp_path / AWS)
-    assert exported(back.topology, Target.live(), "omni")[AWS] == files[AWS]
-    assert {machine.name for machine in back.topology.machines} == {m.name for m in cluster.machines}
+    imported = import_design(tmp_path / OMNI, tmp_path / AWS)
+    assert exported(imported.topology, Target.live(), "omni")[AWS] == files[AWS]
+    assert {machine.name for machine in imported.topology.machines} == {m.name for m in cluster.machines}
 
 
 def test_workers_of_a_class_are_read_back_as_those_that_are_named(cluster: Topology, tmp_path: Path) -> None:
-    def back(given: Topology, folder: Path) -> Topology:
+    def round_trip(given: Topology, folder: Path) -> Topology:
         folder.mkdir()
         for name, text in exported(given, Target.live(), "omni").items():
             (folder / name).write_text(text)
         return import_design(folder / OMNI, folder / AWS).topology
 
-    named = back(cluster, tmp_path / "named")
-    classed = back(in_a_class(cluster), tmp_path / "classed")
+    named = round_trip(cluster, tmp_path / "named")
+    classed = round_trip(in_a_class(cluster), tmp_path / "classed")
     assert exported(classed, Target.live(), "omni") == exported(
         named.with_component(classed["workers"]), Target.live(), "omni"
     )
@@ -54,7 +54,7 @@ def test_in_direct_mode_each_machine_has_its_patch_and_no_file_a_key(cluster: To
     for machine in cluster.machines:
         first, *_ = yaml_text.load_all(files[f"talos/{machine.name}.yaml"])
         assert first["machine"]["install"]["disk"].startswith("/dev/")
-    assert "Secret" not in {one["kind"] for one in yaml_text.load_all(files[KUBERNETES])}
+    assert "Secret" not in {manifest["kind"] for manifest in yaml_text.load_all(files[KUBERNETES])}
     assert "BEGIN" not in "".join(files.values())
 
 
@@ -83,9 +83,9 @@ def test_a_master_says_all_of_itself_and_comes_from_no_template(cluster: Topolog
 
 
 def test_nothing_that_a_spec_says_is_worked_out_by_terraform(cluster: Topology) -> None:
-    (wall,) = cluster.of(Firewall)
+    (firewall,) = cluster.of(Firewall)
     hostile = '${file("key")}'
-    cluster = cluster.with_component(replace(wall, rules=(replace(wall.rules[0], reason=hostile),)))
+    cluster = cluster.with_component(replace(firewall, rules=(replace(firewall.rules[0], reason=hostile),)))
     for master in cluster.control_plane:
         cluster = cluster.with_component(replace(master, instance_type=hostile))
     text = exported(cluster, Target.live(), "direct")[AWS]

@@ -20,10 +20,10 @@ from meshlab.provision.plan.phases import phases
 def test_a_bring_up_passes_through_each_phase_once(mode: Mode, tmp_path: Path) -> None:
     plan = plan_bringup(reference(), Target.for_loopback(tmp_path), mode, looked=False)
 
-    found = phases(plan, reference())
+    phase_by_step = phases(plan, reference())
 
-    assert list(found) == [one.id for one in plan]
-    assert [name for name, _ in groupby(found.values())] == [
+    assert list(phase_by_step) == [planned_step.id for planned_step in plan]
+    assert [name for name, _ in groupby(phase_by_step.values())] == [
         *(["Account checks"] if mode == "omni" else []),
         "AWS infrastructure",
         "Machines",

@@ -1,4 +1,4 @@
-"""Every plan is made in one way, by one situation; a run that is open is gone on with, by who asks for the same."""
+"""Matching a request to an unfinished run, and retries when observing the cluster."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_an_open_run_is_matched_by_its_work_and_not_its_wording(
 def test_an_open_run_that_also_starts_vault_anew_is_not_taken_for_its_recovery(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def write(draft: Draft, _: Situation) -> None:
+    def add_steps(draft: Draft, _: Situation) -> None:
         draft.add(
             "vault/restart",
             "vault.restart",
@@ -64,7 +64,7 @@ def test_an_open_run_that_also_starts_vault_anew_is_not_taken_for_its_recovery(
             settings={"pods": []},
         )
 
-    begin(planned(cluster, target, "A new certificate authority", write), target)
+    begin(planned(cluster, target, "A new certificate authority", add_steps), target)
     monkeypatch.setattr(
         Situation, "vault", lambda _, pods: dict.fromkeys(pods, "empty") | {pods[0]: "has data"}
     )
@@ -72,20 +72,20 @@ def test_an_open_run_that_also_starts_vault_anew_is_not_taken_for_its_recovery(
 
 
 def test_one_lost_question_is_no_silence() -> None:
-    asked = Counter[str]()
+    attempts = Counter[str]()
 
-    def ask(name: str) -> str:
-        asked[name] += 1
-        if name == "dead" or (name == "busy" and asked[name] == 1):
+    def request(name: str) -> str:
+        attempts[name] += 1
+        if name == "dead" or (name == "busy" and attempts[name] == 1):
             raise StepFailed("no answer", "retry", silent=True)
         return name
 
-    assert of_each(ask, ["well", "busy", "dead"]) == ["well", "busy", None]
+    assert of_each(request, ["well", "busy", "dead"]) == ["well", "busy", None]
 
 
 def test_who_refuses_our_credentials_is_not_called_silent() -> None:
-    def ask(_: str) -> str:
+    def request(_: str) -> str:
         raise StepFailed("the certificate has expired", "stop")
 
     with pytest.raises(StepFailed, match="has expired"):
-        of_each(ask, ["master-1"])
+        of_each(request, ["master-1"])

@@ -1,4 +1,4 @@
-"""The plans themselves: what they contain, in which order, what they refuse, and that no secret is in them."""
+"""The content, order and validation of bring-up and destroy plans."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def test_what_is_not_wiped_cannot_be_left_out(name: str, cluster: Topology, targ
 
 def test_destroy_goes_in_the_order_in_which_aws_lets_go(cluster: Topology, target: Target) -> None:
     order = [step.id.removeprefix("remove/") for step in destroy(cluster, target, looked=False)]
-    wanted = [
+    expected = [
         "aws/master-1",
         "aws/launch-template",
         "aws/security-group",
@@ -116,7 +116,7 @@ def test_destroy_goes_in_the_order_in_which_aws_lets_go(cluster: Topology, targe
         "aws/gateway",
         "aws/vpc",
     ]
-    assert [step for step in order if step in wanted] == wanted
+    assert [step for step in order if step in expected] == expected
     assert order[-1] == "verify/nothing-left"
 
 
@@ -149,14 +149,14 @@ def test_tokens_are_short_ascii_and_differ_by_run_step_and_generation() -> None:
 
 
 def test_what_the_server_adds_is_no_difference() -> None:
-    wanted = {"spec": {"replicas": 1, "limits": {"memory": "1Gi"}, "list": [{"a": 1}], "empty": {}}}
-    there = {
+    desired = {"spec": {"replicas": 1, "limits": {"memory": "1Gi"}, "list": [{"a": 1}], "empty": {}}}
+    current = {
         "spec": {"replicas": 1, "limits": {"memory": "1024Mi"}, "list": [{"a": 1, "b": 2}], "more": 1},
         "status": {},
     }
-    assert list(differences(wanted, there)) == []
-    there["spec"]["replicas"] = 2
-    assert list(map(str, differences(wanted, there))) == ["spec.replicas is 2, not 1"]
+    assert list(differences(desired, current)) == []
+    current["spec"]["replicas"] = 2
+    assert list(map(str, differences(desired, current))) == ["spec.replicas is 2, not 1"]
 
 
 def test_no_target_is_chosen_by_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -183,7 +183,7 @@ def test_without_records_no_intent_is_open() -> None:
 def test_a_real_target_is_planned_without_credentials_and_what_was_not_seen_is_said(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """It aborted after nine seconds; the command that it told to run was for the embedded cluster."""
+    """The output explains the unchecked steps, and suggests a command for the same target."""
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path))
     for name in ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"):
         monkeypatch.setenv(name, str(tmp_path / "none"))
@@ -192,10 +192,10 @@ def test_a_real_target_is_planned_without_credentials_and_what_was_not_seen_is_s
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     monkeypatch.setattr("meshlab.live.access.ways.Ways.dial", lambda self, machine: "127.0.0.1")
     plan_command(data_file("reference.yaml"), "live")
-    told = " ".join(capsys.readouterr().out.split())
-    assert "(no AWS credentials found: run `aws sso login`" in told
-    assert "+0.00 USD per month, and up to 456" in told
-    assert "--target live --approve" in told
+    output = " ".join(capsys.readouterr().out.split())
+    assert "(no AWS credentials found: run `aws sso login`" in output
+    assert "+0.00 USD per month, and up to 456" in output
+    assert "--target live --approve" in output
 
 
 def test_a_policy_is_written_without_a_look_at_anything_live(
@@ -205,23 +205,23 @@ def test_a_policy_is_written_without_a_look_at_anything_live(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    def live(*_: object, **__: object) -> None:
+    def fail_live_call(*_: object, **__: object) -> None:
         raise AssertionError("a policy follows from the steps alone")
 
-    monkeypatch.setattr("meshlab.provision.planner.compare", live)
-    monkeypatch.setattr("meshlab.provision.guard.observed.verdicts", live)
-    where = tmp_path / "target.json"
-    written = tmp_path / "policies"
-    target.save(where)
-    plan_command(data_file("reference.yaml"), str(where), policy=True, output=written, as_json=True)
-    files = {file.name: file.read_text() for file in written.iterdir()}
+    monkeypatch.setattr("meshlab.provision.planner.compare", fail_live_call)
+    monkeypatch.setattr("meshlab.provision.guard.observed.verdicts", fail_live_call)
+    target_file = tmp_path / "target.json"
+    output_dir = tmp_path / "policies"
+    target.save(target_file)
+    plan_command(data_file("reference.yaml"), str(target_file), policy=True, output=output_dir, as_json=True)
+    files = {file.name: file.read_text() for file in output_dir.iterdir()}
     assert files == json.loads(capsys.readouterr().out) and set(files) == {
         "iam.json",
         "rbac.yaml",
         "vault.hcl",
     }
-    *of_steps, turn = json.loads(files["iam.json"])["Statement"]
-    assert of_steps == policy(plan_bringup(cluster, target, looked=False), target.region)["Statement"]
-    assert turn["Resource"] == [f"arn:aws:ssm:{target.region}:*:parameter/meshlab/hybrid/turn"]
+    *step_statements, lease_statement = json.loads(files["iam.json"])["Statement"]
+    assert step_statements == policy(plan_bringup(cluster, target, looked=False), target.region)["Statement"]
+    assert lease_statement["Resource"] == [f"arn:aws:ssm:{target.region}:*:parameter/meshlab/hybrid/turn"]
     assert "kind: Namespace" not in files["rbac.yaml"], "`kubectl delete -f` would take Vault with it"
     assert "*" not in files["rbac.yaml"] + files["vault.hcl"]

@@ -1,4 +1,4 @@
-"""What a spec says of a cluster is in its plan, or refused; nothing is simulated and then quietly left out."""
+"""Every spec setting changes the plan, is refused, or produces a notice. None is silently ignored."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ from meshlab.provision.unapplied import unapplied_settings
 NO_PART_OF_A_PLAN = {
     "site": "provider",
     "zone": "site",
-    # how fast, how large and how old the machines of a rack are is found there, not made
+    # on-premises hardware is discovered, not provisioned
     "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources"
     " not_ready observed",
     "link": "a b latency loss bandwidth mtu routed",
     "overlay": "technology discovery claimed_prefix",
     "discovery": "within",
-    # in a plan through Omni
+    # used only in Omni mode
     "orchestrator": "endpoint hosted disk_encryption backup_every extensions workers_at_once monthly_cost",
     "raft-group": "engine database_size",
     "service": "role members needs",
@@ -45,13 +45,13 @@ NO_PART_OF_A_PLAN = {
     "group": "technology machines",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",
-    "versions": "etcd omni",  # Talos brings its etcd, and Omni is what it is
+    "versions": "etcd omni",  # Talos bundles etcd, and meshlab does not install Omni
 }
-"""What describes only, by the kind of the component; all else must change what is planned."""
+"""The fields that only describe a component, by kind. Every other field must affect the plan."""
 
 
 def other(value: Any) -> Any:
-    """Another value of the same kind; None where this is more than a word, a number or a list of words."""
+    """Return a different value of the same type, or None for anything but a scalar or a tuple of strings."""
     if isinstance(value, bool):
         return not value
     if isinstance(value, int | float):
@@ -62,7 +62,7 @@ def other(value: Any) -> Any:
 
 
 def planned(topology: Topology, target: Target) -> str:
-    """The steps of the bring-up as text, or why there is no plan; a spec's names lead somewhere, those here may not."""
+    """Return the bring-up's notices, error or steps as text. Mutated names may be dangling and cause lookup errors."""
     if notices := list(unapplied_settings(topology)):
         return repr(notices)
     try:
@@ -73,7 +73,7 @@ def planned(topology: Topology, target: Target) -> str:
 
 
 def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str]:
-    silent = set()
+    ignored = set()
     for field in fields(type(one)):
         if field.name in ("name", "reliability", "gaps", "source", *NO_PART_OF_A_PLAN.get(name, "").split()):
             continue
@@ -85,21 +85,21 @@ def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str
         if field.name in ("reserved_cores", "reserved_memory", "disruption_budget"):
             value = c.DisruptionBudget(1) if field.name == "disruption_budget" else 1.0
         if value is None or plan(replace(one, **{field.name: value})) == before:
-            silent.add(field.name)
-    return silent
+            ignored.add(field.name)
+    return ignored
 
 
 def test_whatever_a_component_says_changes_its_plan_or_is_refused(cluster: Topology, target: Target) -> None:
     before = planned(cluster, target)
-    silent: dict[str, set[str]] = {}
+    ignored: dict[str, set[str]] = {}
     for kind, cls in c.KINDS.items():
-        for one in cluster.components:
-            if type(one) is cls:
+        for component in cluster.components:
+            if type(component) is cls:
                 missed = said_and_not_planned(
-                    one, kind, before, lambda new: planned(cluster.with_component(new), target)
+                    component, kind, before, lambda new: planned(cluster.with_component(new), target)
                 )
-                silent[kind] = silent.get(kind, missed) & missed
-    assert {kind: names for kind, names in silent.items() if names} == {}
+                ignored[kind] = ignored.get(kind, missed) & missed
+    assert {kind: names for kind, names in ignored.items() if names} == {}
 
 
 @pytest.mark.parametrize("part", ["networks", "settings", "versions"])
@@ -116,7 +116,7 @@ def test_whatever_is_said_of_the_whole_cluster_does_too(cluster: Topology, targe
 def test_applications_and_taints_change_no_step_but_are_named(cluster: Topology, target: Target) -> None:
     changed = cluster.with_component(c.Application(name="shop", cores=1, machines=("worker-1",), storage=1e9))
     changed = changed.with_component(replace(cluster.machine("worker-2"), taints=("db:NoSchedule",)))
-    before, after = (plan_bringup(one, target, looked=False) for one in (cluster, changed))
+    before, after = (plan_bringup(topology, target, looked=False) for topology in (cluster, changed))
     assert [step.to_dict() for step in after] == [step.to_dict() for step in before]
     taints, application = (
         line for line in passed_over(after, changed) if line not in passed_over(before, cluster)
@@ -132,7 +132,7 @@ def test_two_vault_pods_on_one_node_are_refused(cluster: Topology, target: Targe
 
 @pytest.fixture
 def distant(cluster: Topology) -> Topology:
-    """A cluster whose raft groups are set for long ways."""
+    """A cluster with Raft timeouts tuned for high latency."""
     etcd, vault = (next(g for g in cluster.raft_groups if g.engine == e) for e in ("etcd", "hashicorp"))
     etcd = replace(etcd, heartbeat=0.5, election=5.0, quota=8 * 2.0**30)
     vault = replace(vault, heartbeat=8.0, election=8.0, lease=4.0, dead_server_after=5400.0)
@@ -168,7 +168,9 @@ def test_omni_is_asked_for_the_same_of_the_control_plane_alone(distant: Topology
     settings = plan_bringup(distant, target, mode="omni", looked=False)["omni/cluster"].settings
     documents = yaml_text.load_all(template(settings, {name: str(uuid4()) for name in settings["nodes"]}))
     patches = {
-        one["kind"]: yaml_text.load_all(one["patches"][0]["inline"]) for one in documents if "patches" in one
+        document["kind"]: yaml_text.load_all(document["patches"][0]["inline"])
+        for document in documents
+        if "patches" in document
     }
     assert next(iter(patches["ControlPlane"])) == {
         "cluster": {
@@ -208,8 +210,10 @@ def test_flannel_keeps_policies_where_the_spec_asks_and_talos_can(cluster: Topol
 def test_no_pod_is_made_before_a_plugin_that_talos_does_not_bring(cluster: Topology, target: Target) -> None:
     cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
     plan = plan_bringup(cluster, target, looked=False)
-    sets = [step.id for step in plan if step.id.endswith("statefulset")]
-    assert sets and all("kubernetes/pod-network" in plan.ancestors(one) for one in sets)
+    stateful_sets = [step.id for step in plan if step.id.endswith("statefulset")]
+    assert stateful_sets and all(
+        "kubernetes/pod-network" in plan.ancestors(step_id) for step_id in stateful_sets
+    )
     assert any("does not install the CNI" in line for line in passed_over(plan, cluster))
 
 
@@ -222,10 +226,10 @@ def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_th
     cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
     plan = plan_bringup(cluster, target, looked=False)
     assert not any("NetworkPolic" in line for line in passed_over(plan, cluster))
-    made = {
+    policies = {
         step.settings["manifest"]["metadata"]["name"]: step for step in plan if "network-policy" in step.id
     }
-    assert {name: step.settings["manifest"]["spec"]["ingress"] for name, step in made.items()} == {
+    assert {name: step.settings["manifest"]["spec"]["ingress"] for name, step in policies.items()} == {
         "vault": [
             {"ports": [{"protocol": "TCP", "port": 8200}]},
             {
@@ -256,29 +260,29 @@ def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_th
             }
         ],
     }
-    for name, step in made.items():
+    for name, step in policies.items():
         schema = schemas.kind_schema("networking.k8s.io", "v1", "NetworkPolicy")
         assert schema
         assert schemas.unknown_fields(step.settings["manifest"], schema) == []
-        wanted = step.settings["manifest"]["spec"]["podSelector"]["matchLabels"]
+        selector = step.settings["manifest"]["spec"]["podSelector"]["matchLabels"]
         [pods] = [s for s in plan if s.id.endswith("-statefulset") and step.id in s.needs]
-        assert pods.settings["manifest"]["spec"]["template"]["metadata"]["labels"] == wanted, name
+        assert pods.settings["manifest"]["spec"]["template"]["metadata"]["labels"] == selector, name
 
 
 @pytest.mark.parametrize(
-    "said", [{"size": 2.0**38}, {"medium": "io2"}, {"iops": 6000}, {"throughput": 500 * 2.0**20}], ids=str
+    "change", [{"size": 2.0**38}, {"medium": "io2"}, {"iops": 6000}, {"throughput": 500 * 2.0**20}], ids=str
 )
 def test_an_instance_gets_the_disk_whose_price_and_pace_were_reckoned_with(
-    cluster: Topology, target: Target, said: dict[str, Any]
+    cluster: Topology, target: Target, change: dict[str, Any]
 ) -> None:
     masters = [
-        replace(machine, disks=tuple(replace(disk, **said) for disk in machine.disks))
+        replace(machine, disks=tuple(replace(disk, **change) for disk in machine.disks))
         for machine in cluster.control_plane
     ]
     other = cluster
     for machine in masters:
         other = other.with_component(machine)
-    plan, before = (plan_bringup(one, target, looked=False) for one in (other, cluster))
+    plan, before = (plan_bringup(topology, target, looked=False) for topology in (other, cluster))
     for step in ("aws/launch-template", "aws/master-2"):
         assert plan[step].settings != before[step].settings
     assert plan["aws/master-2"].cost.monthly > before["aws/master-2"].cost.monthly
@@ -298,8 +302,8 @@ def test_masters_behind_a_nat_or_in_scaling_groups_by_zone_are_refused_and_can_s
 ) -> None:
     hidden = replace(cluster.machine("master-2"), public_address=False, elastic_ip=False)
     group = MachineGroup(name="of-zone-a", technology="autoscaling-group", machines=("master-1",))
-    for other, why in ((hidden, "master-2.* no NAT gateway"), (group, "Auto Scaling groups.* of-zone-a")):
-        with pytest.raises(CannotPlan, match=why):
+    for other, message in ((hidden, "master-2.* no NAT gateway"), (group, "Auto Scaling groups.* of-zone-a")):
+        with pytest.raises(CannotPlan, match=message):
             plan_bringup(cluster.with_component(other), target, looked=False)
         assert destroy(cluster.with_component(other), target, looked=False).steps
     assert (

@@ -1,1 +1,1 @@
-"""The plan as a value: steps, their graph, durations and preview, and the part of each system."""
+"""Plans as data: steps, dependencies, durations, diffs and previews. Start at `step.Step` and `plan.Plan`."""

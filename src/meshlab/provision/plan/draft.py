@@ -1,4 +1,4 @@
-"""A plan while it is written down: its steps, and the cluster and target that all share."""
+"""The builder to which each system adds its steps."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from meshlab.provision.plan.step import Step
 
 MIB = 2**20
 Mode = Literal["direct", "omni"]
-"""Who configures the machines: we ourselves, over their Talos API, or Omni, which they join."""
+"""Who configures the machines: meshlab, directly through the Talos API, or Omni."""
 
 
 class CannotPlan(MeshlabError):
-    """The topology says too little, or something that must not be built; the text says which part and what to do."""
+    """The spec or the cluster's state does not allow the requested plan. The message suggests a fix."""
 
 
 @dataclass
 class Draft:
-    """The steps of a plan while they are written down."""
+    """The steps of a plan under construction, with the topology, target and options that they share."""
 
     topology: Topology
     target: Target
@@ -31,12 +31,12 @@ class Draft:
     revoke_root: bool = False
     """Whether Vault's root token is revoked at the end."""
     left_out: tuple[str, ...] = ()
-    """Machines that a destroy leaves as they are, because they do not answer any more."""
+    """Unreachable machines that a destroy leaves untouched."""
     copies: tuple[str, ...] = ()
-    """The copies of Vault that are kept here: a destroy does not give up a key that they open with."""
+    """The stored Vault snapshots. A destroy keeps the seal key that is needed to restore them."""
     mode: Mode = "direct"
     edits: dict[str, tuple[Edit, ...]] = field(default_factory=dict)
-    """What steps of work on a running cluster will change, where that is known before."""
+    """The changes that maintenance steps will make, by step id, if they are known in advance."""
 
     def __post_init__(self) -> None:
         self.topology = without_observed_hardware(self.topology)
@@ -44,7 +44,7 @@ class Draft:
     def add(
         self, id: str, operation: str, title: str, why: str, takes: Takes, *needs: str, **more: Any
     ) -> str:
-        """Adds a step and gives its id, for those that need it. Without a system, the id's first part is it."""
+        """Add a step and return its id. Its system defaults to the first segment of the id."""
         system = more.pop("system", None) or id.split("/")[0]
         self.steps.append(
             Step(
@@ -62,7 +62,7 @@ class Draft:
 
     @property
     def ends(self) -> list[str]:
-        """The steps that no other one waits for so far."""
+        """The steps that have no dependents yet."""
         needed = {need for step in self.steps for need in step.needs}
         return [step.id for step in self.steps if step.id not in needed]
 
@@ -70,10 +70,10 @@ class Draft:
     def cloud(self) -> tuple[Machine, ...]:
         """The machines that are EC2 instances."""
         regions = {site.name for site in self.topology.sites if site.place == "aws-region"}
-        return tuple(m for m in self.topology.machines if m.site in regions)
+        return tuple(machine for machine in self.topology.machines if machine.site in regions)
 
     def started(self, machine: Machine) -> tuple[str, ...]:
-        """Gives the steps after which an EC2 machine runs and has its addresses; none for another machine."""
+        """Return the steps that start an EC2 machine and assign its addresses. Other machines have none."""
         if machine not in self.cloud:
             return ()
         return ("aws/running", *([f"aws/address-{machine.name}"] if machine.elastic_ip else []))
@@ -84,7 +84,7 @@ class Draft:
         return [machine.address for machine in self.topology.control_plane]
 
     def vault(self) -> Workload | None:
-        return next((w for w in self.topology.workloads if w.role == "vault"), None)
+        return next((workload for workload in self.topology.workloads if workload.role == "vault"), None)
 
     def chains(self) -> tuple[Workload, ...]:
-        return tuple(w for w in self.topology.workloads if w.is_blockchain)
+        return tuple(workload for workload in self.topology.workloads if workload.is_blockchain)

@@ -1,4 +1,4 @@
-"""How long a step takes: on the real systems by the facts, on an embedded cluster by what it does there."""
+"""Estimated step durations on real and emulated clusters."""
 
 from __future__ import annotations
 
@@ -10,10 +10,11 @@ from meshlab.model import Distribution
 
 @dataclass(frozen=True)
 class Takes:
-    """How long a kind of step takes, in seconds: median and sigma on the real systems, median on an embedded cluster.
+    """A log-normal duration in seconds: `median` and `sigma` on real systems, and the `embedded` median when
+    emulated.
 
-    Sources: facts talos-omni-kubespan 5.3 ("typical durations"), live-bringup 1.4 (waiters) and 2.3; [E] where
-    neither says.
+    The values are estimates, marked [E]. The Talos docs guarantee no durations; AWS figures draw on the SDK's
+    waiters.
     """
 
     median: float
@@ -21,7 +22,7 @@ class Takes:
     embedded: float
 
     def on(self, target: Target) -> Distribution:
-        """Gives how long it takes on a target."""
+        """Return the duration's distribution on a target."""
         if target.real:
             return Distribution.lognormal(self.median, self.sigma, "meshlab estimate [E]")
         return Distribution.lognormal(self.embedded, 0.3, "meshlab estimate for the embedded cluster [E]")

@@ -1,4 +1,4 @@
-"""An edit: one place of a thing that is there, what it holds now, and what a plan wants there."""
+"""The difference between the current and desired value of one field of a resource."""
 
 from __future__ import annotations
 
@@ -10,25 +10,24 @@ from typing import Any
 from meshlab.live.secret import Secret
 
 LONGEST = 160
-"""Characters of a line; of what is longer the beginning is shown."""
+"""Longer diff lines are truncated."""
 _SAID = 60
 
 
 @dataclass(frozen=True)
 class Edit:
-    """Where a thing is not as a step wants it.
+    """A field that differs from a step's desired state.
 
     Parameters
     ----------
-    place
-        Where in the thing (``spec.replicas``, ``the type``).
-    there, wanted
-        What it holds there, and what it is to hold; None for nothing. What must not be seen is a `Secret`, also deep
-        inside of a value: words, lines and JSON have its mask.
-    words
-        How a person would say it, where place and values do not say it well.
+    path
+        The field's path or name, such as ``spec.replicas``.
+    current, desired
+        The two values; None means unset. A `Secret` at any depth is masked in all output.
+    description
+        Replaces the generated one-line description.
     interrupts
-        The machines that making the edit can reboot or disconnect. None means that the step's own effects apply.
+        The machines that the change can reboot or disconnect. None means that the step's own effects apply.
     """
 
     place: str
@@ -49,7 +48,7 @@ class Edit:
         return f"{self.place} is {_cut(_text(self.there), _SAID)}, not {_cut(_text(self.wanted), _SAID)}"
 
     def lines(self) -> list[str]:
-        """Gives it as a unified diff has it: what goes, then what comes."""
+        """Return unified diff lines, removals first."""
         width = max(LONGEST, len(self.place) + _SAID)  # a long path must not hide the value
         return [
             _cut(f"{sign} {self.place}: {line}", width)
@@ -59,7 +58,7 @@ class Edit:
         ]
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives it as plain JSON values, with a mask for each secret."""
+        """Return plain JSON values, with secrets masked."""
         values = {"there": self.there, "wanted": self.wanted}
         plain: dict[str, Any] = json.loads(json.dumps(values, default=Secret.mask))
         if self.interrupts is not None:
@@ -68,12 +67,12 @@ class Edit:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Edit:
-        """Gives the edit that `to_dict` wrote; its secrets are masks for good."""
+        """Load the output of `to_dict`. Secrets stay masked."""
         interrupts = tuple(data["interrupts"]) if "interrupts" in data else None
         return cls(data["place"], data["there"], data["wanted"], data["words"], interrupts)
 
     def masked(self) -> Edit:
-        """Gives the same edit without its secrets: what may be kept, saved and sent."""
+        """Return a copy with secrets masked, which is safe to store and display."""
         return Edit.from_dict(self.to_dict())
 
 

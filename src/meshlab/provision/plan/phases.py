@@ -49,7 +49,10 @@ def phases(plan: Plan, topology: Topology) -> dict[str, str]:
     """
     if plan.purpose == "bring-up":
         accounts = ("aws.preflight", "omni.account") if plan.mode == "omni" else ()
-        return {s.id: "Account checks" if s.operation in accounts else _layer(s, topology) for s in plan}
+        return {
+            step.id: "Account checks" if step.operation in accounts else _layer(step, topology)
+            for step in plan
+        }
     if plan.purpose == "destroy":
         return {step.id: _system(step) for step in plan}
     return {step.id: _machine(step, topology) or _system(step) for step in plan}

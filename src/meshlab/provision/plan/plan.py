@@ -1,4 +1,4 @@
-"""A Plan: the execution graph of a run, made once and saved; apply only walks it."""
+"""The execution graph of a run. A plan is built and saved once, and applying it never changes it."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from meshlab.provision.plan.field_diff import Edit
 from meshlab.provision.plan.step import Effect, Step
 
 Purpose = Literal["bring-up", "destroy", "maintenance", "recovery"]
-"""What a plan is for; a recovery gives the raft groups up that it touches, for they have no quorum to lose."""
+"""The kind of plan. A recovery is exempt from the quorum guard, because its Raft groups have already lost quorum."""
 
 
 class Action(StrEnum):
-    """What a step will do, as the comparison with the live systems says."""
+    """A step's expected action, from comparing it with the live systems."""
 
     CREATE = "create"
     ADOPT = "adopt"
@@ -32,42 +32,41 @@ class Action(StrEnum):
     DELETE = "delete"
     CHECK = "check"
     WAIT = "wait"
-    """It changes nothing: it waits for a condition that does not hold yet."""
+    """The step changes nothing and waits for a condition that is not met yet."""
     UNREACHABLE = "unreachable"
-    """Nobody answered who would know; what it will do is seen when it runs."""
+    """The step's system did not respond, so its action is decided when it runs."""
 
 
 CHANGING = frozenset({Action.CREATE, Action.CHANGE, Action.DELETE, Action.WAIT})
-"""What a step that has something to do will do."""
+"""The actions of steps that have work to do."""
 
 _RUN_NAME = re.compile(r"[a-z-]+-\d+-\d+-[0-9a-f]{12}")
 
 
 class BadPlan(MeshlabError):
-    """The steps do not form an execution graph; the text names the step."""
+    """The steps do not form a valid execution graph."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """Steps in an order that respects their needs, what each will do, and the hash that approvals are bound to.
+    """Steps in dependency order, their expected actions, and the hash that approvals are bound to.
 
     Parameters
     ----------
     life
-        Which life of the cluster it is for: one more after each complete destroy.
+        The cluster's generation, which increases after each complete destroy.
     serial
-        How many runs the cluster had when the plan was made; the same plan made after another run is another plan.
+        The number of earlier runs. It gives identical steps a new hash after each run.
     actions
-        By step id; empty before the plan was compared with the live systems.
+        Each step's action. Empty until the plan is compared with the live systems.
     reasons
-        Why a step's action is what it is, in words (what differs, what was found).
+        The explanation of each step's action.
     edits
-        By step that changes what is there: each place of it that differs, without secrets.
+        The masked field differences of each step that changes an existing resource.
     below
-        By step, what is not there and leaves nothing to look at: the step that makes it, or what the strongbox lacks.
-        Known where the plan was made, not kept with it.
+        The missing prerequisite, a step or a credential, of each step that could not be probed. Not saved.
     unlooked
-        Those of them that were done before: they may be there still.
+        The unprobed steps that an earlier run completed. Their resources may still exist.
     format
         The version of the format that the plan was written in. A loaded plan keeps it, so that its hash, its
         approvals and the name of its run stay valid.
@@ -114,7 +113,7 @@ class Plan:
 
     @property
     def remains(self) -> tuple[str, ...]:
-        """What an AWS-only destroy leaves outside AWS; empty for every other plan."""
+        """The resources that an AWS-only destroy leaves outside AWS; empty for every other plan."""
         check = self._by_id.get("verify/nothing-left")
         return tuple(check.settings.get("remains", ())) if check else ()
 
@@ -129,54 +128,54 @@ class Plan:
 
     @cached_property
     def hash(self) -> str:
-        """The SHA-256 of the plan's content: what approvals and overrides are bound to."""
+        """The SHA-256 of the plan's content, to which approvals and overrides are bound."""
         text = json.dumps(self.to_dict(), sort_keys=True, separators=(",", ":"))
         return hashlib.sha256(text.encode()).hexdigest()
 
     @property
     def short(self) -> str:
-        """The first eight digits of the hash: what a person types to approve."""
+        """The first eight digits of the hash, used in the approval phrase."""
         return self.hash[:8]
 
     @property
     def run(self) -> str:
-        """The name of the one run of this plan."""
+        """The id of this plan's only run."""
         return f"{self.purpose}-{self.life}-{self.serial}-{self.hash[:12]}"
 
     @property
     def changes(self) -> tuple[Step, ...]:
-        """The steps that will change something, or may because they could not be looked at; all where none was."""
+        """The steps that will or may change something. Before comparison, all steps except checks."""
         if not self.actions:
             return tuple(step for step in self.steps if step.intent != "check")
-        may = CHANGING | {Action.UNREACHABLE}
-        return tuple(step for step in self.steps if self.actions[step.id] in may)
+        possible_changes = CHANGING | {Action.UNREACHABLE}
+        return tuple(step for step in self.steps if self.actions[step.id] in possible_changes)
 
     @property
     def unseen(self) -> tuple[Step, ...]:
-        """The steps that could not be looked at, because nobody answered."""
+        """The steps that could not be probed because their system did not respond."""
         return tuple(step for step in self.steps if self.actions.get(step.id) is Action.UNREACHABLE)
 
     @property
     def empty(self) -> bool:
-        """Whether everything is as it should be already."""
+        """Whether the plan has no changes."""
         return not self.changes
 
     @property
     def monthly_cost(self) -> float:
-        """Dollars per month of what the plan creates (negative for what it removes)."""
-        sure = (step for step in self.changes if step not in self.unseen)
-        return sum(-s.cost.monthly if s.intent == "remove" else s.cost.monthly for s in sure)
+        """The net change in USD per month. Removals count as negative."""
+        confirmed = (step for step in self.changes if step not in self.unseen)
+        return sum(-step.cost.monthly if step.intent == "remove" else step.cost.monthly for step in confirmed)
 
     @property
     def unseen_cost(self) -> float:
-        """Dollars per month of what could not be looked at, if all of it has to be made."""
+        """The USD per month of the unreachable steps, if all of their resources must be created."""
         return sum(step.cost.monthly for step in self.unseen if step.intent != "remove")
 
     @property
     def unpriced(self) -> tuple[str, ...]:
-        """What the plan creates or removes that nobody knows the price of, and how to give it."""
-        sure = (step for step in self.changes if step not in self.unseen)
-        return tuple(dict.fromkeys(step.cost.missing for step in sure if step.cost.missing))
+        """Notes on the changed resources that have no known price, and how to supply one."""
+        confirmed = (step for step in self.changes if step not in self.unseen)
+        return tuple(dict.fromkeys(step.cost.missing for step in confirmed if step.cost.missing))
 
     @property
     def executable(self) -> bool:
@@ -184,7 +183,7 @@ class Plan:
         return self.format > 1
 
     def check_executable(self) -> None:
-        """Raise `BadPlan`, with the way to continue, unless this release can execute the plan."""
+        """Raise `BadPlan`, with a remedy, unless this release can execute the plan."""
         if not self.executable:
             raise BadPlan(
                 f"plan {self.short} was made by an older meshlab (plan format {self.format}) and can be read but not"
@@ -200,27 +199,29 @@ class Plan:
         if not edits or any(edit.interrupts is None for edit in edits):
             return step
         names = dict.fromkeys(name for edit in edits for name in edit.interrupts or ())
-        until = next((one.id for one in self if step.id in one.needs), step.id) if len(names) > 1 else ""
+        until = (
+            next((other.id for other in self if step.id in other.needs), step.id) if len(names) > 1 else ""
+        )
         return replace(step, effects=tuple(Effect(name, during=State.BOOTING) for name in names), until=until)
 
     def descendants(self, step: str) -> frozenset[str]:
-        """Gives the steps that wait for this one, directly or not."""
+        """Return the steps that depend on this one, directly or transitively."""
         return frozenset(later for later, before in self._before.items() if step in before)
 
     def ancestors(self, step: str) -> frozenset[str]:
-        """Gives the steps that this one waits for, directly or not."""
+        """Return the steps that this one depends on, directly or transitively."""
         return self._before[step]
 
     @cached_property
     def _before(self) -> dict[str, frozenset[str]]:
-        found: dict[str, frozenset[str]] = {}
+        ancestors: dict[str, frozenset[str]] = {}
         for step in self.steps:
-            found[step.id] = frozenset(step.needs).union(*(found[need] for need in step.needs))
-        return found
+            ancestors[step.id] = frozenset(step.needs).union(*(ancestors[need] for need in step.needs))
+        return ancestors
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the plan as plain JSON values."""
-        return {
+        """Return the plan as plain JSON values."""
+        data: dict[str, Any] = {
             "name": self.name,
             "purpose": self.purpose,
             "cluster": self.cluster,
@@ -231,17 +232,16 @@ class Plan:
             "steps": [_stored(step, self.format) for step in self.steps],
             "actions": {name: str(action) for name, action in self.actions.items()},
             "reasons": dict(self.reasons),
-            **(
-                {"edits": {name: [e.to_dict() for e in edits] for name, edits in self.edits.items()}}
-                if self.edits
-                else {}
-            ),
-            **({"unlooked": list(self.unlooked)} if self.unlooked else {}),
         }
+        if self.edits:
+            data["edits"] = {name: [edit.to_dict() for edit in edits] for name, edits in self.edits.items()}
+        if self.unlooked:
+            data["unlooked"] = list(self.unlooked)
+        return data
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Plan:
-        """Gives the plan that `to_dict` wrote."""
+        """Load the output of `to_dict`."""
         return cls(
             name=data["name"],
             purpose=data["purpose"],
@@ -259,21 +259,21 @@ class Plan:
         )
 
     def save(self, path: str | Path) -> None:
-        """Writes the plan as JSON, whole or not at all."""
+        """Write the plan as JSON, atomically."""
         path = Path(path)
-        scratch = path.with_suffix(".new")
+        temporary = path.with_suffix(".new")
         header = {"hash": self.hash, "format": marker("plan", self.format)}
-        scratch.write_text(json.dumps(header | self.to_dict(), indent=1))
-        scratch.replace(path)
+        temporary.write_text(json.dumps(header | self.to_dict(), indent=1))
+        temporary.replace(path)
 
     @classmethod
     def load(cls, path: str | Path) -> Plan:
-        """Gives the plan in a file.
+        """Load a saved plan.
 
         Raises
         ------
         InputError
-            It is no plan, or was altered after it was made (its hash does not match).
+            The file is not a plan, or does not match its hash.
         NewerFormat
             It was written by a newer release.
         """
@@ -323,12 +323,12 @@ def _in_another_run(plan: Plan, path: Path) -> bool:
 
 
 def in_order(steps: tuple[Step, ...]) -> tuple[Step, ...]:
-    """Gives the steps so that each comes after what it needs, otherwise in the order given.
+    """Sort steps after their dependencies, otherwise keeping their order.
 
     Raises
     ------
     BadPlan
-        Steps need each other in a circle, or one that is not there.
+        There is a dependency cycle, or a dependency is not in the plan.
     """
     by_id = {step.id: step for step in steps}
     placed: dict[str, Step] = {}
@@ -336,10 +336,10 @@ def in_order(steps: tuple[Step, ...]) -> tuple[Step, ...]:
     while waiting:
         ready = [step for step in waiting if all(need in placed for need in step.needs)]
         if not ready:
-            lost = next((n for s in waiting for n in s.needs if n not in by_id), None)
-            if lost:
-                raise BadPlan(f"the plan is invalid: a step needs {lost!r}, which is not in the plan")
-            raise BadPlan(f"dependency cycle between steps: {', '.join(s.id for s in waiting)}")
+            missing = next((need for step in waiting for need in step.needs if need not in by_id), None)
+            if missing:
+                raise BadPlan(f"the plan is invalid: a step needs {missing!r}, which is not in the plan")
+            raise BadPlan(f"dependency cycle between steps: {', '.join(step.id for step in waiting)}")
         placed[ready[0].id] = ready[0]
         waiting.remove(ready[0])
     return tuple(placed.values())

@@ -1,4 +1,4 @@
-"""A plan as something a person can read aloud: one line per step, and the whole story of one step."""
+"""Format plans and steps as text and tables."""
 
 from __future__ import annotations
 
@@ -21,44 +21,44 @@ def preview(plan: Plan, step: Step | str, *, irreversible: bool = False) -> str:
 
     `irreversible` adds the warning to a step that is not flagged itself, such as a deletion.
     """
-    found = plan[step] if isinstance(step, str) else step
-    lines = [f"{found.title}  [{found.id}]", found.why]
-    action = plan.actions.get(found.id)
+    selected = plan[step] if isinstance(step, str) else step
+    lines = [f"{selected.title}  [{selected.id}]", selected.why]
+    action = plan.actions.get(selected.id)
     if action:
-        reason = plan.reasons.get(found.id, "")
+        reason = plan.reasons.get(selected.id, "")
         lines.append(f"Action: {action}" + (f" ({reason})" if reason else ""))
-    lines += diff(plan, found)
-    if irreversible or found.irreversible:
+    lines += diff(plan, selected)
+    if irreversible or selected.irreversible:
         lines.append(f"Irreversible: {IRREVERSIBLE}")
-    if found.natural_key:
-        lines.append(f"Identified by: {found.natural_key}")
-    if found.needs:
-        lines.append("Depends on: " + ", ".join(found.needs))
-    lines += [f"Precondition: {text}" for text in found.preconditions]
-    lines += [f"Effect: {text}" for text in effects(plan.effective(found))]
-    if found.caution:
-        lines.append(f"Caution: {found.caution}")
-    lines.append(f"Duration: {duration(found)}")
-    if found.cost.monthly or found.cost.missing:
-        lines.append(f"Cost: {cost(found)}")
+    if selected.natural_key:
+        lines.append(f"Identified by: {selected.natural_key}")
+    if selected.needs:
+        lines.append("Depends on: " + ", ".join(selected.needs))
+    lines += [f"Precondition: {text}" for text in selected.preconditions]
+    lines += [f"Effect: {text}" for text in effects(plan.effective(selected))]
+    if selected.caution:
+        lines.append(f"Caution: {selected.caution}")
+    lines.append(f"Duration: {duration(selected)}")
+    if selected.cost.monthly or selected.cost.missing:
+        lines.append(f"Cost: {cost(selected)}")
     return "\n".join(lines)
 
 
 def diff(plan: Plan, step: Step) -> list[str]:
-    """Gives what a step changes on a thing that is there, as the lines of a unified diff; none where there is none."""
+    """Return a step's changes to an existing resource as unified diff lines."""
     lines = [line for edit in plan.edits.get(step.id, ()) for line in edit.lines()]
     return [f"--- {step.id} (current)", f"+++ {step.id} (planned)", *lines] if lines else []
 
 
 def cost(step: Step) -> str:
-    """Gives what a step costs a month, and where that is known from, or why it is not."""
+    """Describe a step's monthly cost with its source, or the reason that it is unknown."""
     if step.cost.missing:
         return money(step.cost.monthly, (step.cost.missing,), sign="")
     return f"{step.cost.monthly:.2f} USD per month ({step.cost.source})" if step.cost.monthly else "none"
 
 
 def money(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+") -> str:
-    """Gives a sum a month; where something in it has no price that is said, and the sum is a least one."""
+    """Format a monthly amount. With `unpriced` items, present it as a bound and list them."""
     missing = "; ".join(unpriced)
     amount = f"{monthly:{sign},.2f} USD per month"
     if not missing:
@@ -67,27 +67,29 @@ def money(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+")
 
 
 def effects(step: Step) -> list[str]:
-    """Gives a step's effects on the model, in words."""
-    said = ["one at a time, in an order that meshlab does not control:"] if step.until else []
-    who = {"": "", "etcd": "etcd on ", "hashicorp": "Vault on "}[step.only]
+    """Describe a step's effect on each component."""
+    lines = ["one at a time, in an order that meshlab does not control:"] if step.until else []
+    prefix = {"": "", "etcd": "etcd on ", "hashicorp": "Vault on "}[step.only]
     for effect in step.effects:
         if effect.during and effect.after:
-            said.append(f"{who}{effect.component} is {effect.during} during the step, then {effect.after}")
+            lines.append(
+                f"{prefix}{effect.component} is {effect.during} during the step, then {effect.after}"
+            )
         elif effect.during:
-            said.append(f"{who}{effect.component} is {effect.during} during the step, then recovers")
+            lines.append(f"{prefix}{effect.component} is {effect.during} during the step, then recovers")
         elif effect.after:
-            said.append(f"{who}{effect.component} is {effect.after} afterwards")
-    return said
+            lines.append(f"{prefix}{effect.component} is {effect.after} afterwards")
+    return lines
 
 
 def duration(step: Step) -> str:
-    """Gives how long a step takes: the median and the span that nine of ten keep."""
-    middle, low, high = (step.duration.quantile(p) for p in (0.5, 0.05, 0.95))
-    return f"about {seconds(middle)}" if high - low < 0.2 * middle else f"{seconds(low)} to {seconds(high)}"
+    """Format a step's p5 to p95 duration, or its median if that range is narrow."""
+    median, low, high = (step.duration.quantile(p) for p in (0.5, 0.05, 0.95))
+    return f"about {seconds(median)}" if high - low < 0.2 * median else f"{seconds(low)} to {seconds(high)}"
 
 
 def seconds(value: float) -> str:
-    """Gives a duration for people: 0.4 s, 70 s, 4 min."""
+    """Format a duration, such as ``0.4 s``, ``70 s`` or ``4 min``."""
     if value < 10:
         return f"{value:.1f} s"
     return f"{value:.0f} s" if value < 120 else f"{value / 60:.0f} min"
@@ -98,9 +100,8 @@ def rows(
     verdicts: Mapping[str, Mapping[str, str]] | None = None,
     stands: Mapping[str, str] | None = None,
 ) -> list[dict[str, Any]]:
-    """Gives one row per step: for tables, panels and ``--json``; with the guard's verdict where it was asked, and
-    where the step `stands` in the plan's run where that was begun."""
-    given = verdicts or {}
+    """Return one row per step for tables, panels and ``--json``, with its verdict and run state if supplied."""
+    verdict_by_step = verdicts or {}
     return [
         {
             "step": step.id,
@@ -116,32 +117,32 @@ def rows(
         }
         | ({"edits": [edit.to_dict() for edit in plan.edits[step.id]]} if step.id in plan.edits else {})
         | ({"stands": stands[step.id]} if stands else {})
-        | ({"guard": dict(given[step.id])} if step.id in given else {})
+        | ({"guard": dict(verdict_by_step[step.id])} if step.id in verdict_by_step else {})
         for step in plan
     ]
 
 
 def table(plan: Plan) -> pd.DataFrame:
-    """Gives the plan as a table, one row per step."""
+    """Return the plan as a data frame indexed by step id."""
     import pandas as pd
 
     return pd.DataFrame(rows(plan)).set_index("step")
 
 
 def summary(plan: Plan) -> str:
-    """Gives one sentence: what changes and what it costs."""
+    """Summarize a plan's changes and cost in one sentence."""
     if not plan.actions:
         return f"{len(plan)} steps, not compared with the live systems yet."
     if plan.empty and "wait" not in plan.actions.values():
         return "Nothing to do: the cluster already matches the plan."
     counts: dict[str, int] = {}
     for step, action in plan.actions.items():
-        word = "not checked" if step in plan.unlooked else str(action)
-        counts[word] = counts.get(word, 0) + 1
-    said = ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
-    more = (
+        label = "not checked" if step in plan.unlooked else str(action)
+        counts[label] = counts.get(label, 0) + 1
+    breakdown = ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
+    unchecked_note = (
         f", and up to {plan.unseen_cost:,.2f} for resources that could not be checked"
         if plan.unseen_cost
         else ""
     )
-    return f"{len(plan)} steps: {said}; {money(plan.monthly_cost, plan.unpriced)}{more}."
+    return f"{len(plan)} steps: {breakdown}; {money(plan.monthly_cost, plan.unpriced)}{unchecked_note}."

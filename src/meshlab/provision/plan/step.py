@@ -1,4 +1,4 @@
-"""A Step: one thing to do on one live system, with everything a person and the guard want to know before it."""
+"""A plan step: one operation on one live system, with the metadata that previews and the guard need."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ Intent = Literal["ensure", "remove", "check"]
 
 @dataclass(frozen=True)
 class Effect:
-    """What a step does to a component of the model: the state it is in while the step works, and afterwards.
+    """A component's state during and after a step.
 
-    ``during`` is None where the component is left alone until the step is done; ``after`` is None where it
-    goes back to what it was (a reboot: ``during`` down, ``after`` None).
+    ``during`` is None if the component is unaffected until the step ends. ``after`` is None if it returns to
+    its previous state, as after a reboot.
     """
 
     component: str
@@ -25,15 +25,15 @@ class Effect:
 
     @property
     def disturbs(self) -> bool:
-        """Whether the component stops serving while the step works, or stays so."""
+        """Whether the component is out of service during or after the step."""
         return any(state is not None and not state.serving for state in (self.during, self.after))
 
 
 @dataclass(frozen=True)
 class Cost:
-    """What a step starts to cost, in US dollars; `source` says where the price was read.
+    """The recurring cost of a step's resource in USD, and the `source` of the price.
 
-    ``missing`` says what nobody knows the price of, and how to give it: the step costs more than what stands here.
+    If `missing` is set, it names the unpriced items and how to price them, and the amounts are a lower bound.
     """
 
     per_hour: float = 0.0
@@ -49,35 +49,37 @@ class Cost:
 
 @dataclass(frozen=True, kw_only=True)
 class Step:
-    """One node of a plan's execution graph. It is data: what it does is the operation that it names.
+    """One node of a plan's execution graph. A step is plain data; the operation that it names does the work.
 
     Parameters
     ----------
     id
-        Its name in the plan (``aws/vpc``); the first part is the system.
+        A unique name that starts with the system, such as ``aws/vpc``.
+    why
+        The step's purpose, shown in previews.
     intent
-        ``ensure``: make it be so; ``remove``: make it be gone; ``check``: only look.
+        ``ensure`` creates or updates, ``remove`` deletes, and ``check`` verifies.
     operation, settings
-        Which operation does it (``aws.vpc``), and with what; plain JSON, never a secret.
+        The operation's name, such as ``aws.vpc``, and its arguments: plain JSON, never secrets.
     natural_key
-        What finds the thing again without any record of ours (a tag, a name, an address).
+        The tag, name or address that identifies the resource without the journal.
     needs
-        The steps that must be done, and their results durable, before this one may start.
+        The steps whose results must be durable before this one starts.
     reads
-        Those of them whose results its look uses. It is looked at as soon as these were, whatever else is missing.
+        The dependencies whose results the probe uses. The step can be probed as soon as they have been.
     preconditions
-        What must hold, in words; the operation checks it at plan time and again just before it acts.
+        Descriptions of the conditions that the operation checks at plan time and again just before it acts.
     duration
-        How long it takes on the target, in seconds.
+        The duration on the target, in seconds.
     irreversible
-        Done once in a cluster's life; never retried blindly.
+        Whether the step runs only once per cluster and is never retried blindly.
     until
-        A later step: this one sets going what somebody else then does to one component after the other, in an order of
-        his own, until that one is done.
+        For a step that starts a rollout, the later step that waits for its end. An external controller such as
+        Omni applies the effects one at a time, in an order of its choice.
     only
-        The engine of the raft group whose member alone the effects take from a machine; all else on it goes on.
+        Limits the effects to the Raft member of this engine. Everything else on the machine keeps running.
     caution
-        What can still go wrong meanwhile, and for how long; said before anybody approves it.
+        A remaining risk and its duration, shown before approval.
     """
 
     id: str
@@ -101,19 +103,19 @@ class Step:
 
     @property
     def turns(self) -> tuple[Step, ...]:
-        """The step with each of its effects alone, where they come one after the other; else itself."""
+        """One single-effect copy per component for a rollout; otherwise the step itself."""
         if not self.until:
             return (self,)
         return tuple(replace(self, effects=(effect,)) for effect in self.effects)
 
     @property
     def work(self) -> dict[str, Any]:
-        """What the step does, without its wording and estimates, which may differ between releases."""
-        shown = ("title", "why", "natural_key", "preconditions", "caution", "duration", "cost")
-        return {key: value for key, value in self.to_dict().items() if key not in shown}
+        """The fields that define the step's behaviour. Wording and estimates may differ between releases."""
+        display_fields = ("title", "why", "natural_key", "preconditions", "caution", "duration", "cost")
+        return {key: value for key, value in self.to_dict().items() if key not in display_fields}
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the step as plain JSON values."""
+        """Return the step as plain JSON values."""
         return {
             "id": self.id,
             "system": self.system,
@@ -127,11 +129,11 @@ class Step:
             "reads": list(self.reads),
             "preconditions": list(self.preconditions),
             "effects": [
-                {"component": e.component, "during": _text(e.during), "after": _text(e.after)}
-                for e in self.effects
+                {"component": effect.component, "during": _text(effect.during), "after": _text(effect.after)}
+                for effect in self.effects
             ],
             "duration": asdict(self.duration),
-            # Only where there is one: the hash of a plan whose prices are known is as it was.
+            # An empty "missing" is omitted to keep the hashes of saved plans valid.
             "cost": {key: value for key, value in asdict(self.cost).items() if value or key != "missing"},
             "irreversible": self.irreversible,
             **{key: value for key in ("until", "caution", "only") if (value := getattr(self, key))},
@@ -139,7 +141,7 @@ class Step:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Step:
-        """Gives the step that `to_dict` wrote."""
+        """Load the output of `to_dict`."""
         return cls(
             **{
                 **data,
@@ -147,7 +149,8 @@ class Step:
                 "reads": tuple(data.get("reads", ())),
                 "preconditions": tuple(data["preconditions"]),
                 "effects": tuple(
-                    Effect(e["component"], _state(e["during"]), _state(e["after"])) for e in data["effects"]
+                    Effect(effect["component"], _state(effect["during"]), _state(effect["after"]))
+                    for effect in data["effects"]
                 ),
                 "duration": Distribution(**data["duration"]),
                 "cost": Cost(**data["cost"]),
