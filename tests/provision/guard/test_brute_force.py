@@ -1,4 +1,4 @@
-"""The guard beside brute force: majorities counted as sets, in every state of a group, and in every order of a plan."""
+"""Compare the guard with a brute-force quorum check, across group states and plan execution orders."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ STATES = ("serves", "idle", "dark", "no-voter")
 
 
 def cases(masters: list[str]) -> Iterator[tuple[dict[str, str], frozenset[str], frozenset[str], bool]]:
-    """Every state of every master, with and without a stranger; every set of masters taken, rebooted or wiped."""
+    """Yield every combination of node states, unknown voter, affected nodes, and reboot or wipe."""
     sets = [frozenset(s) for n in range(1, len(masters) + 1) for s in combinations(masters, n)]
-    for given in product(STATES, repeat=len(masters)):
-        states = dict(zip(masters, given, strict=True))
+    for assignment in product(STATES, repeat=len(masters)):
+        states = dict(zip(masters, assignment, strict=True))
         voters = frozenset(name for name, state in states.items() if state != "no-voter")
         for others, taken, wipes in product((frozenset[str](), frozenset({STRANGER})), sets, (False, True)):
             if voters:
@@ -54,57 +54,63 @@ def etcd(cluster: Topology) -> Topology:
 
 
 def test_every_state_of_three_masters(etcd: Topology, world: World) -> None:
-    every = list(cases(["master-1", "master-2", "master-3"]))
-    assert len(every) > 1500
-    for case in every:
+    all_cases = list(cases(["master-1", "master-2", "master-3"]))
+    assert len(all_cases) > 1500
+    for case in all_cases:
         check(etcd, world, case)
 
 
 def test_many_states_of_five_masters(etcd: Topology, world: World) -> None:
     five = five_masters(etcd)
-    every = list(cases([f"master-{n}" for n in range(1, 6)]))
-    for case in random.Random(5).sample(every, 3000):
+    all_cases = list(cases([f"master-{n}" for n in range(1, 6)]))
+    for case in random.Random(5).sample(all_cases, 3000):
         check(five, world, case)
 
 
 def orders(plan: Plan) -> Iterator[tuple[Step, ...]]:
     """Every order that the plan allows."""
 
-    def rest(done: tuple[Step, ...]) -> Iterator[tuple[Step, ...]]:
+    def extend_order(done: tuple[Step, ...]) -> Iterator[tuple[Step, ...]]:
         names = {s.id for s in done}
         if len(done) == len(plan):
             yield done
         for s in plan:
             if s.id not in names and set(s.needs) <= names:
-                yield from rest((*done, s))
+                yield from extend_order((*done, s))
 
-    return rest(())
+    return extend_order(())
 
 
 @pytest.mark.parametrize("masters", [3, 5])
 def test_no_order_of_a_plan_that_passes_loses_a_quorum(etcd: Topology, world: World, masters: int) -> None:
     """Steps of a plan may be in flight together unless it puts one before the other."""
-    chance = random.Random(masters)
+    rng = random.Random(masters)
     names = [f"master-{n}" for n in range(1, masters + 1)]
     cluster = five_masters(etcd) if masters == 5 else etcd
     passed = 0
     for _ in range(150):
         steps: list[Step] = []
-        for number in range(chance.randint(2, 5)):
-            needs = [s.id for s in steps if chance.random() < 0.7]
-            taken = frozenset({chance.choice(names)})
-            steps.append(taking(world, taken, chance.random() < 0.25, *needs, name=f"s{number}"))
+        for number in range(rng.randint(2, 5)):
+            needs = [s.id for s in steps if rng.random() < 0.7]
+            taken = frozenset({rng.choice(names)})
+            steps.append(taking(world, taken, rng.random() < 0.25, *needs, name=f"s{number}"))
         plan = plan_of(*steps, purpose="maintenance")
-        dark = frozenset(name for name in names if chance.random() < 0.1)
+        dark = frozenset(name for name in names if rng.random() < 0.1)
         if Guard(cluster, lambda dark=dark: dark).refusals(plan):  # type: ignore[misc]
             continue
         passed += 1
         for order in orders(plan):
             up = frozenset(names) - dark
-            for number, now in enumerate(order):
-                beside = [s for s in order[number:] if set(s.needs) <= {d.id for d in order[:number]}]
-                for others in chain.from_iterable(combinations(beside, n) for n in range(len(beside) + 1)):
-                    flying = frozenset(e.component for s in (now, *others) for e in s.effects)
-                    assert decides(frozenset(names), up - flying) or not flying & up, (plan, order, dark)
-                up -= frozenset(e.component for e in now.effects if e.after is State.DOWN)
+            for number, current in enumerate(order):
+                concurrent = [s for s in order[number:] if set(s.needs) <= {d.id for d in order[:number]}]
+                for others in chain.from_iterable(
+                    combinations(concurrent, n) for n in range(len(concurrent) + 1)
+                ):
+                    disrupted = frozenset(e.component for s in (current, *others) for e in s.effects)
+                    assert decides(frozenset(names), up - disrupted) or not disrupted & up, (
+                        plan,
+                        order,
+                        dark,
+                    )
+                up -= frozenset(e.component for e in current.effects if e.after is State.DOWN)
     assert passed > 20

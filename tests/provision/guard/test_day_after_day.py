@@ -1,7 +1,7 @@
-"""Sequences of the real plans of day two, while machines and members are lost and come back by chance.
+"""Check the guard on random sequences of real maintenance plans, with random failures and recoveries.
 
-What each operation takes away is said here anew, by its name, and not read from its step's effects: a step that hides
-from the guard what it does is found too. The judge is the brute force of `test_brute_force`.
+Each operation's impact is listed here independently of its step's effects, so undeclared effects are caught.
+The oracle is the same as in `test_brute_force`.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ from meshlab.provision.systems.vault.keys import INIT_REPLY
 from support.provision.guard_oracle import STRANGER, allowed
 
 SEQUENCES = 5_000 if os.environ.get("MESHLAB_CRASHES") == "all" else 200
-"""For each number of masters; `make crash-matrix` has the ten thousand."""
+"""Per cluster size. `make crash-matrix` runs 10,000 in total."""
 BOTH = ("etcd", "vault")
 ETCD = ("etcd",)
 VAULT = ("vault",)
@@ -54,19 +54,19 @@ TAKES = {
     "talos.upgrade": BOTH,
     "talos.rejoin": BOTH,
     "talos.empty": BOTH,
-    "kubernetes.drain": BOTH,  # it is the beginning of the machine's absence
+    "kubernetes.drain": BOTH,  # a drain starts the machine's downtime
     "talos.defragment": ETCD,
     "vault.restart": VAULT,
     "vault.start-anew": VAULT,
 }
-"""The groups whose member an operation takes away for a while."""
+"""The Raft groups that temporarily lose a member to each operation."""
 WIPES = ("talos.config", "aws.instance")
-"""Removed, these take the machine's data."""
+"""Operations that erase the machine's data when their intent is ``remove``."""
 States = dict[str, dict[str, str]]
 
 
 def grown(cluster: Topology, masters: int) -> Topology:
-    """Vault stays on the first three."""
+    """Add control-plane nodes and etcd voters. Vault stays on the first three."""
     first = cluster.machine("master-1")
     etcd = cluster["etcd"]
     for number in range(4, masters + 1):
@@ -92,8 +92,8 @@ def every_plan(cluster: Topology, target: Target, patched: pytest.MonkeyPatch) -
     yield from (plan_reboot(cluster, target, [name]) for name in names)
     yield plan_reboot(cluster, target, [*reversed(names), "worker-1"])
     yield from (plan_upgrade(cluster, target, software, looked=False) for software in ("talos", "kubernetes"))
-    yield from (authority.plan_rotation(cluster, target, of) for of in ("talos", "kubernetes"))
-    yield from (plan_save(cluster, target, what) for what in ("etcd", "vault"))
+    yield from (authority.plan_rotation(cluster, target, system) for system in ("talos", "kubernetes"))
+    yield from (plan_save(cluster, target, system) for system in ("etcd", "vault"))
     yield from (plan_retirement(cluster, target, [name]) for name in names[3:])
     yield defragment.plan_defragmentation(cluster, target)
     patched.setattr(Situation, "troubles", dict.fromkeys(names, Troubles({"/var": 0.9}, 60.0)))
@@ -108,7 +108,7 @@ def every_plan(cluster: Topology, target: Target, patched: pytest.MonkeyPatch) -
         cluster.with_component(vault),
         target,
         "Reseal",
-        lambda own, _: steps(own, vault, pods, half_way=False),
+        lambda builder, _: steps(builder, vault, pods, half_way=False),
     )
     patched.setattr(Situation, "etcd", Roll(addresses[0], addresses, addresses[:-1], ()))
     yield plan_members(cluster, target)
@@ -119,28 +119,30 @@ def machine_of(pod: str) -> str:
 
 
 def taken_by(step: Step, cluster: Topology) -> tuple[str, tuple[str, ...], bool]:
-    """Gives the machine that a step works on, the groups that lose it, and whether its data goes."""
+    """Return the machine that a step affects, the groups that lose it, and whether it is wiped."""
     wipes = step.intent == "remove" and step.operation in WIPES
     groups = BOTH if wipes else TAKES.get(step.operation, ())
-    said = step.settings
+    settings = step.settings
     if not groups:
         return "", (), False
     if step.system == "vault":
-        return machine_of(said.get("pod") or said["pods"][0]), groups, wipes
-    at = (one.name for one in cluster.machines if one.address == said.get("address"))
-    return str(said.get("node") or said.get("part") or next(at)), groups, wipes
+        return machine_of(settings.get("pod") or settings["pods"][0]), groups, wipes
+    by_address = (machine.name for machine in cluster.machines if machine.address == settings.get("address"))
+    return str(settings.get("node") or settings.get("part") or next(by_address)), groups, wipes
 
 
 def by_chance(states: States, chance: Random) -> None:
-    """Now and then a machine goes dark, a member loses its part or its vote, or all of one machine is well again."""
+    """Occasionally power off a machine, make a member idle or non-voting, or restore a machine."""
     if chance.random() > 0.08:
         return
     name = chance.choice(sorted(states["etcd"]))
-    what = chance.choice(("dark", "idle", "no-voter", *["serves"] * 5))
-    for group in BOTH if what in ("dark", "serves") else [chance.choice(BOTH)]:
-        now = states[group].get(name)
-        if now and (what == "serves" or (now != "dark" and (what, now) != ("dark", "no-voter"))):
-            states[group][name] = what
+    new_state = chance.choice(("dark", "idle", "no-voter", *["serves"] * 5))
+    for group in BOTH if new_state in ("dark", "serves") else [chance.choice(BOTH)]:
+        current = states[group].get(name)
+        if current and (
+            new_state == "serves" or (current != "dark" and (new_state, current) != ("dark", "no-voter"))
+        ):
+            states[group][name] = new_state
 
 
 def voters_of(members: dict[str, str], stranger: bool) -> frozenset[str]:
@@ -151,13 +153,15 @@ def voters_of(members: dict[str, str], stranger: bool) -> frozenset[str]:
 
 def guard_of(cluster: Topology, states: States, stranger: bool) -> Guard:
     def members(group: RaftGroup) -> Members:
-        own = states[group.name]
-        idle = frozenset(name for name, state in own.items() if state == "idle")
-        return Members(voters_of(own, False), idle, frozenset({STRANGER} if stranger else ()))
+        member_states = states[group.name]
+        idle = frozenset(name for name, state in member_states.items() if state == "idle")
+        return Members(voters_of(member_states, False), idle, frozenset({STRANGER} if stranger else ()))
 
     return Guard(
         cluster,
-        lambda: {n for own in states.values() for n, state in own.items() if state == "dark"},
+        lambda: {
+            n for member_states in states.values() for n, state in member_states.items() if state == "dark"
+        },
         members,
     )
 
@@ -168,25 +172,29 @@ def test_the_guard_keeps_every_quorum_that_brute_force_keeps_and_refuses_nothing
 ) -> None:
     cluster = grown(cluster, masters)
     plans = list(every_plan(cluster, target, monkeypatch))
-    chance = Random(masters)
+    rng = Random(masters)
     seen = Counter[tuple[str, bool]]()
     for _ in range(SEQUENCES):
         states = {group.name: dict.fromkeys(group.voters, "serves") for group in cluster.raft_groups}
-        stranger = chance.random() < 0.1
-        guard = guard_of(cluster, states, stranger)
-        for plan in chance.choices(plans, k=chance.randint(2, 5)):
+        has_unknown_voter = rng.random() < 0.1
+        guard = guard_of(cluster, states, has_unknown_voter)
+        for plan in rng.choices(plans, k=rng.randint(2, 5)):
             for step in plan:
                 name, groups, wipes = taken_by(step, cluster)
-                for _ in range(5 if groups else 1):  # most of all right before the guard has to rule
-                    by_chance(states, chance)
-                may = all(
-                    allowed(states[group], voters_of(states[group], stranger), frozenset({name}), wipes)
+                for _ in range(5 if groups else 1):  # concentrate events just before disruptive steps
+                    by_chance(states, rng)
+                is_safe = all(
+                    allowed(
+                        states[group], voters_of(states[group], has_unknown_voter), frozenset({name}), wipes
+                    )
                     for group in groups
                     if name in states[group]
                 )
-                assert (guard.judge(step) is None) == may, (plan.name, step.id, states, stranger)
-                seen[step.operation, may] += 1
-                if not may:
+                assert (guard.judge(step) is None) == is_safe, (plan.name, step.id, states, has_unknown_voter)
+                seen[step.operation, is_safe] += 1
+                if not is_safe:
                     break
-    assert {(operation, may) for operation in TAKES for may in (True, False)} <= set(seen), seen
-    print(f"{seen.total()} steps, {sum(count for (_, may), count in seen.items() if not may)} refused")
+    assert {(operation, is_safe) for operation in TAKES for is_safe in (True, False)} <= set(seen), seen
+    print(
+        f"{seen.total()} steps, {sum(count for (_, is_safe), count in seen.items() if not is_safe)} refused"
+    )

@@ -1,4 +1,4 @@
-"""Just before its effect a step passes, waits for its turn, or is refused."""
+"""The quorum gate admits, delays or refuses a step just before it acts."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def gate_of(
 
 
 def meets(gate: Gate, asking: Step) -> str:
-    """Says what becomes of a step in a run that is stopped as soon as the step has to wait."""
+    """Return the gate's decision on a step, stopping the run as soon as the step has to wait."""
     stop = threading.Event()
     try:
         with gate.act(asking, stop, lambda _: stop.set()):
@@ -45,7 +45,7 @@ def meets(gate: Gate, asking: Step) -> str:
 
 
 @pytest.mark.parametrize(
-    ("asking", "down", "overridden", "met"),
+    ("candidate", "down", "overridden", "expected"),
     [
         (TWO, [], False, "passes"),
         (TWO, ["master-1"], False, "refused"),
@@ -54,9 +54,12 @@ def meets(gate: Gate, asking: Step) -> str:
     ],
 )
 def test_what_is_down_by_itself_refuses_a_step_unless_a_person_has_overruled_that(
-    cluster: Topology, asking: Step, down: list[str], overridden: bool, met: str
+    cluster: Topology, candidate: Step, down: list[str], overridden: bool, expected: str
 ) -> None:
-    assert meets(gate_of(maintenance(asking), cluster, lambda: down, overridden=overridden), asking) == met
+    assert (
+        meets(gate_of(maintenance(candidate), cluster, lambda: down, overridden=overridden), candidate)
+        == expected
+    )
 
 
 def test_a_step_waits_for_one_in_flight_and_then_for_its_group_to_be_whole_but_not_for_ever(
@@ -75,19 +78,19 @@ def test_a_step_waits_for_one_in_flight_and_then_for_its_group_to_be_whole_but_n
 
 
 def test_who_waits_says_so_once(cluster: Topology) -> None:
-    answers = [[], ["master-1"], ["master-1"], ["master-1"], []]
-    said = list[str]()
-    gate = gate_of(maintenance(ONE, TWO), cluster, lambda: answers.pop(0))
+    outages = [[], ["master-1"], ["master-1"], ["master-1"], []]
+    messages = list[str]()
+    gate = gate_of(maintenance(ONE, TWO), cluster, lambda: outages.pop(0))
     assert meets(gate, ONE) == "passes"
-    with gate.act(TWO, threading.Event(), said.append):
-        assert len(said) == 1 and not answers
+    with gate.act(TWO, threading.Event(), messages.append):
+        assert len(messages) == 1 and not outages
 
 
 def test_nobody_is_asked_about_a_quorum_that_a_destroy_gives_up(cluster: Topology) -> None:
-    ends = [
+    removals = [
         step(Path(), m.name, "named", effects=(Effect(m.name, after=State.DOWN),))
         for m in cluster.control_plane
     ]
-    gate = gate_of(plan_of(*ends, purpose="destroy"), cluster, lambda: pytest.fail("asked what is down"))
-    with gate.act(ends[0], threading.Event(), print):
-        assert meets(gate, ends[1]) == "passes"
+    gate = gate_of(plan_of(*removals, purpose="destroy"), cluster, lambda: pytest.fail("asked what is down"))
+    with gate.act(removals[0], threading.Event(), print):
+        assert meets(gate, removals[1]) == "passes"

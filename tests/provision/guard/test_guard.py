@@ -1,4 +1,4 @@
-"""The guard refuses what would cost a quorum, says why, and is overruled only by a typed word for that very plan."""
+"""The guard refuses steps that endanger quorum, and explains the reason and how to override it."""
 
 from __future__ import annotations
 
@@ -52,9 +52,9 @@ def test_steps_that_may_run_side_by_side_are_judged_together(world: World, clust
 
 
 def test_a_machine_taken_away_for_good_counts_for_every_later_step(world: World, cluster: Topology) -> None:
-    gone = step(world.path, "remove master-1", "named", effects=(Effect("master-1", after=State.DOWN),))
-    later = reboot(world.path, "master-2", needs=(gone.id,))
-    refusals = Guard(cluster).refusals(maintenance(gone, later))
+    removal = step(world.path, "remove master-1", "named", effects=(Effect("master-1", after=State.DOWN),))
+    later = reboot(world.path, "master-2", needs=(removal.id,))
+    refusals = Guard(cluster).refusals(maintenance(removal, later))
     assert [refusal.step for refusal in refusals] == [later.id]
 
 
@@ -71,7 +71,7 @@ def test_the_refusal_says_what_to_type(world: World, cluster: Topology) -> None:
 def test_the_guard_agrees_with_the_simulator_on_every_set_of_machines(
     world: World, cluster: Topology
 ) -> None:
-    """Two ways to the same answer: voters counted here, and the settled state that the simulator gives."""
+    """Compare the guard's voter count with the simulator's steady state."""
     from meshlab.simulate import standing
 
     masters = [machine.name for machine in cluster.control_plane]
@@ -94,7 +94,7 @@ def test_only_a_group_that_is_founded_and_not_given_up_refuses_a_step(
     world: World, cluster: Topology
 ) -> None:
     guard = Guard(cluster, lambda: ["master-1"])
-    asking = reboot(world.path, "master-2")
-    refusal = guard.judge(asking, exist={"vault"})
+    candidate = reboot(world.path, "master-2")
+    refusal = guard.judge(candidate, exist={"vault"})
     assert refusal is not None and refusal.group == "vault"
-    assert guard.judge(asking, exist={"vault"}, declared={"vault"}) is None
+    assert guard.judge(candidate, exist={"vault"}, declared={"vault"}) is None

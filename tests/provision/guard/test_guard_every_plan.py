@@ -1,4 +1,4 @@
-"""The guard judges every plan: bring-up, its repairs, destroy, maintenance; at the start and before each effect."""
+"""The guard checks bring-up, repair, destroy and maintenance plans, at the start and before each change."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ def first(cluster: Topology, tmp_path_factory: pytest.TempPathFactory) -> Plan:
 
 
 def standing_plan(first: Plan, **actions: Action) -> Plan:
-    """The bring-up of a cluster that stands, where some steps have something to do all the same."""
-    found = {s.id: Action.CHECK if s.intent == "check" else Action.UNCHANGED for s in first}
-    return replace(first, actions=found | actions)
+    """Return the bring-up of a running cluster in which only the given steps have work to do."""
+    unchanged = {s.id: Action.CHECK if s.intent == "check" else Action.UNCHANGED for s in first}
+    return replace(first, actions=unchanged | actions)
 
 
 def never() -> tuple[str, ...]:
@@ -40,8 +40,8 @@ def never() -> tuple[str, ...]:
 
 
 def test_the_first_bring_up_endangers_nothing_and_asks_nobody(first: Plan, cluster: Topology) -> None:
-    verdicts = {v.step: v for v in Guard(cluster, never).verdicts(first)}
-    assert {v.ruling for v in verdicts.values()} == {"untouched", "not-founded"}
+    verdicts = {verdict.step: verdict for verdict in Guard(cluster, never).verdicts(first)}
+    assert {verdict.ruling for verdict in verdicts.values()} == {"untouched", "not-founded"}
     assert verdicts["talos/master-2-config"].ruling == "not-founded"
     assert "etcd and vault" in verdicts["talos/master-2-config"].text
 
@@ -73,27 +73,27 @@ def test_a_destroy_of_everything_is_declared_and_shows_which_steps_may_take_a_qu
     cluster: Topology, target: Target
 ) -> None:
     plan = destroy(cluster, target, looked=False)
-    verdicts = {v.step: v for v in Guard(cluster, never).verdicts(plan)}
+    verdicts = {verdict.step: verdict for verdict in Guard(cluster, never).verdicts(plan)}
     assert given_up(plan, cluster) == {"etcd", "vault"}
-    assert {v.ruling for v in verdicts.values()} == {"untouched", "declared"}
-    lost = [name for name, v in verdicts.items() if "loses quorum" in v.text]
+    assert {verdict.ruling for verdict in verdicts.values()} == {"untouched", "declared"}
+    lost = [name for name, verdict in verdicts.items() if "loses quorum" in verdict.text]
     assert lost == ["remove/aws/master-1", "remove/aws/master-2", "remove/aws/master-3"]
 
 
 def test_a_destroy_of_two_voters_of_three_is_refused(cluster: Topology, target: Target) -> None:
-    whole = destroy(cluster, target, looked=False)
-    kept = [s for s in whole if s.id in ("remove/aws/master-1", "remove/aws/master-2")]
-    chained = (replace(kept[0], needs=()), replace(kept[1], needs=(kept[0].id,)))
-    (refusal,) = Guard(cluster).refusals(replace(whole, steps=chained))
+    full_plan = destroy(cluster, target, looked=False)
+    removals = [s for s in full_plan if s.id in ("remove/aws/master-1", "remove/aws/master-2")]
+    chained = (replace(removals[0], needs=()), replace(removals[1], needs=(removals[0].id,)))
+    (refusal,) = Guard(cluster).refusals(replace(full_plan, steps=chained))
     assert refusal.step == "remove/aws/master-2" and "no quorum" in refusal.reason
 
 
 def test_a_master_that_is_up_but_sealed_counts_for_vault_alone(cluster: Topology, target: Target) -> None:
-    def sealed(group: RaftGroup) -> Members:
+    def read_members(group: RaftGroup) -> Members:
         idle = frozenset({"master-1"} if group.engine == "hashicorp" else ())
         return replace(Members.as_planned(group), idle=idle)
 
-    (refusal,) = Guard(cluster, members=sealed).refusals(plan_reboot(cluster, target, ["master-2"]))
+    (refusal,) = Guard(cluster, members=read_members).refusals(plan_reboot(cluster, target, ["master-2"]))
     assert refusal.group == "vault"
     assert "master-1 is up but not participating in vault" in refusal.reason
 
@@ -117,8 +117,8 @@ def test_a_master_that_dies_during_the_run_stops_the_step_before_its_effect(
 ) -> None:
     down: list[str] = []
     guard = Guard(cluster, lambda: down)
-    hurts = (Effect("master-2", during=State.BOOTING),)
-    plan = plan_of(step(world.path, "reboot", "named", effects=hurts), purpose="maintenance")
+    effects = (Effect("master-2", during=State.BOOTING),)
+    plan = plan_of(step(world.path, "reboot", "named", effects=effects), purpose="maintenance")
     guard.insist(plan)
     down.append("master-1")
     assert carry(plan, target, cluster, guard) is Outcome.REFUSED
@@ -133,8 +133,8 @@ def test_a_step_that_finds_all_as_it_should_be_needs_no_leave(
     world: World, target: Target, cluster: Topology
 ) -> None:
     world.create("config")
-    hurts = (Effect("master-2", during=State.BOOTING),)
-    plan = plan_of(step(world.path, "config", "named", effects=hurts), purpose="maintenance")
+    effects = (Effect("master-2", during=State.BOOTING),)
+    plan = plan_of(step(world.path, "config", "named", effects=effects), purpose="maintenance")
     assert carry(plan, target, cluster, Guard(cluster, lambda: ["master-1"])) is Outcome.DONE
 
 
@@ -144,11 +144,11 @@ def test_two_effects_that_only_together_cost_a_quorum_go_one_after_the_other(
     names = ("master-1", "master-2", "master-3")
     steps = [step(world.path, n, "named", effects=(Effect(n, during=State.BOOTING),)) for n in names]
     assert carry(plan_of(*steps), target, cluster, Guard(cluster)) is Outcome.DONE
-    inside: set[str] = set()
+    in_flight: set[str] = set()
     with journal_of(target) as journal:
         for row in journal.records():
             if row.kind is Kind.INTENT:
-                inside.add(row.step)
+                in_flight.add(row.step)
             elif row.kind is Kind.RESULT:
-                inside.discard(row.step)
-            assert len(inside) <= 1
+                in_flight.discard(row.step)
+            assert len(in_flight) <= 1

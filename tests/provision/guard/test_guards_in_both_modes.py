@@ -59,8 +59,8 @@ def quorum_of_undeclared_voters(cluster: Topology, target: Target, folder: Path)
         plan = plan_reboot(bare, target, ["cp-2"])
         assert "talos/etcd-after-cp-2" in {step.id for step in plan}
         assert not Guard(bare).refusals(plan) and Guard(bare, lambda: ["cp-3"]).refusals(plan)
-        for whole in (destroy,) if groups else (plan_bringup, destroy):
-            assert not Guard(bare).refusals(whole(bare, target, looked=False))
+        for make_plan in (destroy,) if groups else (plan_bringup, destroy):
+            assert not Guard(bare).refusals(make_plan(bare, target, looked=False))
 
 
 def retiring_a_machine_with_data(cluster: Topology, target: Target, folder: Path) -> None:
@@ -79,7 +79,9 @@ def destroying_an_unreachable_cluster(cluster: Topology, target: Target, folder:
 
     def rulings(spec):
         plan = destroy(spec, target, aws_only=True, looked=False)
-        return {one.ruling for one in Guard(spec, unreachable, unreachable).verdicts(plan)} - {"untouched"}
+        return {result.ruling for result in Guard(spec, unreachable, unreachable).verdicts(plan)} - {
+            "untouched"
+        }
 
     assert rulings(cluster) == {"declared"}
     assert not Guard(cluster, unreachable, unreachable).refusals(destroy(cluster, target, looked=False))
@@ -135,8 +137,8 @@ def wrong_machine(cluster: Topology, target: Target, folder: Path) -> None:
         omni = target.mode == "omni"
         address = site.topology.machine("worker-1").address
         other = str(uuid.UUID(int=7)) if omni else "A" * 43 + "="
-        patience = site.target.patience if omni else replace(site.target.patience, retries=2.0)
-        site.target = replace(site.target, fingerprints={address: other}, patience=patience)
+        timeouts = site.target.patience if omni else replace(site.target.patience, retries=2.0)
+        site.target = replace(site.target, fingerprints={address: other}, patience=timeouts)
         plan = site.installation()
         assert site.run(plan) is not Outcome.DONE and other in site.text
         assert worker.config is None
@@ -156,7 +158,7 @@ def quorum_during_config_edits(cluster: Topology, target: Target, folder: Path) 
         )
         before = site.spec.read_text()
 
-        def planned(text):
+        def plan_from_spec(text):
             site.spec.write_text(text)
             site.topology = load(site.spec)
             with opened(site.target, "lab") as context:
@@ -165,12 +167,12 @@ def quorum_during_config_edits(cluster: Topology, target: Target, folder: Path) 
         def run(plan, guard):
             return site.run(plan, guard=guard, topology=site.topology)
 
-        plan, guard = planned(before + "networks: {pods: 10.200.0.0/16}\n")
-        assert [(one.step, one.group) for one in guard.refusals(plan)] == [(goal, "etcd")]
+        plan, guard = plan_from_spec(before + "networks: {pods: 10.200.0.0/16}\n")
+        assert [(result.step, result.group) for result in guard.refusals(plan)] == [(goal, "etcd")]
         assert run(replace(plan, edits={}), guard) is not Outcome.DONE and "quorum" in site.text
-        assert planned(before)[0].actions[goal] == "unchanged"
+        assert plan_from_spec(before)[0].actions[goal] == "unchanged"
 
-        plan, guard = planned(
+        plan, guard = plan_from_spec(
             before.replace("role: control-plane", "role: control-plane\n    labels: {rack: a}")
         )
         assert plan.edits[goal] and not plan.effective(plan[goal]).effects and not guard.refusals(plan)
@@ -186,7 +188,7 @@ def config_edits_with_an_unready_node(cluster: Topology, target: Target, folder:
     }
     plan = replace(plan, actions=actions, edits={goal: (Edit("network", interrupts=("master-2",)),)})
     assert not Guard(cluster, lambda: ["worker-1"]).refusals(plan)
-    assert [one.step for one in Guard(cluster, lambda: ["master-1"]).refusals(plan)] == [goal]
+    assert [result.step for result in Guard(cluster, lambda: ["master-1"]).refusals(plan)] == [goal]
 
 
 def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) -> None:

@@ -1,4 +1,4 @@
-"""What the guard says, word for word: it is read by somebody who has to decide whether to overrule it."""
+"""The exact wording of guard verdicts, which operators use to decide on an override."""
 
 from __future__ import annotations
 
@@ -19,16 +19,18 @@ TAKES = "refused: the step takes master-3 down while "
 
 
 def said(cluster: Topology, members: Members, *down: str) -> str:
-    """The verdict on a reboot of master-3 where etcd has these members."""
+    """Return the verdict on rebooting master-3, given these etcd members."""
 
-    def of(group: RaftGroup) -> Members:
+    def read_members(group: RaftGroup) -> Members:
         return members if group.engine == "etcd" else Members.as_planned(group)
 
-    return Guard(cluster, lambda: down, of).verdicts(maintenance(reboot(Path(), "master-3")))[0].text
+    return (
+        Guard(cluster, lambda: down, read_members).verdicts(maintenance(reboot(Path(), "master-3")))[0].text
+    )
 
 
 @pytest.mark.parametrize(
-    ("members", "down", "words"),
+    ("members", "down", "prefix"),
     [
         (Members(THREE), (), "safe: etcd keeps 2 of 3 voters, needs 2; vault keeps 2 of 3 voters, needs 2"),
         (
@@ -64,9 +66,9 @@ def said(cluster: Topology, members: Members, *down: str) -> str:
     ],
 )
 def test_a_verdict_names_who_is_away_and_in_what_way(
-    cluster: Topology, members: Members, down: tuple[str, ...], words: str
+    cluster: Topology, members: Members, down: tuple[str, ...], prefix: str
 ) -> None:
-    assert said(cluster, members, *down).startswith(words)
+    assert said(cluster, members, *down).startswith(prefix)
 
 
 def test_a_lost_quorum_is_told_with_the_services_that_go_with_it_and_no_others(cluster: Topology) -> None:
@@ -76,20 +78,22 @@ def test_a_lost_quorum_is_told_with_the_services_that_go_with_it_and_no_others(c
 
 def test_a_margin_that_can_be_kept_is_told_with_the_way_to_keep_it(cluster: Topology) -> None:
     five = five_masters(cluster)
-    told = said(five, Members.as_planned(five.raft_groups[0]), "master-1")
-    assert told.endswith("one failure away from losing quorum; bring back master-1 first")
+    text = said(five, Members.as_planned(five.raft_groups[0]), "master-1")
+    assert text.endswith("one failure away from losing quorum; bring back master-1 first")
 
 
 def test_a_destroy_says_from_which_step_on_the_quorum_is_gone(cluster: Topology) -> None:
     names = sorted(THREE)
-    ends = []
+    removals = []
     for number, name in enumerate(names):
-        ends.append(step(Path(), name, "named", *names[:number], effects=(Effect(name, after=State.DOWN),)))
-    verdicts = Guard(cluster).verdicts(plan_of(*ends, purpose="destroy"))
-    assert [(one.ruling, "loses quorum" in one.text) for one in verdicts] == [
-        ("declared", gone) for gone in (False, True, True)
+        removals.append(
+            step(Path(), name, "named", *names[:number], effects=(Effect(name, after=State.DOWN),))
+        )
+    verdicts = Guard(cluster).verdicts(plan_of(*removals, purpose="destroy"))
+    assert [(entry.ruling, "loses quorum" in entry.text) for entry in verdicts] == [
+        ("declared", lost) for lost in (False, True, True)
     ]
-    assert [one["meanwhile"] for one in verdicts[1].to_dict()["margins"]] == [-1, -1]
+    assert [entry["meanwhile"] for entry in verdicts[1].to_dict()["margins"]] == [-1, -1]
 
 
 def test_names_are_listed_as_a_person_would() -> None:

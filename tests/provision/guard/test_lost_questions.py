@@ -1,4 +1,4 @@
-"""Questions that get lost make the guard neither refuse a whole cluster nor overlook a sealed pod."""
+"""Lost requests must not make the guard refuse a healthy cluster or overlook a sealed pod."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ def test_a_machine_is_down_after_five_failures_or_two_waits(
             raise TalosError(code, "lost", "Version")
         yield SimpleNamespace(version=str)
 
-    asking: Any = SimpleNamespace(talos=talos)
-    assert Connections.machines_down(asking, cluster) == down * ["master-1"]
+    connections: Any = SimpleNamespace(talos=talos)
+    assert Connections.machines_down(connections, cluster) == down * ["master-1"]
 
 
 def test_a_sealed_pod_is_seen_although_the_first_list_of_pods_is_lost(cluster: Topology) -> None:
     failures = iter(range(2))
 
-    def listed(*_: object) -> list[dict[str, Any]]:
+    def list_pods(*_: object) -> list[dict[str, Any]]:
         if next(failures, None) is not None:
             raise KubernetesError("try again later", 429, "TooManyRequests")
         pods = [
@@ -56,12 +56,12 @@ def test_a_sealed_pod_is_seen_although_the_first_list_of_pods_is_lost(cluster: T
     def vault(pod: str) -> Iterator[object]:
         yield SimpleNamespace(health=lambda: SimpleNamespace(initialized=True, sealed=pod == "vault-1"))
 
-    asking: Any = SimpleNamespace(
-        machines_down=lambda _: (), kubernetes=SimpleNamespace(pages=listed), vault=vault, strongbox=()
+    connections: Any = SimpleNamespace(
+        machines_down=lambda _: (), kubernetes=SimpleNamespace(pages=list_pods), vault=vault, strongbox=()
     )
-    asking.target = SimpleNamespace(clients=None)
-    (group,) = [one for one in cluster.raft_groups if one.name == "vault"]
-    assert Observed(cluster, asking).members(group).idle == {"master-2"}
+    connections.target = SimpleNamespace(clients=None)
+    (group,) = [candidate for candidate in cluster.raft_groups if candidate.name == "vault"]
+    assert Observed(cluster, connections).members(group).idle == {"master-2"}
 
 
 @pytest.mark.parametrize(

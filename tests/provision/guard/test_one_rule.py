@@ -1,4 +1,4 @@
-"""Guard, advisor and the margin of a watch count voters by one rule: that of majorities counted as sets."""
+"""The guard, the advisor and the watch margins all agree with a brute-force quorum check."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ END = 10.0
 
 
 class Case:
-    """How each master stands, and how many voters have no machine."""
+    """The state of each control-plane node, and the number of voters without a machine."""
 
     def __init__(self, states: dict[str, str], dead: int) -> None:
         self.states = states
@@ -38,19 +38,21 @@ class Case:
         return frozenset(name for name, state in self.states.items() if state in states)
 
     def spare(self) -> int:
-        """The most voters that may go, whichever they are; below zero, the fewest that have to come back."""
+        """Return how many arbitrary voters may fail. If negative, that many must recover to regain quorum."""
         if not decides(self.voters, self.up):
-            away = sorted(self.voters - self.up)
-            return -next(n for n in range(len(away) + 1) if decides(self.voters, self.up.union(away[:n])))
+            unavailable = sorted(self.voters - self.up)
+            return -next(
+                n for n in range(len(unavailable) + 1) if decides(self.voters, self.up.union(unavailable[:n]))
+            )
         return max(
             n
             for n in range(len(self.up))
-            if all(decides(self.voters, self.up.difference(gone)) for gone in combinations(self.up, n))
+            if all(decides(self.voters, self.up.difference(failed)) for failed in combinations(self.up, n))
         )
 
     def told(self) -> Condition:
-        unwell = [one for one in self.states.items() if one[1] not in ("serves", "dark")]
-        return Condition.of(sorted(self.that("dark")), [*unwell, *[("etcd", DEAD)] * len(self.dead)])
+        unhealthy = [entry for entry in self.states.items() if entry[1] not in ("serves", "dark")]
+        return Condition.of(sorted(self.that("dark")), [*unhealthy, *[("etcd", DEAD)] * len(self.dead)])
 
     def guard(self, cluster: Topology) -> Guard:
         members = Members(self.voters - self.dead, self.that("no-etcd", "idle-etcd"), self.dead)
@@ -58,8 +60,8 @@ class Case:
 
     def seen(self, cluster: Topology) -> Timeline:
         runs = (
-            asked(probe, name, END, lambda time, name=name, says=says: says(name, time))
-            for probe, says in (("machine", self._machine), ("etcd", self._member))
+            asked(probe, name, END, lambda time, name=name, respond=respond: respond(name, time))
+            for probe, respond in (("machine", self._machine), ("etcd", self._member))
             for name in self.states
         )
         return observed(written(*runs, end=END), cluster)
@@ -73,20 +75,20 @@ class Case:
         state = self.states[name] if time > BEGINS else "serves"
         if state not in ("serves", "learner"):
             return SILENT if state in ("dark", "idle-etcd") else REFUSES
-        said = {
+        status = {
             "member_id": f"id-{name}",
             "leader": f"id-{min(self.up)}",
             "term": 2,
             "index": int(10 * time),
             "learner": state == "learner",
-            "voters": [f"id-{one}" for one in (self.voters if time > BEGINS else self.states)],
-            "learners": [f"id-{one}" for one in self.that("learner") if time > BEGINS],
+            "voters": [f"id-{member}" for member in (self.voters if time > BEGINS else self.states)],
+            "learners": [f"id-{member}" for member in self.that("learner") if time > BEGINS],
         }
-        return "answered", said, 0.01
+        return "answered", status, 0.01
 
 
 def cases(cluster: Topology) -> Iterator[Case]:
-    """Masters are alike but for their zone; one of them serves, for somebody has to list the members."""
+    """Yield scenarios up to symmetry. The first node always serves, so that it can list the members."""
     first, *others = cluster.raft_group("etcd").voters
     for states in combinations_with_replacement(STATES, len(others)):
         for dead in range(4):
@@ -98,20 +100,20 @@ def test_guard_advisor_and_margin_count_alike(cluster: Topology, world: World, m
     design = five_masters(only_etcd(cluster)) if masters == 5 else only_etcd(cluster)
     for case in cases(design):
         spare = case.spare()
-        seen = case.seen(design)
-        which = vars(case)
-        last = max(margins(design, seen), key=lambda one: one.stretches[-1])
-        assert last.spare == spare, which
-        for told in (case.told(), watched(seen, design)):
-            _, (advice,) = advised(told, design)
-            assert advice.now.margin == spare, (which, told)
-            forbidden = any(one.what.startswith("reboot") for one in advice.prohibitions)
-            assert forbidden == (spare == 0), which
-            assert spare < 0 or all(action.kind != "rebuild" for action in advice.actions), which
-        # Of five or more the guard keeps one more in hand: it is never the more daring one.
+        timeline = case.seen(design)
+        details = vars(case)
+        last = max(margins(design, timeline), key=lambda entry: entry.stretches[-1])
+        assert last.spare == spare, details
+        for condition in (case.told(), watched(timeline, design)):
+            _, (advice,) = advised(condition, design)
+            assert advice.now.margin == spare, (details, condition)
+            forbidden = any(entry.what.startswith("reboot") for entry in advice.prohibitions)
+            assert forbidden == (spare == 0), details
+            assert spare < 0 or all(action.kind != "rebuild" for action in advice.actions), details
+        # With five or more voters, the guard is stricter and keeps one in reserve.
         needed = 2 if len(case.voters) >= 5 else 1
         refused = case.guard(design).judge(taking(world, frozenset({min(case.up)}), wipes=False))
-        assert (refused is None) == (spare >= needed), (which, refused)
+        assert (refused is None) == (spare >= needed), (details, refused)
 
 
 PODS: dict[str, Answer] = {
@@ -128,9 +130,11 @@ def test_guard_advisor_and_margin_count_the_voters_of_vault_alike(
     cluster: Topology, world: World, others: tuple[str, str]
 ) -> None:
     etcd = cluster.raft_group("etcd")
-    design = replace(cluster, components=tuple(one for one in cluster.components if one != etcd))
+    design = replace(cluster, components=tuple(entry for entry in cluster.components if entry != etcd))
     states = dict(zip(etcd.voters, ("serves", *others), strict=True))
-    case = Case({name: one if one in ("serves", "dark") else "no-etcd" for name, one in states.items()}, 0)
+    case = Case(
+        {name: entry if entry in ("serves", "dark") else "no-etcd" for name, entry in states.items()}, 0
+    )
 
     def pod(name: str, time: float) -> Answer:
         active = "answered", {"sealed": False, "standby": False}, 0.01
@@ -140,10 +144,10 @@ def test_guard_advisor_and_margin_count_the_voters_of_vault_alike(
         return SILENT if states[name] == "dark" and time > BEGINS else UP
 
     probes = (("machine", machine), ("vault", pod))
-    runs = (asked(probe, name, END, partial(says, name)) for probe, says in probes for name in states)
-    seen = observed(written(*runs, end=END), design)
-    _, (advice,) = advised(watched(seen, design), design)
-    last = max(margins(design, seen), key=lambda one: one.stretches[-1])
+    runs = (asked(probe, name, END, partial(respond, name)) for probe, respond in probes for name in states)
+    timeline = observed(written(*runs, end=END), design)
+    _, (advice,) = advised(watched(timeline, design), design)
+    last = max(margins(design, timeline), key=lambda entry: entry.stretches[-1])
     assert advice.now.margin == last.spare == case.spare()
     refused = case.guard(design).judge(taking(world, frozenset(etcd.voters[:1]), wipes=False))
     assert (refused is None) == (case.spare() >= 1)

@@ -1,4 +1,4 @@
-"""The chance that a quorum is lost while a step works: computed, sampled, and beside the exact availability model."""
+"""Check the probability of quorum loss during a step against sampling and the exact availability model."""
 
 from __future__ import annotations
 
@@ -24,43 +24,48 @@ HOUR = 3600.0
 def test_the_chance_is_that_of_the_exact_availability_model(
     cluster: Topology, masters: int, taken: int
 ) -> None:
-    """Its structure function, with links and software that never fail and a day in which nothing is mended."""
+    """Evaluate the structure function with perfect links and software, and without repairs."""
     cluster = five_masters(cluster) if masters == 5 else cluster
     group = next(g for g in cluster.raft_groups if g.engine == "etcd")
     voters = sorted(group.voters)[taken:]
-    days = 40 * 24 * HOUR
+    duration_s = 40 * 24 * HOUR
 
-    found = lost_within(cluster, frozenset(voters), group.quorum, days)
+    risk = lost_within(cluster, frozenset(voters), group.quorum, duration_s)
 
     compiled = service_diagrams(raft_group(cluster, group))
-    away = set(group.voters) - set(voters)
-    counted = (
+    unavailable = set(group.voters) - set(voters)
+    fallible = (
         {m.name for m in cluster.machines} | {z.name for z in cluster.zones} | {s.name for s in cluster.sites}
     )
 
-    def down(name: str) -> float:
+    def compute_failure_probability(name: str) -> float:
         reliability = cluster[name].reliability
-        failing = reliability.rate if name in counted and reliability else 0.0
-        return 1.0 if name in away else -math.expm1(-failing * days)
+        failing = reliability.rate if name in fallible and reliability else 0.0
+        return 1.0 if name in unavailable else -math.expm1(-failing * duration_s)
 
-    exact = probabilities(compiled, np.array([[down(name)] for name in compiled.events]))[0]
-    assert found == pytest.approx(float(exact), rel=1e-9)
-    assert 1e-4 < found < 0.5
+    exact = probabilities(
+        compiled, np.array([[compute_failure_probability(name)] for name in compiled.events])
+    )[0]
+    assert risk == pytest.approx(float(exact), rel=1e-9)
+    assert 1e-4 < risk < 0.5
 
 
 def test_the_chance_is_what_sampling_finds(cluster: Topology) -> None:
-    """Two voters of three are left for 30 days: 200,000 draws of who fails."""
+    """Sample the failures of two remaining voters over 30 days, 200,000 times."""
     seconds = 30 * 24 * HOUR
     left = ("master-1", "master-3")
     rng = np.random.default_rng(1)
 
-    def up(name: str) -> np.ndarray:
+    def sample_survival(name: str) -> np.ndarray:
         reliability = cluster[name].reliability
         assert isinstance(reliability, Reliability)
         return rng.exponential(1 / reliability.rate, 200_000) > seconds
 
-    site = up("us-east-1")
-    works = sum((up(name) & up(cluster.machine(name).zone) & site).astype(int) for name in left)
+    site = sample_survival("us-east-1")
+    works = sum(
+        (sample_survival(name) & sample_survival(cluster.machine(name).zone) & site).astype(int)
+        for name in left
+    )
     sampled = float(np.mean(works < 2))
     error = 4 * math.sqrt(sampled / 200_000)
     assert lost_within(cluster, frozenset(left), 2, seconds) == pytest.approx(sampled, abs=error)

@@ -1,4 +1,4 @@
-"""Where a run stands, and what it tells: how far, by whom it is held, what is sure and what is not."""
+"""Run status, progress lines, plan summaries and the commands suggested for resuming."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def where(target: Target, tmp_path: Path) -> str:
 
 @pytest.fixture
 def begun(world: World, target: Target) -> Plan:
-    """A plan whose run is open, two of its steps done and one begun."""
+    """A plan with an unfinished run: two steps are done and one is in flight."""
     plan = small_plan(world.path)
     workspace = Workspace.of(target, "hybrid")
     directory = workspace.run(plan.run)
@@ -61,27 +61,27 @@ def begun(world: World, target: Target) -> Plan:
 
 
 def test_a_run_stands_at_so_many_steps_and_says_who_holds_it(begun: Plan, target: Target) -> None:
-    now = standing(target, "hybrid")
-    assert now is not None and now.open
-    assert now.place == f"2 of {len(begun)}"
-    assert (now.state, now.alive) == ("interrupted", False)
-    assert all(part in now.sentence() for part in (begun.run, now.state, now.place))
+    run_status = standing(target, "hybrid")
+    assert run_status is not None and run_status.open
+    assert run_status.place == f"2 of {len(begun)}"
+    assert (run_status.state, run_status.alive) == ("interrupted", False)
+    assert all(part in run_status.sentence() for part in (begun.run, run_status.state, run_status.place))
     with Journal(Workspace.of(target, "hybrid").journal) as journal:
         journal.hold(True, by="ada")
-        now = standing(target, "hybrid")
-        assert now is not None
-        assert (now.held, now.held_by, now.alive) == (True, "ada", False)
-        assert all(part in now.sentence() for part in (begun.run, "paused", now.place, "ada"))
+        run_status = standing(target, "hybrid")
+        assert run_status is not None
+        assert (run_status.held, run_status.held_by, run_status.alive) == (True, "ada", False)
+        assert all(part in run_status.sentence() for part in (begun.run, "paused", run_status.place, "ada"))
         journal.hold(False)
         assert journal.held_by == ""
 
 
 def test_a_run_that_is_at_work_says_what_it_is_at(begun: Plan, target: Target) -> None:
-    now = standing(target, "hybrid")
-    assert now is not None
+    run_status = standing(target, "hybrid")
+    assert run_status is not None
     title = begun.steps[2].title
-    assert replace(now, alive=True).sentence().endswith(f"done; now: {title}")
-    failed = replace(now, outcome=Outcome.FAILED, text="no answer")
+    assert replace(run_status, alive=True).sentence().endswith(f"done; now: {title}")
+    failed = replace(run_status, outcome=Outcome.FAILED, text="no answer")
     assert failed.sentence().endswith("(failed): no answer")
 
 
@@ -96,9 +96,9 @@ def test_hold_and_status_say_the_same(
     hold(data_file("reference.yaml"), where)
     capsys.readouterr()
     status.status(data_file("reference.yaml"), where)
-    told = capsys.readouterr().out
-    assert f"is paused at 2 of {len(begun)} by ada" in told
-    assert "cannot be resumed here" in told and "no credentials" in told
+    output = capsys.readouterr().out
+    assert f"is paused at 2 of {len(begun)} by ada" in output
+    assert "cannot be resumed here" in output and "no credentials" in output
     status.status(data_file("reference.yaml"), where, as_json=True)
     run = json.loads(capsys.readouterr().out)["run"]
     assert (run["done"], run["of"], run["held"], run["held_by"]) == (2, len(begun), True, "ada")
@@ -108,91 +108,91 @@ def test_hold_and_status_say_the_same(
 def typed(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Callable[[Plan], Plan]:
-    """Begins a plan's run, and types the command that `status` then names; gives the plan that this goes on with."""
-    folder = tmp_path / "my clusters"  # what is typed is split at spaces
+    """A function that starts a run, invokes the command that `status` suggests, and returns the resumed plan."""
+    folder = tmp_path / "my clusters"  # the space tests shell quoting
     folder.mkdir()
     spec = folder / "spec.yaml"
-    where = folder / "target.json"
+    target_path = folder / "target.json"
     spec.write_text(data_file("reference.yaml").read_text())
-    target.save(where)
+    target.save(target_path)
     monkeypatch.setattr(status, "_chains", lambda *_: {})
-    carried: list[Plan] = []
+    resumed: list[Plan] = []
 
-    def carry(made: Plan, *_: object) -> None:
-        carried.append(made)
+    def capture_plan(made: Plan, *_: object) -> None:
+        resumed.append(made)
         raise typer.Exit
 
-    monkeypatch.setattr(plans, "_run", carry)
+    monkeypatch.setattr(plans, "_run", capture_plan)
 
-    def type_it(begun: Plan, spec_now: str = "") -> Plan:
+    def start_and_resume(begun: Plan, spec_now: str = "") -> Plan:
         workspace = Workspace.of(target, "hybrid")
         _lay_out(workspace.run(begun.run), begun, cluster, target)
         with Journal(workspace.journal) as journal:
             journal.begin(begun.run, begun.hash, begun.purpose, begun.serial)
         spec.write_text(spec_now or spec.read_text())
-        said = CliRunner().invoke(app, ["status", str(spec), "--target", str(where)]).output
-        words = shlex.split(
-            " ".join(said.partition("to continue: ")[2].partition("\ncannot check")[0].split())
+        output = CliRunner().invoke(app, ["status", str(spec), "--target", str(target_path)]).output
+        argv = shlex.split(
+            " ".join(output.partition("to continue: ")[2].partition("\ncannot check")[0].split())
         )
-        done = CliRunner().invoke(app, words[1:], catch_exceptions=False)
-        assert done.exit_code == 0, (said, done.output)
-        return carried[-1]
+        result = CliRunner().invoke(app, argv[1:], catch_exceptions=False)
+        assert result.exit_code == 0, (output, result.output)
+        return resumed[-1]
 
-    return type_it
+    return start_and_resume
 
 
 @pytest.mark.parametrize("left_out", [(), ("worker-3",), ("worker-1", "worker-3")])
 def test_the_command_that_status_names_goes_on_with_a_destroy_as_it_was_begun(
     left_out: tuple[str, ...], cluster: Topology, target: Target, typed: Callable[[Plan], Plan]
 ) -> None:
-    begun = destroy(cluster, target, leave_out=left_out, looked=False)
-    assert typed(begun) == begun
+    plan = destroy(cluster, target, leave_out=left_out, looked=False)
+    assert typed(plan) == plan
 
 
 @pytest.mark.parametrize("machines", [["master-2"], ["worker-2", "master-1", "master-3"]])
 def test_the_command_that_status_names_goes_on_with_the_same_reboots(
     machines: list[str], cluster: Topology, target: Target, typed: Callable[[Plan], Plan]
 ) -> None:
-    begun = plan_reboot(cluster, target, machines)
-    assert typed(begun) == begun
+    plan = plan_reboot(cluster, target, machines)
+    assert typed(plan) == plan
 
 
 def test_the_command_that_status_names_goes_on_with_a_bring_up_although_the_spec_was_changed(
     cluster: Topology, target: Target, typed: Callable[[Plan], Plan]
 ) -> None:
-    begun = plan_bringup(cluster, target, looked=False)
+    plan = plan_bringup(cluster, target, looked=False)
     changed = data_file("reference.yaml").read_text().replace("m6i.xlarge", "m6i.2xlarge")
-    assert typed(begun, changed) == begun
+    assert typed(plan, changed) == plan
 
 
 def test_a_plan_that_is_on_its_way_begins_with_that_and_leaves_out_what_is_done(
     begun: Plan, target: Target
 ) -> None:
-    now = standing(target, "hybrid")
-    assert now is not None
-    assert shown.standing(now)[0].startswith(f"Run {begun.run} was interrupted at 2 of")
-    assert shown.standing(replace(now, outcome=Outcome.DONE)) == []
-    table = shown.steps(begun, rows(begun, None, now.steps), every=False, why=False)
+    run_status = standing(target, "hybrid")
+    assert run_status is not None
+    assert shown.standing(run_status)[0].startswith(f"Run {begun.run} was interrupted at 2 of")
+    assert shown.standing(replace(run_status, outcome=Outcome.DONE)) == []
+    table = shown.steps(begun, rows(begun, None, run_status.steps), every=False, why=False)
     assert begun.steps[0].id not in table and begun.steps[2].id in table
     assert "2 more steps are done" in table
-    assert "already done" in shown.steps(begun, rows(begun, None, now.steps), every=True, why=False)
+    assert "already done" in shown.steps(begun, rows(begun, None, run_status.steps), every=True, why=False)
 
 
 def test_a_plan_shows_what_cannot_be_undone_and_explains_the_guard(world: World) -> None:
-    made = small_plan(world.path)
-    first = made.steps[0]
-    second = made.steps[1]
-    made = replace(made, steps=(replace(first, irreversible=True), *made.steps[1:]))
-    judged = {
+    plan = small_plan(world.path)
+    first = plan.steps[0]
+    second = plan.steps[1]
+    plan = replace(plan, steps=(replace(first, irreversible=True), *plan.steps[1:]))
+    verdicts = {
         first.id: Verdict(first.id, "untouched", ""),
         second.id: Verdict(second.id, "refused", "etcd would lose its quorum", "etcd"),
     }
-    said = {name: verdict.to_dict() for name, verdict in judged.items()}
-    text = shown.steps(made, rows(made, said), every=False, why=False)
+    verdict_dicts = {name: verdict.to_dict() for name, verdict in verdicts.items()}
+    text = shown.steps(plan, rows(plan, verdict_dicts), every=False, why=False)
     assert "irreversible" in text and "guard: refused" in text
     assert "untouched" not in text and "True" not in text and "False" not in text
     assert "guard: refused - the step must not run now" in text
-    short = brief(made, judged)
+    short = brief(plan, verdicts)
     assert f"{first.title} ({first.id})" in short
     assert f"{second.id}: etcd would lose its quorum" in short
 
@@ -204,7 +204,6 @@ def test_a_destroy_says_that_it_is_for_good(world: World) -> None:
 def test_approval_is_asked_for_below_the_plan(
     world: World, target: Target, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The whole prompt was: 73 changes on embedded; to approve, type: apply 327dee9c."""
     plan = small_plan(world.path)
 
     class Guard:
@@ -222,11 +221,11 @@ def test_approval_is_asked_for_below_the_plan(
     monkeypatch.setattr(sys, "stdin", type("Terminal", (), {"isatty": lambda self: True})())
     seen: list[str] = []
 
-    def typed(prompt: str) -> str:
+    def decline(prompt: str) -> str:
         seen.append(capsys.readouterr().err)
         return "no"
 
-    monkeypatch.setattr("builtins.input", typed)
+    monkeypatch.setattr("builtins.input", decline)
     with pytest.raises(Exception, match="type exactly: apply"):
         plans._run(plan, reference(), target, None, False)
     [above] = seen
@@ -237,10 +236,10 @@ def test_approval_is_asked_for_below_the_plan(
 
 def told(plan: Plan, *events: tuple[str, Kind, str]) -> list[str]:
     lines: list[str] = []
-    telling = Telling(plan, (), lines.append)
+    reporter = Telling(plan, (), lines.append)
     for number, (name, kind, text) in enumerate(events):
-        telling.tell(Progress(number, 0.0, name, kind, text))
-    telling.flush()
+        reporter.tell(Progress(number, 0.0, name, kind, text))
+    reporter.flush()
     return lines
 
 
@@ -268,24 +267,24 @@ def test_a_run_tells_how_far_it_is_and_folds_what_was_there_already(world: World
 def test_what_was_done_before_and_lies_below_something_missing_is_no_sure_change(
     world: World, target: Target
 ) -> None:
-    """One pod was sealed: `apply` said 9 changes, `drift` listed 9 rows."""
+    """One fault, such as a sealed pod, must not be counted as a change in every dependent step."""
     from support.provision.operation_context import context
 
-    inside = [step(world.path, name, "inside", "vpc", reads=("vpc",)) for name in ("gateway", "instance")]
-    plan = plan_of(step(world.path, "vpc", "named"), *inside)
+    dependents = [step(world.path, name, "inside", "vpc", reads=("vpc",)) for name in ("gateway", "instance")]
+    plan = plan_of(step(world.path, "vpc", "named"), *dependents)
     with Journal(Workspace.of(target, "hybrid").journal) as journal:
         fresh = compare(plan, context(target), journal)
         assert fresh.unlooked == ()
         journal.begin("earlier", "hash", "bring-up", 0)
-        for made in plan:
-            journal.add("earlier", made.id, Kind.RESULT)
+        for completed in plan:
+            journal.add("earlier", completed.id, Kind.RESULT)
         again = compare(plan, context(target), journal)
     assert again.unlooked == ("gateway", "instance")
     assert {again.actions[name] for name in again.unlooked} == {Action.CREATE}
-    sure = len(again.changes) - len(again.unlooked)
-    assert f"{sure} change" in brief(again) and f"{len(again.unlooked)} more that cannot be checked" in brief(
+    confirmed = len(again.changes) - len(again.unlooked)
+    assert f"{confirmed} change" in brief(
         again
-    )
+    ) and f"{len(again.unlooked)} more that cannot be checked" in brief(again)
     assert f"{len(again.unlooked)} not checked" in summary(again)
     assert Plan.from_dict(again.to_dict()) == again and again.hash != fresh.hash
     assert "unlooked" not in fresh.to_dict()
@@ -294,28 +293,28 @@ def test_what_was_done_before_and_lies_below_something_missing_is_no_sure_change
 def test_drift_counts_true_differences_and_names_the_rest_in_one_line(
     where: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    below = tuple(Difference(f"vault/{n}", "t", "create", "not checked: it needs x") for n in "abcdefgh")
-    found = Drift((Difference("vault/unseal-vault-1", "Unseal vault-1", "create", "sealed"),), (), below)
-    monkeypatch.setattr("meshlab.provision.bringup.drift", lambda *_: found)
-    with pytest.raises(Exception) as left:
+    unchecked = tuple(Difference(f"vault/{n}", "t", "create", "not checked: it needs x") for n in "abcdefgh")
+    report = Drift((Difference("vault/unseal-vault-1", "Unseal vault-1", "create", "sealed"),), (), unchecked)
+    monkeypatch.setattr("meshlab.provision.bringup.drift", lambda *_: report)
+    with pytest.raises(Exception) as caught:
         drift.drift(data_file("reference.yaml"), where)
-    assert getattr(left.value, "exit_code", None) == 1
-    told_ = capsys.readouterr().out
-    assert told_.startswith("1 difference\n") and told_.count("not checked") == 0
-    assert "8 dependent steps could not be checked: vault/a, vault/b, vault/c, vault/d …" in told_
+    assert getattr(caught.value, "exit_code", None) == 1
+    output = capsys.readouterr().out
+    assert output.startswith("1 difference\n") and output.count("not checked") == 0
+    assert "8 dependent steps could not be checked: vault/a, vault/b, vault/c, vault/d …" in output
 
 
 def test_destroy_can_be_looked_at_beforehand(
     where: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], world: World
 ) -> None:
-    made = replace(small_plan(world.path), purpose="destroy")
-    monkeypatch.setattr("meshlab.provision.bringup.destroy", lambda *_, **__: made)
+    plan = replace(small_plan(world.path), purpose="destroy")
+    monkeypatch.setattr("meshlab.provision.bringup.destroy", lambda *_, **__: plan)
     monkeypatch.setattr("meshlab.provision.guard.observed.verdicts", lambda *_: {})
     plans.plan(data_file("reference.yaml"), where, destroy=True)
-    said = capsys.readouterr().out
+    output = capsys.readouterr().out
     assert (
-        f'meshlab destroy {data_file("reference.yaml")} --target {where} --approve "destroy {made.short}"'
-        in " ".join(said.split())
+        f'meshlab destroy {data_file("reference.yaml")} --target {where} --approve "destroy {plan.short}"'
+        in " ".join(output.split())
     )
 
 
@@ -326,8 +325,8 @@ def test_a_run_that_finishes_while_it_is_read_is_not_done_with_steps_left(begun,
         monkeypatch.setattr(Journal, "records", read)
         records = read(journal, *arguments)
         with Journal(journal.path) as runner:
-            for one in begun:
-                runner.add(begun.run, one.id, Kind.RESULT)
+            for plan_step in begun:
+                runner.add(begun.run, plan_step.id, Kind.RESULT)
             runner.set_outcome(begun.run, Outcome.DONE)
         return records
 

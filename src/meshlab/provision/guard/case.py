@@ -1,4 +1,4 @@
-"""One step and one raft group: who serves before it, who goes on, whose data it takes away."""
+"""The impact of one step on the voters of one Raft group."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from meshlab.provision.plan.step import Step
 
 @dataclass(frozen=True)
 class Case:
-    """One step and one raft group: who serves before it, who goes on.
+    """The voters of a Raft group that serve before and during a step.
 
     Parameters
     ----------
     down
-        The components that are down meanwhile (machines, zones, sites), those that other steps take included.
+        The machines, zones and sites that are already down or that other steps take down.
     """
 
     membership: Membership
@@ -28,20 +28,20 @@ class Case:
 
     @property
     def holders(self) -> frozenset[str]:
-        """The voters whose machine is up: what they know of the group can be had."""
+        """The voters on running machines, which therefore have an accessible copy of the data."""
         return self.membership.up(self.members.voters, self.down)
 
     @property
     def before(self) -> frozenset[str]:
-        """The voters that serve now."""
+        """The voters that serve before the step."""
         return self.holders - self.members.idle
 
     @property
     def left(self) -> frozenset[str]:
-        """The voters that go on while the step works."""
+        """The voters that keep serving during the step."""
         return self.membership.up(self.before, disturbed(self.step))
 
     @property
     def wiped(self) -> frozenset[str]:
-        """The voters whose data the step takes away."""
+        """The voters that lose their data in the step."""
         return self.members.voters - self.membership.up(self.members.voters, ended(self.step))

@@ -1,4 +1,4 @@
-"""The course of a plan for the raft groups: which exist, which it gives up, and what is down before each step."""
+"""Evaluate a whole plan before it runs, tracking which Raft groups exist and what may be down at each step."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.operations import OPERATIONS
 
 Cases = Callable[[Step, Collection[str], RaftGroup], Case]
-"""Gives what a step does to a raft group while some components are down."""
+"""Returns a step's impact on a Raft group, given the components that are down."""
 
 
 def founders(plan: Plan, topology: Topology) -> dict[str, str]:
-    """Gives, by raft group, the step of a bring-up that founds it; a group that no step founds is there already."""
+    """Return the id of the step that bootstraps each Raft group. Groups without one already exist."""
     if plan.purpose != "bring-up":
         return {}
     by_engine = {_founds(step): step.id for step in plan if _founds(step)}
@@ -29,13 +29,13 @@ def founders(plan: Plan, topology: Topology) -> dict[str, str]:
 
 
 def _founds(step: Step) -> str:
-    """Gives the engine of the raft group that a step founds."""
+    """Return the engine of the Raft group that a step bootstraps, or ""."""
     operation = OPERATIONS.get(step.operation)
     return operation.founds if operation else ""
 
 
 def founded(plan: Plan, topology: Topology, done: Collection[str] = ()) -> frozenset[str]:
-    """Gives the raft groups that exist once some steps are done; one that does not exist cannot lose a quorum."""
+    """Return the Raft groups that exist after the `done` steps. Only these can lose quorum."""
     by_group = founders(plan, topology)
     return frozenset(
         group.name
@@ -47,49 +47,54 @@ def founded(plan: Plan, topology: Topology, done: Collection[str] = ()) -> froze
 
 
 def given_up(plan: Plan, topology: Topology) -> frozenset[str]:
-    """Gives the raft groups that a destroy takes away whole: losing their quorum is what was approved.
+    """Return the Raft groups for which losing quorum is part of the approved plan.
 
-    A group of which it takes only some voters is not among them; its quorum is guarded as ever. A recovery is planned
-    only where a group has no quorum, and gives up all that it touches.
+    For a destroy, these are the groups that lose all their voters; partly removed groups stay guarded. For a
+    recovery, they are all affected groups, since a recovery is planned only after quorum loss.
     """
     if plan.purpose == "recovery":
         membership = Membership(topology)
         return frozenset(group.name for step in plan for group in membership.touched(step))
     if plan.purpose != "destroy":
         return frozenset()
-    gone = {e.component for step in plan for e in step.effects if e.after is not None and not e.after.serving}
+    removed = {
+        effect.component
+        for step in plan
+        for effect in step.effects
+        if effect.after is not None and not effect.after.serving
+    }
 
-    def goes(name: str) -> bool:
+    def is_removed(name: str) -> bool:
         machine = topology.machine(name)
-        return bool({machine.name, machine.zone, machine.site} & gone)
+        return bool({machine.name, machine.zone, machine.site} & removed)
 
-    return frozenset(group.name for group in raft_groups(topology) if all(map(goes, group.voters)))
+    return frozenset(group.name for group in raft_groups(topology) if all(map(is_removed, group.voters)))
 
 
 def not_there_yet(plan: Plan) -> frozenset[str]:
-    """Gives the components that a bring-up is still to make; they are down when it begins."""
+    """Return the components that a bring-up has yet to create. They count as down at its start."""
     if plan.purpose != "bring-up":
         return frozenset()
-    makes = (Action.CREATE, Action.WAIT)
-    made = [step for step in plan if plan.actions.get(step.id, Action.CREATE) in makes]
-    if not any(step.operation == "omni.cluster" for step in made):
+    creating_actions = (Action.CREATE, Action.WAIT)
+    creations = [step for step in plan if plan.actions.get(step.id, Action.CREATE) in creating_actions]
+    if not any(step.operation == "omni.cluster" for step in creations):
         # The wait names every machine, although only one of them may be unready.
-        made = [step for step in made if step.operation != "omni.running"]
-    return frozenset(effect.component for step in made for effect in step.effects)
+        creations = [step for step in creations if step.operation != "omni.running"]
+    return frozenset(effect.component for step in creations for effect in step.effects)
 
 
 def acting(plan: Plan) -> tuple[Step, ...]:
-    """Gives the steps that have an effect: one that changes nothing, or only a live setting, takes nothing down."""
+    """Return the plan's changes with their actual effects. Changing only a live setting takes nothing down."""
     return tuple(map(plan.effective, plan.changes))
 
 
 class Course:
-    """What a plan does to the raft groups: what may be down before each step, and which groups may exist by then.
+    """Compute the guard's verdict on every step of a plan.
 
     Parameters
     ----------
     down
-        Asked once, where a group that exists is touched: the components that are down now.
+        Returns the components that are down now. Called once, and only if the plan affects a guarded group.
     """
 
     def __init__(
@@ -110,11 +115,11 @@ class Course:
             self._at_first |= set(down())
 
     def verdicts(self) -> tuple[Verdict, ...]:
-        """Gives the verdict on each step, in the order of the plan."""
+        """Return each step's verdict, in plan order."""
         return tuple(self._verdict(self._disturbing.get(step.id, step)) for step in self._plan)
 
     def _there(self, step: Step) -> tuple[RaftGroup, ...]:
-        """Gives the groups that a step touches and that may exist by then: not those that are founded later only."""
+        """Return the groups that a step affects, except those that are certain to be bootstrapped after it."""
         later = self._plan.descendants(step.id)
         return tuple(
             group
@@ -123,9 +128,10 @@ class Course:
         )
 
     def _down(self, step: Step) -> set[str]:
-        """Gives what may be down before a step, in the worst order that the plan allows.
+        """Return the components that may be down before a step, in the worst order that the plan allows.
 
-        That is what other steps take away, unless they come later, without what steps before it bring back.
+        Any step that is not a descendant may have taken components down. Only ancestors are sure to have
+        restored them.
         """
         before = self._plan.ancestors(step.id)
         later = self._plan.descendants(step.id)
@@ -140,22 +146,31 @@ class Course:
         groups = self._membership.touched(step) if step.id in self._disturbing else ()
         if not groups:
             return Verdict(step.id, "untouched", "untouched: no voter goes down")
-        there = self._there(step)
-        if not there:
+        existing = self._there(step)
+        if not existing:
             names = joined(sorted(group.name for group in groups))
             return Verdict(step.id, "not-founded", f"not bootstrapped yet: {names} cannot lose quorum")
         down = self._down(step).union(*(disturbed(other) for other in self._beside(step)))
-        turns = self._turns(step)
-        judged = [self._by_then(step, self._case_of(turn, down, group)) for group in there for turn in turns]
-        guarded = [case for case in judged if case.group.name not in self._declared]
-        refused = next((found for case in guarded if (found := refusal(case))), None)
-        cases = [min((c for c in judged if c.group == group), key=lambda c: len(c.left)) for group in there]
-        margins = tuple(map(margin, cases))
+        substeps = self._turns(step)
+        impacts = [
+            self._by_then(step, self._case_of(substep, down, group))
+            for group in existing
+            for substep in substeps
+        ]
+        guarded = [impact for impact in impacts if impact.group.name not in self._declared]
+        refused = next(filter(None, map(refusal, guarded)), None)
+        worst_impacts = []
+        for group in existing:
+            group_impacts = [impact for impact in impacts if impact.group == group]
+            worst_impacts.append(min(group_impacts, key=lambda impact: len(impact.left)))
+        margins = tuple(map(margin, worst_impacts))
         if refused:
             return Verdict(step.id, "refused", f"refused: {refused.reason}", refused.group, margins)
-        told = [_count(case) for case in cases]
-        word: Ruling = "safe" if guarded else "declared"
-        return Verdict(step.id, word, f"{ruling_label(word)}: {'; '.join(told)}", there[0].name, margins)
+        summaries = [_count(impact) for impact in worst_impacts]
+        ruling: Ruling = "safe" if guarded else "declared"
+        return Verdict(
+            step.id, ruling, f"{ruling_label(ruling)}: {'; '.join(summaries)}", existing[0].name, margins
+        )
 
     def _case_of(self, step: Step, down: Collection[str], group: RaftGroup) -> Case:
         """A group that is being destroyed is not contacted: it may be unreachable, and its state decides nothing."""
@@ -164,26 +179,30 @@ class Course:
         return self._case(step, down, group)
 
     def _by_then(self, step: Step, case: Case) -> Case:
-        """Gives a case without the sealed voters that steps before this one open."""
-        opened = {name for before in self._plan.ancestors(step.id) for name in resealed(self._plan[before])}
-        return replace(case, members=replace(case.members, idle=case.members.idle - opened))
+        """Count sealed voters as serving if an earlier step unseals them."""
+        unsealed = {
+            name for ancestor in self._plan.ancestors(step.id) for name in resealed(self._plan[ancestor])
+        }
+        return replace(case, members=replace(case.members, idle=case.members.idle - unsealed))
 
     def _turns(self, step: Step) -> tuple[Step, ...]:
-        """Gives a step by its turns; somebody is away for as long as they last, and not for the call alone."""
+        """Split a rollout into substeps that last as long as the whole rollout, not just the call that starts it."""
         if not step.until:
             return (step,)
         return replace(step, duration=self._plan[step.until].duration).turns
 
     def _beside(self, step: Step) -> Iterable[Step]:
-        """Gives the steps that may be in flight with one; in a bring-up or destroy the gate lets them take turns."""
+        """Return the steps that may overlap with this one. Outside maintenance, the gate serializes conflicts."""
         if self._plan.purpose != "maintenance":
             return ()
         return self._membership.beside(step, self._disturbing.values(), self._plan)
 
 
 def _count(case: Case) -> str:
-    left = len(case.left)
+    remaining = len(case.left)
     members = case.members
-    lost = ", loses quorum" if left < members.quorum else ""
+    lost = ", loses quorum" if remaining < members.quorum else ""
     alarm = f", active alarms: {', '.join(members.alarms)}" if members.alarms else ""
-    return f"{case.group.name} keeps {left} of {members.size} voters, needs {members.quorum}{lost}{alarm}"
+    return (
+        f"{case.group.name} keeps {remaining} of {members.size} voters, needs {members.quorum}{lost}{alarm}"
+    )

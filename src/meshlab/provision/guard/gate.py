@@ -1,4 +1,4 @@
-"""The gate before each effect: the guard judges the step against what is down now and the effects beside it."""
+"""Enforce the quorum guard just before each change, considering current outages and the steps in flight."""
 
 from __future__ import annotations
 
@@ -18,19 +18,18 @@ from meshlab.provision.systems.outcome import StepFailed
 
 TURN_S = 0.2
 WHOLE_AGAIN_S = 900.0
-"""How long a group may take to be whole again after a step of this run took one of its voters down."""
+"""How long a group may take to recover after this run took one of its voters down."""
 
 
 class StepRefused(StepFailed):
-    """The guard refuses a step that was about to act; nothing was done."""
+    """The guard refused a step before it made any change."""
 
 
 class Gate:
-    """Lets one step after another through to its effect.
+    """Admit, delay or refuse each step that is about to make a change.
 
-    A step that finds all as it should be has no effect and does not come here. One that is only in danger because of
-    others in flight, or because a group is not whole again yet after one of them, waits for its turn; one that is in
-    danger by itself is refused.
+    A step waits if it is unsafe only because other steps are in flight, or because a group is still recovering
+    from one. A step that is unsafe on its own is refused.
     """
 
     def __init__(
@@ -56,20 +55,20 @@ class Gate:
     def act(
         self, step: Step, stop: threading.Event, say: Callable[[str], None], edits: Sequence[Edit] = ()
     ) -> Iterator[None]:
-        """Holds the right to a step's effect for a `with` block. `edits` are those that it is about to make.
+        """Wait until a step is safe, and count it as in flight during the block. `edits` are its pending changes.
 
         Raises
         ------
         StepRefused
-            The step would cost a quorum; the text says which and why.
+            The step would endanger a quorum.
         """
         step = self._plan.effective(step, edits)
         with self._turn:
-            said = False
+            reported = False
             while self._in_danger(step):
-                if not said:
+                if not reported:
                     say("waiting for other steps to settle: running now would break quorum")
-                    said = True
+                    reported = True
                 self._turn.wait(TURN_S)
                 if stop.is_set():
                     raise StepFailed("the run was stopped", "stop")
@@ -79,22 +78,24 @@ class Gate:
         finally:
             with self._turn:
                 self._acting.pop(step.id, None)
-                ended = time.monotonic()
-                self._touched |= {group.name: ended for group in self._guard.membership.touched(step)}
+                finished_at = time.monotonic()
+                self._touched |= {group.name: finished_at for group in self._guard.membership.touched(step)}
                 self._turn.notify_all()
 
     def _in_danger(self, step: Step) -> bool:
-        """Says whether a step must wait for others; refuses it where waiting would not help."""
+        """Return whether a step must wait. Raise `StepRefused` if waiting would not help."""
         membership = self._guard.membership
         if not membership.touched(step):
             return False
-        exist = founded(self._plan, self._topology, set(self._done()))
-        if not exist - self._declared or self._overridden():
+        bootstrapped = founded(self._plan, self._topology, set(self._done()))
+        if not bootstrapped - self._declared or self._overridden():
             return False
-        beside = membership.beside(step, self._acting.values(), self._plan)
-        if beside:
-            return self._guard.judge(step, beside, exist=exist, declared=self._declared) is not None
-        refusal = self._guard.judge(step, exist=exist, declared=self._declared)
+        concurrent = membership.beside(step, self._acting.values(), self._plan)
+        if concurrent:
+            return (
+                self._guard.judge(step, concurrent, exist=bootstrapped, declared=self._declared) is not None
+            )
+        refusal = self._guard.judge(step, exist=bootstrapped, declared=self._declared)
         if refusal and time.monotonic() - self._touched.get(refusal.group, -math.inf) < WHOLE_AGAIN_S:
             return True
         if refusal:

@@ -1,4 +1,4 @@
-"""The guard: judges steps, and whole plans, by the model of the cluster and what is down in it now."""
+"""Check steps and whole plans for quorum safety, given the topology and its current outages."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ def _nobody() -> Iterable[str]:
 
 
 class Guard:
-    """Judges steps against the model of the cluster and what is down in it already.
+    """Decide whether steps can run without endangering a Raft group.
 
     Parameters
     ----------
     topology
-        The cluster as it stands.
+        The cluster.
     down
-        Asked each time a step touches a voter: the components that are down now (machines, zones, sites).
+        Returns the machines, zones and sites that are down now. Called only if a step affects a voter.
     members
-        Asked likewise, per raft group: who is in it now. Without it, the members are those of the spec.
+        Returns a Raft group's current members. Defaults to those in the spec.
     """
 
     def __init__(
@@ -50,16 +50,16 @@ class Guard:
         exist: Collection[str] | None = None,
         declared: Collection[str] = (),
     ) -> Refusal | None:
-        """Judges one step just before it runs, asking what is down now.
+        """Check a step against the current state just before it runs. Return None if it is safe.
 
         Parameters
         ----------
-        beside
+        concurrent
             The steps in flight.
-        exist
-            The raft groups that are founded; None: all.
-        declared
-            The raft groups that the plan means to give up.
+        bootstrapped
+            The Raft groups that exist. Defaults to all.
+        teardown
+            The Raft groups that the plan destroys intentionally.
         """
         groups = [
             group
@@ -71,10 +71,10 @@ class Guard:
         return self._refusal(step, set(self._down()).union(*(disturbed(other) for other in beside)), groups)
 
     def verdicts(self, plan: Plan) -> tuple[Verdict, ...]:
-        """Judges a whole plan before it starts: each step with what is down, what was done, what may be in flight.
+        """Evaluate each step of a plan before it starts, considering outages and the effects of earlier steps.
 
-        In a bring-up the runner takes steps that together would endanger a group one after the other; the steps
-        of other plans are judged with all that may be in flight beside them.
+        Maintenance steps are evaluated together with all steps that may overlap with them. In other plans, the
+        runner serializes conflicting steps.
         """
         try:
             return Course(plan, self._case, self.membership, self._down).verdicts()
@@ -83,36 +83,30 @@ class Guard:
                 raise
             # Unlike an error, a refusal can be overridden, so the charges can always be stopped.
             return tuple(
-                replace(one, ruling="refused", text=f"refused: {error}", margins=())
-                if one.ruling == "safe"
-                else one
-                for one in Guard(self.membership.topology).verdicts(plan)
+                replace(verdict, ruling="refused", text=f"refused: {error}", margins=())
+                if verdict.ruling == "safe"
+                else verdict
+                for verdict in Guard(self.membership.topology).verdicts(plan)
             )
 
     def refusals(self, plan: Plan) -> tuple[Refusal, ...]:
-        """Gives the steps of a plan that must not run."""
+        """Return a refusal for each step that must not run."""
         return tuple(
-            Refusal(v.step, v.group, v.text.removeprefix("refused: "))
-            for v in self.verdicts(plan)
-            if v.ruling == "refused"
+            Refusal(verdict.step, verdict.group, verdict.text.removeprefix("refused: "))
+            for verdict in self.verdicts(plan)
+            if verdict.ruling == "refused"
         )
 
     def insist(self, plan: Plan) -> None:
-        """Lets a plan pass, or says why not.
-
-        Raises
-        ------
-        Refused
-            At least one step is refused.
-        """
+        """Raise `Refused` if any step of the plan is refused."""
         refusals = self.refusals(plan)
         if refusals:
             reasons = "\n".join(f"  {refusal.step}: {refusal.reason}" for refusal in refusals)
             raise Refused(f"refused:\n{reasons}\nto proceed despite the risk, type: override {plan.short}")
 
     def _refusal(self, step: Step, down: Collection[str], groups: Iterable[RaftGroup]) -> Refusal | None:
-        found = (refusal(self._case(turn, down, group)) for group in groups for turn in step.turns)
-        return next((refused for refused in found if refused), None)
+        refusals = (refusal(self._case(substep, down, group)) for group in groups for substep in step.turns)
+        return next((refused for refused in refusals if refused), None)
 
     def _case(self, step: Step, down: Collection[str], group: RaftGroup) -> Case:
         return Case(self.membership, group, self._members(group), step, down)

@@ -1,4 +1,4 @@
-"""Who is in the raft groups: whose vote counts, which voters a step takes down, which are up while parts are down."""
+"""Raft group membership, and the voters that a step or an outage takes down."""
 
 from __future__ import annotations
 
@@ -18,24 +18,27 @@ def raft_groups(topology: Topology) -> tuple[RaftGroup, ...]:
     etcd = next((group for group in groups if group.engine == "etcd"), None)
     if etcd is None:
         return (RaftGroup(name="etcd", engine="etcd", voters=nodes), *groups) if nodes else groups
-    return tuple(replace(g, voters=nodes) if g is etcd and set(g.voters) < set(nodes) else g for g in groups)
+    return tuple(
+        replace(group, voters=nodes) if group is etcd and set(group.voters) < set(nodes) else group
+        for group in groups
+    )
 
 
 @dataclass(frozen=True)
 class Members:
-    """Who is in one raft group now, as the group says itself.
+    """The current members of a Raft group, as the group reports them.
 
     Parameters
     ----------
     voters
-        The machines whose vote counts; a learner's does not, nor that of a member that was removed.
+        The machines that vote. Learners and removed members are excluded.
     idle
-        Those of them that are up and have no part in the group: still starting, sealed, their data corrupt.
-    strangers
-        Voters that are no machine of the spec (one that was replaced and never removed): they count for the quorum, and
-        nobody can say that they are up.
+        The voters that are up but not participating: starting, sealed or corrupt.
+    unknown_voters
+        Voters that are not in the spec, such as a replaced machine that was never removed. They count towards
+        the group's size, but never as serving.
     alarms
-        What the group complains of, in its own words (``NOSPACE``).
+        The active alarms, such as ``NOSPACE``.
     """
 
     voters: frozenset[str]
@@ -45,7 +48,7 @@ class Members:
 
     @classmethod
     def as_planned(cls, group: RaftGroup) -> Members:
-        """Gives the members that the spec names; what counts where the group cannot be asked."""
+        """Return the members in the spec, as a fallback for a group that cannot be queried."""
         return cls(frozenset(group.voters))
 
     @property
@@ -54,39 +57,36 @@ class Members:
 
     @property
     def quorum(self) -> int:
-        """How many voters decide: more than half of all, whether they are up or not."""
+        """The majority of all voters, whether they are up or not."""
         return self.size // 2 + 1
 
     @property
     def enough(self) -> int:
-        """How many voters must go on while one is taken down: a quorum, and one more where the group can spare two."""
+        """The voters that must keep serving during a step: a quorum, plus one if the group tolerates two failures."""
         return max(self.quorum, min(self.size - 1, self.quorum + 1))
 
 
 @dataclass(frozen=True)
 class Membership:
-    """The machines, zones and sites that the voters of a cluster's raft groups need."""
+    """The machines, hosts, zones and sites that a cluster's voters depend on."""
 
     topology: Topology
 
     def touched(self, step: Step) -> tuple[RaftGroup, ...]:
-        """Gives the raft groups of which a step takes a voter out of service."""
-        taken = disturbed(step)
-        if not taken:
+        """Return the Raft groups in which a step takes a voter out of service."""
+        disrupted = disturbed(step)
+        if not disrupted:
             return ()
-        groups = (g for g in raft_groups(self.topology) if step.only in ("", g.engine))
-        return tuple(g for g in groups if self.up(g.voters, taken) != set(g.voters))
+        groups = (group for group in raft_groups(self.topology) if step.only in ("", group.engine))
+        return tuple(group for group in groups if self.up(group.voters, disrupted) != set(group.voters))
 
     def up(self, machines: Iterable[str], down: Iterable[str]) -> frozenset[str]:
-        """Gives those of some machines that are up while these components are down."""
+        """Return the machines that stay up while the `down` components are down."""
         dead = set(down)
         return frozenset(name for name in machines if not self._places[name] & dead)
 
     def beside(self, step: Step, among: Iterable[Step], plan: Plan) -> tuple[Step, ...]:
-        """Gives those of some steps that count with a step: that may be in flight with it and touch a group it touches.
-
-        Two steps may be in flight together where the plan puts neither before the other.
-        """
+        """Return the candidates that affect one of this step's groups and are ordered neither before nor after it."""
         groups = set(self.touched(step))
         later = plan.descendants(step.id)
         return tuple(
@@ -100,26 +100,37 @@ class Membership:
 
     @cached_property
     def _places(self) -> dict[str, frozenset[str]]:
-        return {m.name: frozenset((m.name, m.host, m.zone, m.site)) for m in self.topology.machines}
+        return {
+            machine.name: frozenset((machine.name, machine.host, machine.zone, machine.site))
+            for machine in self.topology.machines
+        }
 
 
 def disturbed(step: Step) -> set[str]:
-    """Gives the components that a step takes out of service, for a while or for good."""
+    """Return the components that a step takes out of service, temporarily or permanently."""
     return {effect.component for effect in step.effects if effect.disturbs}
 
 
 def resealed(step: Step) -> set[str]:
-    """Gives the machines whose Vault a step starts anew and opens; all else on them goes on."""
-    return {e.component for e in step.effects if (e.during, e.after) == (State.SEALED, State.UP)}
+    """Return the machines on which a step restarts and unseals Vault."""
+    return {
+        effect.component
+        for effect in step.effects
+        if (effect.during, effect.after) == (State.SEALED, State.UP)
+    }
 
 
 def ended(step: Step) -> set[str]:
-    """Gives the components that a step takes away for good, with the data on them."""
+    """Return the components that a step removes permanently, with their data."""
     return {effect.component for effect in step.effects if effect.after is State.DOWN}
 
 
 def after(step: Step, down: set[str]) -> set[str]:
-    """Gives what is down once a step is done."""
-    gone = {e.component for e in step.effects if e.after is not None and not e.after.serving}
-    back = {e.component for e in step.effects if e.after is not None and e.after.serving}
-    return (down | gone) - back
+    """Return the components that are down after a step."""
+    stopped = {
+        effect.component for effect in step.effects if effect.after is not None and not effect.after.serving
+    }
+    restored = {
+        effect.component for effect in step.effects if effect.after is not None and effect.after.serving
+    }
+    return (down | stopped) - restored

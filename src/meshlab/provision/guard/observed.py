@@ -1,4 +1,4 @@
-"""What is down and who votes now, asked of the live systems: the Talos API, etcd's own list, Vault's autopilot."""
+"""Read outages and Raft membership for the guard from the Talos API, etcd's member list and Vault's autopilot."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ if TYPE_CHECKING:
     from meshlab.live.vault import Autopilot
 
 FRESH_S = 1.0
-"""How long one look serves; steps that are judged at the same moment share it."""
+"""Steps that are checked at about the same time share one reading."""
 LOOK_S = 3.0
 TRIES = 4
-"""How often a member that is up is asked; after that it counts as one without a part."""
+"""A running member that fails to respond this many times counts as idle."""
 
 T = TypeVar("T")
 
 
 class Observed:
-    """The members that are out of action now; each answer is at most a second old."""
+    """The live state of machines and Raft groups, cached for `CACHE_TTL_S`."""
 
     def __init__(self, topology: Topology, connections: Connections) -> None:
         self._topology = topology
@@ -44,12 +44,12 @@ class Observed:
         self._seen: dict[str, tuple[float, Any]] = {}
 
     def down(self) -> frozenset[str]:
-        """Gives the machines that do not answer on the Talos API with the cluster's credentials.
+        """Return the machines that do not respond on the Talos API with the cluster's credentials.
 
         Raises
         ------
         StepFailed
-            What leads to them is away, so nobody can tell; it is worth asking again.
+            There is no route to the machines, so their state is unknown. The error is retryable.
         """
         try:
             return self._fresh("machines", lambda: frozenset(self._connections.machines_down(self._topology)))
@@ -59,49 +59,50 @@ class Observed:
             ) from None
 
     def members(self, group: RaftGroup) -> Members:
-        """Gives who is in a raft group, as it says itself; as the spec has it where nobody can be asked."""
-        look = self._etcd if group.engine == "etcd" else self._vault
-        return self._fresh(group.name, lambda: look(group))
-
-    def without_part(self, group: RaftGroup) -> frozenset[str]:
-        """Gives the voters of the spec whose machine is up, but which have no vote in the group, or do not use it."""
-        members = self.members(group)
-        return (frozenset(group.voters) - members.voters - self.down()) | members.idle
+        """Return a Raft group's reported members, falling back to the spec if it cannot be queried."""
+        read = self._etcd if group.engine == "etcd" else self._vault
+        return self._fresh(group.name, lambda: read(group))
 
     def _fresh(self, name: str, look: Callable[[], T]) -> T:
-        at, found = self._seen.get(name, (float("-inf"), None))
-        if time.monotonic() - at > FRESH_S:
-            found = look()
-            self._seen[name] = (time.monotonic(), found)
-        result: T = found
+        read_at, value = self._seen.get(name, (float("-inf"), None))
+        if time.monotonic() - read_at > FRESH_S:
+            value = look()
+            self._seen[name] = (time.monotonic(), value)
+        result: T = value
         return result
 
     def _etcd(self, group: RaftGroup) -> Members:
-        """Puts together what the members that are up list; where lists differ, every voter on one of them counts."""
-        asked = sorted(set(group.voters) - self.down())
-        answers = dict(
-            zip(asked, _all(lambda name: _answered(self._asked, name) or _Etcd(), asked), strict=True)
-        )
-        listed = {m.id: m for answer in answers.values() for m in answer.members if not m.is_learner}
+        """Merge the member lists of all reachable nodes. A voter on any list counts."""
+        reachable = sorted(set(group.voters) - self.down())
+        reports = _all(lambda name: _answered(self._asked, name) or _Etcd(), reachable)
+        responses = dict(zip(reachable, reports, strict=True))
+        listed = {
+            member.id: member
+            for response in responses.values()
+            for member in response.members
+            if not member.is_learner
+        }
         if not listed:
-            return Members(frozenset(group.voters), frozenset(asked))
+            return Members(frozenset(group.voters), frozenset(reachable))
         by_address = {self._topology.machine(name).address: name for name in group.voters}
-        named = {number: _machine(member, by_address) for number, member in listed.items()}
-        alarms = {(alarm.alarm, alarm.member_id) for answer in answers.values() for alarm in answer.alarms}
-        corrupt = {named.get(member, "") for kind, member in alarms if kind == _CORRUPT}
-        voters = frozenset(name for name in named.values() if name in group.voters)
-        idle = {name for name, answer in answers.items() if not answer.serves} | corrupt
+        name_by_id = {member_id: _machine(member, by_address) for member_id, member in listed.items()}
+        alarms = {
+            (alarm.alarm, alarm.member_id) for response in responses.values() for alarm in response.alarms
+        }
+        corrupt = {name_by_id.get(member, "") for kind, member in alarms if kind == _CORRUPT}
+        voters = frozenset(name for name in name_by_id.values() if name in group.voters)
+        idle = {name for name, response in responses.items() if not response.serves} | corrupt
         return Members(
             voters,
             voters & idle,
-            frozenset(named.values()) - voters,
+            frozenset(name_by_id.values()) - voters,
             tuple(sorted({_ALARMS.get(kind, str(kind)) for kind, _ in alarms})),
         )
 
     def _asked(self, name: str) -> _Etcd | None:
-        """Asks one control plane; None where it gives no answer.
+        """Query one control-plane node, or return None if it does not respond.
 
-        One whose disk stalls may answer for itself, and gives no alarms: those are asked through raft.
+        A node with a stalled disk may answer local queries, but cannot list alarms, which go through Raft.
         """
         from meshlab.live.talos.errors import TalosError
 
@@ -118,7 +119,7 @@ class Observed:
             return None
 
     def _vault(self, group: RaftGroup) -> Members:
-        """Where the Kubernetes API cannot be asked where the pods are, only the machines count."""
+        """Read Vault's voters. If its pods cannot be listed, assume that every running machine's voter serves."""
         from meshlab.provision.manifests.vault import SET
 
         planned = Members.as_planned(group)
@@ -129,8 +130,8 @@ class Observed:
         up = sorted(pod for pod, machine in pods.items() if machine in set(group.voters) - self.down())
         state = self._autopilot(up)
         healthy = {server.node for server in state.servers if server.healthy} if state else set()
-        answers = _all(lambda pod: _answered(lambda name: self._unsealed(name, name in healthy), pod), up)
-        serving = {pods[pod] for pod, serves in zip(up, answers, strict=True) if serves}
+        responses = _all(lambda pod: _answered(lambda name: self._unsealed(name, name in healthy), pod), up)
+        serving = {pods[pod] for pod, serves in zip(up, responses, strict=True) if serves}
         idle = frozenset(group.voters) - self.down() - serving
         if state is None or not state.voters:
             return Members(planned.voters, idle)
@@ -138,7 +139,7 @@ class Observed:
         return Members(voters & planned.voters, idle & voters, voters - planned.voters)
 
     def _pods(self) -> list[Record] | None:
-        """Lists Vault's pods. One lost answer must not hide a sealed one: a server that is there is asked again."""
+        """List Vault's pods, with retries so that one lost response cannot hide a sealed pod."""
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.kubernetes_snapshot import list_kind
         from meshlab.provision.manifests.vault import NAMESPACE
@@ -151,7 +152,7 @@ class Observed:
             return None
         except KubernetesError as error:  # the kubeconfig cannot be used
             raise StepFailed(f"{denied}: {error}", "needs-you") from None
-        until = time.monotonic() + LOOK_S
+        deadline = time.monotonic() + LOOK_S
         for _ in range(TRIES):
             # Without etcd, a list hangs until it times out on every API server; /readyz fails at once.
             if self._etcd_lost() and not api.ready():
@@ -161,20 +162,24 @@ class Observed:
                 return snapshot.of("Pod")
             if any(read.outcome is Outcome.DENIED for read in snapshot.reads):
                 raise StepFailed(f"{denied}: {snapshot.why_unread('Pod', NAMESPACE)}", "needs-you")
-            if time.monotonic() > until:
+            if time.monotonic() > deadline:
                 break
         return None
 
     def _etcd_lost(self) -> bool:
         """Return whether etcd had no quorum when it was last checked. Makes no call."""
-        seen = {name: found for name, (_, found) in self._seen.copy().items()}
-        etcd = (seen.get(group.name) for group in raft_groups(self._topology) if group.engine == "etcd")
-        return any(one and len(one.voters - one.idle - seen["machines"]) < one.quorum for one in etcd)
+        cached = {name: value for name, (_, value) in self._seen.copy().items()}
+        etcd = (cached.get(group.name) for group in raft_groups(self._topology) if group.engine == "etcd")
+        return any(
+            members and len(members.voters - members.idle - cached["machines"]) < members.quorum
+            for members in etcd
+        )
 
     def _unsealed(self, pod: str, healthy: bool) -> bool | None:
-        """Tells whether a pod is open; None where it gives no answer.
+        """Return whether a pod is unsealed, or None if it does not respond.
 
-        One that answers with an error of its own, as a standby of OpenBao between two seals, is as the leader sees it.
+        If it returns an internal error, as an OpenBao standby does during seal migration, use `healthy`: the
+        leader's view of it.
         """
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.vault import VaultError
@@ -189,7 +194,7 @@ class Observed:
         return health.initialized and not health.sealed
 
     def _autopilot(self, pods: Iterable[str]) -> Autopilot | None:
-        """Gives autopilot's view; None where no pod can be asked with a token."""
+        """Return the autopilot state, or None if no pod can be queried with a token."""
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.live.vault import VaultError
         from meshlab.provision.systems.vault import keys
@@ -211,7 +216,7 @@ class Observed:
 
 @dataclass(frozen=True)
 class _Etcd:
-    """What one control plane says of its etcd."""
+    """The etcd health, members and alarms that one control-plane node reports."""
 
     serves: bool = False
     members: list[Any] | tuple[()] = ()
@@ -223,14 +228,18 @@ _CORRUPT = 2
 
 
 def _machine(member: Any, by_address: dict[str, str]) -> str:
-    """Gives the machine of an etcd member by the address of its peers' port, else the name it goes by."""
+    """Return an etcd member's machine by its peer address, else its hostname or peer URLs."""
     known = (by_address[host] for host in sorted(peer_hosts(member)) if host in by_address)
     return next(known, "") or str(member.hostname or " ".join(member.peer_urls))
 
 
 def _answered(ask: Callable[[str], T | None], name: str) -> T | None:
-    """Gives an answer. A question that gets none may be lost, and a member must not be taken for idle by that."""
-    return next((answer for _ in range(TRIES) if (answer := ask(name)) is not None), None)
+    """Return the first response, retrying so that a lost request does not mark a member as idle."""
+    for _ in range(TRIES):
+        response = ask(name)
+        if response is not None:
+            return response
+    return None
 
 
 def _all(ask: Callable[[str], T], names: list[str]) -> list[T]:
@@ -239,31 +248,33 @@ def _all(ask: Callable[[str], T], names: list[str]) -> list[T]:
 
 
 def rights(plan: Plan, topology: Topology) -> set[Right]:
-    """Gives what the guard's look at Vault takes; nothing where no step of the plan touches a voter of it."""
+    """Return the permissions that the guard needs to inspect Vault, if the plan affects a Vault voter."""
     from meshlab.provision.manifests.vault import NAMESPACE, pods
     from meshlab.provision.systems.vault.operations import SEEING_VOTERS, asking
 
-    touched = Membership(topology).touched
-    voters = [len(group.voters) for step in plan for group in touched(step) if group.engine != "etcd"]
-    if not voters:
+    find_groups = Membership(topology).touched
+    voter_counts = [
+        len(group.voters) for step in plan for group in find_groups(step) if group.engine != "etcd"
+    ]
+    if not voter_counts:
         return set()
-    return on_kubernetes("list", "pods", NAMESPACE) | asking(pods(max(voters))) | SEEING_VOTERS
+    return on_kubernetes("list", "pods", NAMESPACE) | asking(pods(max(voter_counts))) | SEEING_VOTERS
 
 
 def guard_of(topology: Topology, connections: Connections) -> Guard:
-    """Gives a guard that asks the live systems what is down; it asks only for steps that touch a voter."""
-    observed = Observed(topology, connections)
-    return Guard(topology, observed.down, observed.members)
+    """Return a guard that queries the live systems whenever a step affects a voter."""
+    observer = Observed(topology, connections)
+    return Guard(topology, observer.down, observer.members)
 
 
 @contextmanager
 def live_guard(topology: Topology, target: Target) -> Iterator[Guard]:
-    """Gives the guard of a cluster on a target, with connections of its own."""
+    """Yield a live guard with its own connections."""
     with opened(target, topology.name) as context:
         yield guard_of(topology, context.connections)
 
 
 def verdicts(plan: Plan, topology: Topology, target: Target) -> dict[str, Verdict]:
-    """Gives the guard's verdict on each step of a plan, by what is down now."""
+    """Return the guard's verdict on each step, given the current outages."""
     with live_guard(topology, target) as guard:
         return {verdict.step: verdict for verdict in guard.verdicts(plan)}

@@ -1,4 +1,4 @@
-"""How near a raft group comes to losing its quorum while a step works: its margin, and the chance that more fails."""
+"""A Raft group's failure tolerance during a step, and its probability of losing quorum."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from meshlab.model import Component, Topology
 from meshlab.provision.guard.case import Case
 
 _POINTS = 9
-"""How many equally likely durations stand for the whole spread of a step's."""
+"""The number of equally likely durations that approximate a step's duration distribution."""
 
 
 @dataclass(frozen=True)
 class Margin:
-    """One raft group around a step.
+    """A Raft group's failure tolerance around a step.
 
     Parameters
     ----------
     before, meanwhile
-        How many more voters could be lost without losing the quorum; below zero there is none.
+        How many more voters can fail without losing quorum, before and during the step. Negative without quorum.
     risk
-        The probability that it loses its quorum while the step works, because machines, zones or sites of other voters
-        fail in that time. Networks, software and people are not in it.
+        The probability of losing quorum during the step through machine, zone or site failures. Network,
+        software and human failures are not included.
     """
 
     group: str
@@ -47,7 +47,6 @@ class Margin:
 
 
 def margin(case: Case) -> Margin:
-    """Gives the margin of one group around a step, and the risk while it works."""
     quorum = case.members.quorum
     return Margin(case.group.name, len(case.before) - quorum, len(case.left) - quorum, _risk(case))
 
@@ -55,35 +54,39 @@ def margin(case: Case) -> Margin:
 def _risk(case: Case) -> float:
     if len(case.left) < case.members.quorum:
         return 1.0
-    spans = [case.step.duration.quantile((n + 0.5) / _POINTS) for n in range(_POINTS)]
-    return (
-        sum(lost_within(case.membership.topology, case.left, case.members.quorum, s) for s in spans) / _POINTS
-    )
+    durations = [case.step.duration.quantile((index + 0.5) / _POINTS) for index in range(_POINTS)]
+    topology = case.membership.topology
+    risks = [lost_within(topology, case.left, case.members.quorum, duration) for duration in durations]
+    return sum(risks) / _POINTS
 
 
 def lost_within(topology: Topology, voters: frozenset[str], quorum: int, seconds: float) -> float:
-    """Gives the probability that fewer than a quorum of these voters are up at the end, none being mended meanwhile."""
+    """Return the probability that fewer than `quorum` voters survive for `duration_s`, without repairs."""
     machines = [topology.machine(name) for name in sorted(voters)]
-    places = sorted({place for m in machines for place in (m.host, m.zone, m.site) if place})
+    domains = sorted(
+        {domain for machine in machines for domain in (machine.host, machine.zone, machine.site) if domain}
+    )
     total = 0.0
-    for failed, chance in _outcomes([_fails(topology[place], seconds) for place in places]):
-        gone = {place for place, lost in zip(places, failed, strict=True) if lost}
-        up = [1.0]  # by number of voters that are up
+    for failed, probability in _outcomes([_fails(topology[domain], seconds) for domain in domains]):
+        failed_domains = {domain for domain, lost in zip(domains, failed, strict=True) if lost}
+        up = [1.0]  # up[n] is the probability that exactly n voters are up
         for machine in machines:
-            works = (
-                0.0 if {machine.host, machine.zone, machine.site} & gone else 1.0 - _fails(machine, seconds)
+            survival = (
+                0.0
+                if {machine.host, machine.zone, machine.site} & failed_domains
+                else 1.0 - _fails(machine, seconds)
             )
             up = [
-                (up[n] if n < len(up) else 0.0) * (1 - works) + (up[n - 1] if n else 0.0) * works
+                (up[n] if n < len(up) else 0.0) * (1 - survival) + (up[n - 1] if n else 0.0) * survival
                 for n in range(len(up) + 1)
             ]
-        total += chance * sum(up[:quorum])
+        total += probability * sum(up[:quorum])
     return total
 
 
 def _outcomes(chances: list[float]) -> Iterator[tuple[tuple[bool, ...], float]]:
     for failed in product((False, True), repeat=len(chances)):
-        yield failed, math.prod(c if lost else 1 - c for c, lost in zip(chances, failed, strict=True))
+        yield failed, math.prod(p if lost else 1 - p for p, lost in zip(chances, failed, strict=True))
 
 
 def _fails(component: Component, seconds: float) -> float:
@@ -92,6 +95,6 @@ def _fails(component: Component, seconds: float) -> float:
 
 
 def _round(value: float) -> int:
-    """Gives a number with two digits that count."""
+    """Round to two significant digits."""
     digits = max(0, int(math.log10(value)) - 1)
     return int(round(value / 10**digits) * 10**digits)

@@ -1,4 +1,4 @@
-"""The rule for raft groups: enough voters go on while one is taken down, and the last copy of the data stays."""
+"""The safety rule: enough voters must keep serving during a step, and the last copy of the data must survive."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ def ruling_label(ruling: str) -> str:
 
 
 class Refused(MeshlabError):
-    """The guard refuses a plan; the text says which step, why, and what to type to override it."""
+    """The guard refused a plan. The message gives the steps, the reasons and the override phrase."""
 
 
 @dataclass(frozen=True)
 class Refusal:
-    """Why one step must not run now: the group it endangers, who is down already, what would be left."""
+    """A step that must not run now, the Raft group that it endangers, and the reason."""
 
     step: str
     group: str
@@ -34,11 +34,13 @@ class Refusal:
 
 @dataclass(frozen=True)
 class Verdict:
-    """What the guard says of one step of a plan.
+    """The guard's ruling on one step. `margins` covers each existing group that the step affects.
 
-    ``untouched``: it takes no voter down; ``not-founded``: the group of the voter that it takes down does not exist
-    yet; ``safe``: enough voters go on; ``declared``: a destroy takes this quorum, which is what was approved;
-    ``refused``: it must not run, unless overridden. `margins` has each group that it touches and that is there.
+    - ``untouched``: no voter goes down.
+    - ``not-founded``: the affected group is not bootstrapped yet.
+    - ``safe``: enough voters keep serving.
+    - ``declared``: the plan tears the group down intentionally.
+    - ``refused``: the step must not run without an override.
     """
 
     step: str
@@ -49,15 +51,15 @@ class Verdict:
 
     def to_dict(self) -> dict[str, Any]:
         document: dict[str, Any] = {"ruling": self.ruling, "text": self.text, "group": self.group}
-        return document | ({"margins": [m.to_dict() for m in self.margins]} if self.margins else {})
+        return document | ({"margins": [margin.to_dict() for margin in self.margins]} if self.margins else {})
 
 
 def refusal(case: Case) -> Refusal | None:
-    """Judges what a step does to one group.
+    """Apply the safety rule to one step and one group. Return None if the step is safe.
 
-    A voter that serves may be taken down while `Members.enough` others go on; one that does not serve, always. But its
-    data may be taken away only while the others are a quorum, and the last machine that is up with the group's data is
-    left alone, whatever else is lost.
+    A serving voter may go down only while `RaftMembers.min_serving` others keep serving. An idle voter has no
+    such limit. A voter may be wiped only while the others form a quorum. The last running machine with the
+    group's data is never taken down.
     """
     reason = _danger(case)
     return Refusal(case.step.id, case.group.name, reason) if reason else None
@@ -65,53 +67,57 @@ def refusal(case: Case) -> Refusal | None:
 
 def _danger(case: Case) -> str:
     members = case.members
-    left = len(case.left)
+    remaining = len(case.left)
     lost = case.before - case.left
-    if lost and left < members.enough:
-        if left >= members.quorum:
+    if lost and remaining < members.enough:
+        if remaining >= members.quorum:
             return _narrow(case, lost)
         return _no_quorum(case, lost)
-    if case.wiped and left < members.quorum:
+    if case.wiped and remaining < members.quorum:
         return (
-            f"the step wipes {joined(sorted(case.wiped))} while {case.group.name} has no quorum ({left} of"
+            f"the step wipes {joined(sorted(case.wiped))} while {case.group.name} has no quorum ({remaining} of"
             f" {members.size} voters, needs {members.quorum}): recovery may need that data"
         )
-    taken = case.holders - case.membership.up(case.holders, disturbed(case.step))
-    if taken and taken == case.holders:
-        return f"{joined(sorted(taken))} is the last running machine with the data of {case.group.name}"
+    stopped_holders = case.holders - case.membership.up(case.holders, disturbed(case.step))
+    if stopped_holders and stopped_holders == case.holders:
+        return f"{joined(sorted(stopped_holders))} is the last running machine with the data of {case.group.name}"
     return ""
 
 
 def _no_quorum(case: Case, lost: Collection[str]) -> str:
     members = case.members
-    left = len(case.left)
-    had = "" if len(case.before) >= members.quorum else " has already lost quorum and"
+    remaining = len(case.left)
+    already_lost = "" if len(case.before) >= members.quorum else " has already lost quorum and"
     return (
-        f"{_said(case, lost)}: {case.group.name}{had} would have {left} of {members.size} voters and needs"
-        f" {members.quorum}: no quorum{_consequences(case.membership, {*case.down, *lost})}"
+        f"{_said(case, lost)}: {case.group.name}{already_lost} would have {remaining} of {members.size} voters"
+        f" and needs {members.quorum}: no quorum{_consequences(case.membership, {*case.down, *lost})}"
     )
 
 
 def _narrow(case: Case, lost: Collection[str]) -> str:
-    away = sorted(case.members.voters - case.before)
-    way = f"bring back {joined(away)} first" if away else "take the voters down one at a time"
-    return f"{_said(case, lost)}: {case.group.name} would be one failure away from losing quorum; {way}"
+    unavailable = sorted(case.members.voters - case.before)
+    remedy = (
+        f"bring back {joined(unavailable)} first" if unavailable else "take the voters down one at a time"
+    )
+    return f"{_said(case, lost)}: {case.group.name} would be one failure away from losing quorum; {remedy}"
 
 
 def _said(case: Case, lost: Collection[str]) -> str:
-    """Says who goes down while who is away already."""
+    """Describe the voters that the step takes down and those that are already unavailable."""
     group = case.group.name
     members = case.members
-    dark = sorted(members.voters - case.holders)
-    waits = sorted(case.holders & members.idle)
-    others = sorted(set(case.group.voters) - members.voters)
-    away = [f"{joined(dark)} {_is(dark)} already down"] if dark else []
-    away += [f"{joined(waits)} {_is(waits)} up but not participating in {group}"] if waits else []
-    away += [f"{joined(others)} {_is(others)} not voting in {group}"] if others else []
+    down = sorted(members.voters - case.holders)
+    idle = sorted(case.holders & members.idle)
+    non_voters = sorted(set(case.group.voters) - members.voters)
+    clauses = [f"{joined(down)} {_is(down)} already down"] if down else []
+    clauses += [f"{joined(idle)} {_is(idle)} up but not participating in {group}"] if idle else []
+    clauses += [f"{joined(non_voters)} {_is(non_voters)} not voting in {group}"] if non_voters else []
     if members.strangers:
-        named = sorted(members.strangers)
-        away.append(f"{group} includes {joined(named)}, which {_is(named)} not in the spec")
-    return f"the step takes {joined(sorted(lost))} down" + (f" while {' and '.join(away)}" if away else "")
+        unknown = sorted(members.strangers)
+        clauses.append(f"{group} includes {joined(unknown)}, which {_is(unknown)} not in the spec")
+    return f"the step takes {joined(sorted(lost))} down" + (
+        f" while {' and '.join(clauses)}" if clauses else ""
+    )
 
 
 def _consequences(membership: Membership, down: set[str]) -> str:
@@ -120,8 +126,8 @@ def _consequences(membership: Membership, down: set[str]) -> str:
 
     topology = membership.topology
     states = standing(topology, {name for name in down if name in topology})
-    out = sorted(name for name, state in states.items() if not state.serving and name not in down)
-    return f"; would be unavailable: {listed(out)}" if out else ""
+    unavailable = sorted(name for name, state in states.items() if not state.serving and name not in down)
+    return f"; would be unavailable: {listed(unavailable)}" if unavailable else ""
 
 
 def _is(names: Collection[str]) -> str:
@@ -129,6 +135,6 @@ def _is(names: Collection[str]) -> str:
 
 
 def joined(names: Iterable[str]) -> str:
-    """Gives names as a person would list them."""
+    """Join names as in "a, b and c"."""
     listed = list(names)
     return " and ".join(listed) if len(listed) < 3 else ", ".join(listed[:-1]) + " and " + listed[-1]
