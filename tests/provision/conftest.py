@@ -16,6 +16,7 @@ from meshlab.model.spec import reference
 
 @pytest.fixture
 def world(tmp_path: Path) -> World:
+    """A fake live system that records resource creations on disk."""
     return World(tmp_path / "world")
 
 

@@ -1,4 +1,4 @@
-"""A cluster that others made is asked for its design, and day two is worked on it with its own keys."""
+"""Importing a running cluster that another tool created, and operating it with the imported credentials."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SUBNET = 73
 
 
 async def made(site: Cluster) -> None:
-    """One master and a worker, as somebody else brought them up."""
+    """Bring up one control-plane node and one worker without meshlab."""
     (master,) = await site.control_planes(1)
     await until(lambda: (s := master.services.get("apid")) and s.state == "Running", "apid")
     await call(site.client(11).bootstrap)
@@ -40,12 +40,12 @@ async def made(site: Cluster) -> None:
 
 
 def sized(config: Talosconfig, target: Target) -> set[str]:
-    """What the cluster's own API knows the size of, once there is one: nodes, and what runs on them."""
+    """Return the nodes and workloads for which Kubernetes reports CPU, once its API is up."""
     try:
-        found = running(config, target)
+        discovered = running(config, target)
     except (InputError, TalosError):
         return set()
-    parts = (part for one in found.stated for part in one.parts if part.get("cores"))
+    parts = (part for partial_spec in discovered.stated for part in partial_spec.parts if part.get("cores"))
     return {part.name for part in parts if part.get("controller") not in ("static", "daemonset")}
 
 
@@ -53,50 +53,52 @@ def sized(config: Talosconfig, target: Target) -> set[str]:
 def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
     tmp_path: Path, target: Target
 ) -> None:
-    async def story() -> None:
+    async def run_scenario() -> None:
         async with (
             cluster(tmp_path / "site", shared_bundle(), SUBNET) as site,
             with_kubernetes(site, {"master-1": site.address(11), "worker-1": site.address(21)}),
         ):
             await made(site)
             config = replace(site.talosconfig, endpoints=(site.address(11),))
-            settled = {"master-1", "worker-1", "coredns"}
-            await call(clock.until, lambda: sized(config, target) == settled, "both nodes, and their DNS")
-            await call(imported, config, site)
+            expected = {"master-1", "worker-1", "coredns"}
+            await call(clock.until, lambda: sized(config, target) == expected, "both nodes, and their DNS")
+            await call(check_import, config, site)
 
-    def imported(config: Talosconfig, site: Cluster) -> None:
-        theirs, spec, where = (tmp_path / name for name in ("talosconfig", "cluster.yaml", "target.json"))
-        theirs.write_text(config.to_yaml().reveal())
-        way = ReachRule("0.0.0.0/0", "endpoint", site.address(11))  # as talosctl reaches the worker
-        replace(target, reach=(way,)).save(where)
-        words = ["import", "--live", str(theirs), "--target", str(where), "-o", str(spec)]
-        done = CliRunner().invoke(app, words)
-        assert done.exit_code == 0 and "credentials stored in" in done.stderr, done.output
+    def check_import(config: Talosconfig, site: Cluster) -> None:
+        talosconfig_file, spec, target_file = (
+            tmp_path / name for name in ("talosconfig", "cluster.yaml", "target.json")
+        )
+        talosconfig_file.write_text(config.to_yaml().reveal())
+        rule = ReachRule("0.0.0.0/0", "endpoint", site.address(11))  # as talosctl reaches the worker
+        replace(target, reach=(rule,)).save(target_file)
+        argv = ["import", "--live", str(talosconfig_file), "--target", str(target_file), "-o", str(spec)]
+        result = CliRunner().invoke(app, argv)
+        assert result.exit_code == 0 and "credentials stored in" in result.stderr, result.output
         assert "PRIVATE KEY" not in spec.read_text()
-        worked_on(load(spec), Target.load(where), site)
-        renewed(load(spec), where, words)
-        found = running(config, Target.load(where))
-        other = replace(found, secrets=replace(found.secrets, cluster_id="another's"))
+        check_operations(load(spec), Target.load(target_file), site)
+        check_renewal(load(spec), target_file, argv)
+        discovered = running(config, Target.load(target_file))
+        other = replace(discovered, secrets=replace(discovered.secrets, cluster_id="another's"))
         with pytest.raises(InputError, match="already holds secrets"):
-            keep(other, load(spec), Target.load(where))
+            keep(other, load(spec), Target.load(target_file))
 
-    def renewed(topology: Topology, where: Path, words: list[str]) -> None:
-        """Access ends one day: a plan renews it, and so does the same import."""
+    def check_renewal(topology: Topology, where: Path, words: list[str]) -> None:
+        """Expiring credentials are renewed by a plan, or by repeating the import."""
         spec = words[-1]
         short = Talosconfig.issue(shared_bundle(), "ours", lifetime=timedelta(days=20))
         with opened(Target.load(where), topology.name) as context:
             context.strongbox.put(TALOSCONFIG, short.to_yaml(), replace=True)
-        said = CliRunner().invoke(app, ["status", spec, "--target", str(where)])
-        assert f"`meshlab apply {spec} --target {where}` renews them" in " ".join(said.output.split())
+        status = CliRunner().invoke(app, ["status", spec, "--target", str(where)])
+        assert f"`meshlab apply {spec} --target {where}` renews them" in " ".join(status.output.split())
         assert [step.id for step in plan_bringup(topology, Target.load(where)).changes] == [
             "strongbox/talosconfig"
         ]
         assert CliRunner().invoke(app, words).exit_code == 0
-        said = CliRunner().invoke(app, ["status", spec, "--target", str(where)])
-        assert said.exit_code == 0 and "renews" not in said.output, said.output
+        status = CliRunner().invoke(app, ["status", spec, "--target", str(where)])
+        assert status.exit_code == 0 and "renews" not in status.output, status.output
 
-    def worked_on(topology: Topology, target: Target, site: Cluster) -> None:
-        assert {(m.name, m.role, m.address) for m in topology.machines} == {
+    def check_operations(topology: Topology, target: Target, site: Cluster) -> None:
+        assert {(machine.name, machine.role, machine.address) for machine in topology.machines} == {
             ("master-1", "control-plane", site.address(11)),
             ("worker-1", "worker", site.address(21)),
         }
@@ -114,7 +116,7 @@ def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
         with pytest.raises(CannotPlan, match="was imported"):
             destroy(topology, target)
 
-    asyncio.run(story())
+    asyncio.run(run_scenario())
 
 
 def test_who_cannot_tell_enough_is_named(target: Target) -> None:

@@ -1,4 +1,4 @@
-"""The preflight checklist against emulated AWS, Omni, Talos and a registry, judged by the calls they receive."""
+"""The preflight checklist against emulated AWS, Omni, Talos and a registry, checked by the calls they receive."""
 
 from __future__ import annotations
 
@@ -106,8 +106,8 @@ def failures(live: Any) -> set[str]:
     ],
 )
 def test_doctor_finds_a_planted_problem_and_apply_changes_nothing(lab: Lab, problem: str, aws: Any) -> None:
-    expected, plant = PLANTED[problem]
-    assert failures(lab.start(**{"aws": aws, **plant})) == set(expected.split())
+    expected, setup = PLANTED[problem]
+    assert failures(lab.start(**{"aws": aws, **setup})) == set(expected.split())
     lab.assert_untouched()
     error = lab.command("apply", "--yes").exception
     assert isinstance(error, MeshlabError) and not isinstance(error, InputError)
@@ -209,11 +209,11 @@ def test_an_approval_that_names_the_disk_installs_on_it(lab: Lab) -> None:
 def stopped_at_the_occupied_disk(lab: Lab) -> tuple[Any, Plan]:
     """Start the machine's steps without the checklist, as when a disk first appears during a run."""
     live = lab.start(**OCCUPIED)
-    whole = plan_bringup(live, lab.target, looked=False)
+    full_plan = plan_bringup(live, lab.target, looked=False)
     last = "talos/rack-1-volumes"
-    # Without the bootstrap step, the quorum guard would take etcd for running.
-    steps = (replace(step, effects=()) for step in whole if step.id in {last, *whole.ancestors(last)})
-    plan = replace(whole, steps=tuple(steps))
+    # Without the bootstrap step, the quorum guard would assume that etcd is running.
+    steps = (replace(step, effects=()) for step in full_plan if step.id in {last, *full_plan.ancestors(last)})
+    plan = replace(full_plan, steps=tuple(steps))
     assert start(plan, live, lab.target).wait() is Outcome.NEEDS_YOU
     assert set(lab.calls) <= READS
     return live, plan

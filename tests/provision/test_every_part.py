@@ -1,4 +1,4 @@
-"""A healthy cluster with every single part missing, silent or cut off, and many pairs: the plan names what broke."""
+"""Break each resource, machine and tunnel of a healthy cluster, and check that the plan identifies it."""
 
 from __future__ import annotations
 
@@ -43,49 +43,49 @@ ON_A_POD = ("unseal", "certificate")
 
 @pytest.fixture
 def look(cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch) -> Look:
-    """Looks at the healthy cluster with something broken; it was brought up in this life, as the journal says."""
+    """A function that plans against a fully provisioned cluster with the given faults."""
     plan = plan_bringup(cluster, target, looked=False)
-    world = HealthyCluster(plan, cluster)
-    on_aws(world, monkeypatch)
+    fake_cluster = HealthyCluster(plan, cluster)
+    on_aws(fake_cluster, monkeypatch)
     monkeypatch.setattr(configuration, "config_differences", lambda *_: ())
 
-    def secret(operation: _SecretObject, context: Context) -> Probe:
-        return Absent() if operation.step.id in world.broken.gone else Found()
+    def probe_secret(operation: _SecretObject, context: Context) -> Probe:
+        return Absent() if operation.step.id in fake_cluster.broken.gone else Found()
 
-    monkeypatch.setattr(_SecretObject, "probe", secret)
-    here = context(target)
+    monkeypatch.setattr(_SecretObject, "probe", probe_secret)
+    base_context = context(target)
     reply = b'{"keys_base64": ["a2V5"], "root_token": "root"}'
     for name in (TALOS_SECRETS, TALOSCONFIG, INIT_REPLY):
-        here.strongbox.put(name, Secret(reply, name=name))
+        base_context.strongbox.put(name, Secret(reply, name=name))
     served = pki.issue(
         pki.new_authority("ecdsa"), usage="server", common_name="vault", lifetime=timedelta(days=9)
     )
-    here.strongbox.put(VAULT_CERTIFICATE, Secret(f"{served.certificate}\0{served.key.reveal()}"))
+    base_context.strongbox.put(VAULT_CERTIFICATE, Secret(f"{served.certificate}\0{served.key.reveal()}"))
 
-    def shown(api: object, namespace: str, pod: str, port: int) -> str:
-        if world.away(world.pods[pod]):
+    def read_certificate(api: object, namespace: str, pod: str, port: int) -> str:
+        if fake_cluster.away(fake_cluster.pods[pod]):
             raise KubernetesError("no answer")
         return served.certificate
 
-    def newest(api: object, namespace: str, pod: str, *_: object) -> bytes:
-        shown(api, namespace, pod, 0)
+    def read_latest_snapshot(api: object, namespace: str, pod: str, *_: object) -> bytes:
+        read_certificate(api, namespace, pod, 0)
         return f"{time.time():.0f} vault.snap".encode()
 
-    monkeypatch.setattr(kubernetes_streams, "certificate", shown)
-    monkeypatch.setattr(kubernetes_streams, "run", newest)
-    here.strongbox.put(VAULT_AUTHORITY, Secret(f"{authority().certificate}\0"))
-    here.strongbox.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
+    monkeypatch.setattr(kubernetes_streams, "certificate", read_certificate)
+    monkeypatch.setattr(kubernetes_streams, "run", read_latest_snapshot)
+    base_context.strongbox.put(VAULT_AUTHORITY, Secret(f"{authority().certificate}\0"))
+    base_context.strongbox.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
     with journal_of(target) as journal:
         journal.begin("earlier", "hash", "bring-up", 0)
         for step in plan:
             journal.add("earlier", step.id, Kind.RESULT)
 
-    def looked(broken: Broken) -> Plan:
-        world.broken = broken
+    def compare_degraded(broken: Broken) -> Plan:
+        fake_cluster.broken = broken
         with journal_of(target) as journal:
-            return compare(plan, here.within(connections=world), journal)
+            return compare(plan, base_context.within(connections=fake_cluster), journal)
 
-    return looked
+    return compare_degraded
 
 
 def did(plan: Plan, *actions: Action) -> set[str]:
@@ -97,16 +97,18 @@ def waits(plan: Plan) -> set[str]:
 
 
 def things(plan: Plan) -> list[str]:
-    """What can be taken away by itself: everything that is made in the cluster, but what is done once."""
-    kept = {*ONCE, *waits(plan), "talos/kubeconfig", "vault/autopilot"}
-    no_things = ("strongbox", "vault/unseal", "vault/certificate")
+    """Return the steps that create a resource which can be deleted on its own."""
+    excluded = {*ONCE, *waits(plan), "talos/kubeconfig", "vault/autopilot"}
+    excluded_prefixes = ("strongbox", "vault/unseal", "vault/certificate")
     return [
-        s.id for s in plan if s.intent == "ensure" and s.id not in kept and not s.id.startswith(no_things)
+        step.id
+        for step in plan
+        if step.intent == "ensure" and step.id not in excluded and not step.id.startswith(excluded_prefixes)
     ]
 
 
 def inside(plan: Plan, part: str) -> set[str]:
-    """What is not as it should be without a part: a machine's configuration and Vault pod, a route to a gateway."""
+    """Return the steps that losing a resource also affects, such as a machine's configuration and Vault pod."""
     on_aws = {
         "aws/vpc": {"aws/vpc-dns", "aws/gateway", "aws/routes", "aws/endpoint"},
         "aws/gateway": {"aws/routes"},
@@ -114,20 +116,22 @@ def inside(plan: Plan, part: str) -> set[str]:
     if part in on_aws or part.startswith("aws/subnet"):
         return on_aws.get(part, {"aws/routes"})
     machine = part.removeprefix("aws/").removeprefix("talos/").removesuffix("-config")
-    pods = {f"master-{n + 1}": {f"vault/{what}-vault-{n}" for what in ON_A_POD} for n in range(3)}
-    found = {f"talos/{machine}-config", f"aws/address-{machine}"} if part == f"aws/{machine}" else set()
-    return found | pods.get(machine, set())
+    pods = {f"master-{n + 1}": {f"vault/{action}-vault-{n}" for action in ON_A_POD} for n in range(3)}
+    machine_steps = (
+        {f"talos/{machine}-config", f"aws/address-{machine}"} if part == f"aws/{machine}" else set()
+    )
+    return machine_steps | pods.get(machine, set())
 
 
 def check(cluster: Topology, plan: Plan, gone: set[str], away: set[str]) -> None:
-    """The parts that are gone are to be made, what is on them cannot be seen, waits wait, and all else stays."""
+    """Assert that missing resources are recreated, and that only they and their dependents are affected."""
     dependants = set().union(
-        *(inside(plan, part) for part in gone), *(inside(plan, f"aws/{m}") for m in away)
+        *(inside(plan, resource) for resource in gone), *(inside(plan, f"aws/{machine}") for machine in away)
     )
     if len({name for name in dependants if name.startswith("vault/unseal")}) > 1:  # no pod can be active
         dependants |= {step.id for step in plan if step.system == "vault"}
     touched = did(plan, Action.CREATE, Action.CHANGE, Action.UNREACHABLE) - waits(plan)
-    # DNS that is off on a VPC that is there is switched on.
+    # Enabling DNS on an existing VPC is a change, not a creation.
     assert gone <= did(plan, Action.CREATE) | (did(plan, Action.CHANGE) & {"aws/vpc-dns"})
     assert touched <= gone | dependants
     assert not {*ONCE} & did(plan, Action.CREATE, Action.WAIT, Action.CHANGE)
@@ -139,10 +143,10 @@ def test_a_healthy_cluster_needs_nothing(look: Look) -> None:
 
 
 def test_every_single_thing_that_is_gone(look: Look, cluster: Topology) -> None:
-    every = things(look(Broken()))
-    assert len(every) > 45
-    for part in every:
-        check(cluster, look(Broken(gone=frozenset({part}))), {part}, set())
+    resources = things(look(Broken()))
+    assert len(resources) > 45
+    for resource in resources:
+        check(cluster, look(Broken(gone=frozenset({resource}))), {resource}, set())
 
 
 def test_every_single_machine_without_power(look: Look, cluster: Topology) -> None:
@@ -155,7 +159,9 @@ def test_every_single_machine_without_power(look: Look, cluster: Topology) -> No
 def test_every_single_tunnel_that_is_cut(look: Look, cluster: Topology) -> None:
     for pair in combinations([machine.name for machine in cluster.machines], 2):
         plan = look(Broken(cut=frozenset({pair})))
-        assert did(plan, Action.WAIT) == {"talos/mesh"} and {s.id for s in plan.changes} == {"talos/mesh"}
+        assert did(plan, Action.WAIT) == {"talos/mesh"} and {step.id for step in plan.changes} == {
+            "talos/mesh"
+        }
 
 
 def test_every_single_pod_that_is_sealed(look: Look) -> None:
@@ -181,7 +187,7 @@ def test_many_pairs_of_things(look: Look, cluster: Topology) -> None:
 
 
 def test_the_guard_rules_as_in_the_healthy_cluster_minus_the_part(look: Look, cluster: Topology) -> None:
-    """One instance ended: every configuration was `create`, the guard was off, and both survivors rebooted at once."""
+    """A terminated instance must not disable the guard and let both surviving voters reboot."""
     plan = look(Broken(gone=frozenset({"aws/master-2"})))
     changes = {f"talos/master-{n}-config": Action.CHANGE for n in (1, 3)}
     renamed = replace(plan, actions={**plan.actions, **changes})

@@ -1,4 +1,4 @@
-"""`meshlab hold`: the durable flag of a run, set and taken away from a terminal."""
+"""Pausing, releasing and stopping a run with `meshlab hold`."""
 
 from __future__ import annotations
 

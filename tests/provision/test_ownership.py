@@ -68,7 +68,7 @@ def test_a_bound_talos_cluster_allows_only_reboots_and_snapshots_until_adopted(
     }
     steps = [Step(id=name, system="talos", title="", why="", operation=name) for name in sorted(names)]
     with opened(bound, cluster.name) as context:
-        refused = {name for name, found in find_unowned(steps, context).by_step.items() if found}
+        refused = {name for name, resources in find_unowned(steps, context).by_step.items() if resources}
         assert refused == names - WITHOUT_STATE
         (adoption,) = plan_adoption(cluster, bound)
         settle(adoption, context)
@@ -120,6 +120,6 @@ def test_an_import_does_not_record_a_vip_as_a_machines_address(
         f"version: v1alpha1\ncluster: {{controlPlane: {{endpoint: 'https://{endpoint}:6443'}}}}\n"
         f"machine:\n  type: controlplane\n  network: {network}\n"
     )
-    listed = [SimpleNamespace(ip=ip_address(one).packed) for one in addresses.split()]
+    listed = [SimpleNamespace(ip=ip_address(address).packed) for address in addresses.split()]
     member = SimpleNamespace(hostname="master-1", machine_type=2, addresses=listed)
     assert _member(member, [stated_in(text, "master-1.yaml")]).get("address") == expected

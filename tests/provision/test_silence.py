@@ -1,4 +1,4 @@
-"""Silence is not absence: what nobody answers for is never planned as a creation, and drift says so."""
+"""An unreachable resource is never treated as absent, and configuration drift never reveals secrets."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from support.provision.operation_context import context
 
 @operation("fake.silent")
 class Silent(Named):
-    """Nobody answers."""
+    """An operation on a host that never responds."""
 
     def probe(self, context: Context) -> Probe:
         raise StepFailed("no answer from 10.0.0.1", "retry", silent=True)
@@ -27,7 +27,7 @@ class Silent(Named):
 
 @operation("fake.not-yet")
 class NotYet(Waiting):
-    """Waits for what does not come."""
+    """A wait that is never satisfied."""
 
     def look(self, context: Context) -> Probe:
         return Absent("1 of 3 are there")
@@ -35,7 +35,7 @@ class NotYet(Waiting):
 
 @operation("fake.contradiction")
 class Contradiction(Named):
-    """Two answers."""
+    """An operation that finds two matching resources."""
 
     def probe(self, context: Context) -> Probe:
         return Unclear("there are two of them")
@@ -96,11 +96,11 @@ def test_a_configuration_equal_to_the_plans_has_no_drift() -> None:
 
 
 def test_secrets_are_compared_and_never_shown() -> None:
-    found = config_drift(
+    diffs = config_drift(
         text(CONFIG.format(token="canary1", key="canary2")),
         text(CONFIG.format(token="canary3", key="canary4")),
     )
-    assert list(map(str, found)) == [
+    assert list(map(str, diffs)) == [
         "machine.ca.key differs (value hidden)",
         "machine.token differs (value hidden)",
     ]
@@ -120,7 +120,7 @@ def test_silence_is_its_own_outcome_of_a_look() -> None:
 
 
 class _Dark:
-    """Machines without power: every question waits in vain."""
+    """A fake route and Talos client on which every request times out."""
 
     def __init__(self) -> None:
         self.asked = 0
@@ -140,16 +140,16 @@ class _Dark:
 
 def test_nobody_waits_a_third_time_for_a_silent_machine_in_one_look(target, monkeypatch) -> None:
     connections = context(target).connections
-    dark = _Dark()
-    monkeypatch.setattr(connections, "reach", dark)
+    machines = _Dark()
+    monkeypatch.setattr(connections, "reach", machines)
 
-    def ask() -> None:
+    def request_version() -> None:
         with pytest.raises(TalosError, match="no answer within 4 s"), connections.talos("10.0.0.1") as client:
             client.version()
 
     with connections.one_look():
         for _ in range(5):
-            ask()
-        assert dark.asked == 2
-    ask()
-    assert dark.asked == 3
+            request_version()
+        assert machines.asked == 2
+    request_version()
+    assert machines.asked == 3

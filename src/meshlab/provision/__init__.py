@@ -1,5 +1,6 @@
-"""Step, Plan, guard, journal and executor; the bring-up and destroy steps of each system.
+"""Plan and execute cluster bring-up, maintenance and destruction.
 
-A Plan is an explicit execution graph, made once and saved; the runner only walks it. Start at `bringup.plan_bringup`,
-`run.attach.start_or_attach` and `plan.step.Step`.
+A `Plan` is an explicit graph of steps that is built once and saved. The guard checks its safety, and the runner
+executes it and records each step in a journal. Start at `bringup.plan_bringup`, `run.attach.start_or_attach`
+and `plan.step.Step`.
 """

@@ -1,7 +1,8 @@
-"""A cluster that runs already: what it tells of itself becomes a spec, and its keys let day two be worked on it.
+"""Import a running cluster: derive a spec from it and store its credentials for day-2 operations.
 
-Members of the cluster are asked for their configurations, Kubernetes for its nodes and what runs on them. Whoever made
-the cluster goes on making it: a plan for the whole of it only looks, for it would undo what no spec can say.
+Machine configurations come from Talos; nodes and workloads come from Kubernetes. The tool that created the
+cluster keeps managing it. A bring-up plan for it only runs checks, because reconciling would undo settings that
+a spec cannot express.
 """
 
 from __future__ import annotations
@@ -36,20 +37,20 @@ if TYPE_CHECKING:
 
 LOOK = Takes(1.0, 0.5, 0.5)
 ADOPTED = "adopted"
-"""Name in the strongbox that says that others made the cluster."""
+"""The secret store entry that marks a cluster as created by another tool."""
 _CALL_S = 10.0
 _CONTROL_PLANE = (1, 2)
-"""`MachineType` of Talos' members: init and control plane."""
+"""The Talos `MachineType` values of init and control-plane nodes."""
 
 
 @dataclass(frozen=True)
 class Running:
-    """What a running cluster told: what it states, for the importers, and its keys.
+    """The partial specs and credentials read from a running cluster.
 
     Parameters
     ----------
-    silent
-        The members that gave no answer, and what of the cluster could not be asked.
+    read_errors
+        One message for each member or API that could not be read.
     """
 
     stated: tuple[Stated, ...]
@@ -59,12 +60,12 @@ class Running:
 
 
 def running(talosconfig: Talosconfig, target: Target) -> Running:
-    """Asks a running cluster for all that it can tell of itself.
+    """Read the members, configurations, workloads and credentials of a running cluster.
 
     Raises
     ------
     InputError
-        The talosconfig leads through Omni, or to nobody who answers an administrator.
+        The talosconfig connects through Omni, or no endpoint grants it administrator access.
     """
     from meshlab.importers.configs.kubectl import stated_snapshot
     from meshlab.importers.partial_spec import Stated
@@ -78,72 +79,76 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
             " `meshlab apply SPEC --adopt`",
         )
     with ExitStack() as stack:
-        ways = stack.enter_context(closing(Ways(target, talosconfig.context)))
+        routes = stack.enter_context(closing(Ways(target, talosconfig.context)))
 
-        def talos(address: str) -> TalosClient:
-            return stack.enter_context(ways.talos(address, talosconfig, timeout_s=_CALL_S))
+        def connect_talos(address: str) -> TalosClient:
+            return stack.enter_context(routes.talos(address, talosconfig, timeout_s=_CALL_S))
 
-        first, specs = _members(talos, (*talosconfig.endpoints, *talosconfig.nodes))
+        first_client, member_specs = _members(connect_talos, (*talosconfig.endpoints, *talosconfig.nodes))
         configurations = {}
-        silent = []
-        for member in map(_member, specs):
+        read_errors = []
+        for member in map(_member, member_specs):
             try:
-                configurations[member.name] = talos(str(member.said["address"])).machine_configuration()
+                configurations[member.name] = connect_talos(
+                    str(member.said["address"])
+                ).machine_configuration()
             except LiveError as error:
-                silent.append(f"{member.name}: {error}")
+                read_errors.append(f"{member.name}: {error}")
         secrets = _secrets(configurations.values())
-        kubeconfig = first.kubeconfig()
-        stated = [stated_in(text.reveal(), f"{name}.yaml") for name, text in configurations.items()]
-        members = tuple(_member(spec, stated) for spec in specs)
-        masters = [str(m.said["address"]) for m in members if m.said["role"] == "control-plane"]
+        kubeconfig = first_client.kubeconfig()
+        partial_specs = [stated_in(text.reveal(), f"{name}.yaml") for name, text in configurations.items()]
+        members = tuple(_member(spec, partial_specs) for spec in member_specs)
+        control_plane = [
+            str(member.said["address"]) for member in members if member.said["role"] == "control-plane"
+        ]
         try:
-            snapshot = _workloads(kubeconfig, ways, masters)
-            stated.insert(0, stated_snapshot(snapshot, running=True))
+            snapshot = _workloads(kubeconfig, routes, control_plane)
+            partial_specs.insert(0, stated_snapshot(snapshot, running=True))
         except LiveError as error:
-            silent.append(f"Kubernetes workloads: {error}")
-    return Running((*stated, Stated(members)), secrets, kubeconfig, tuple(silent))
+            read_errors.append(f"Kubernetes workloads: {error}")
+    return Running((*partial_specs, Stated(members)), secrets, kubeconfig, tuple(read_errors))
 
 
 def through_its_endpoints(talosconfig: Talosconfig, path: Path) -> Target:
-    """Gives a new target whose machines are reached as `talosctl` reaches them: through the endpoints."""
-    way = ReachRule("0.0.0.0/0", "endpoint", ",".join(talosconfig.endpoints))
-    return Target(path.stem, state_root() / path.stem, reach=(way,))
+    """Return a new target that reaches machines through the talosconfig's endpoints, as `talosctl` does."""
+    rule = ReachRule("0.0.0.0/0", "endpoint", ",".join(talosconfig.endpoints))
+    return Target(path.stem, state_root() / path.stem, reach=(rule,))
 
 
 def _members(talos: Callable[[str], TalosClient], addresses: Sequence[str]) -> tuple[TalosClient, list[Any]]:
-    """Gives the first machine that answers, and the members of the cluster as it knows them."""
+    """Return a client for the first machine that lists cluster members, and that list."""
     from meshlab.live.talos.resources import MEMBER
 
-    why = "the talosconfig has no endpoints"
+    problem = "the talosconfig has no endpoints"
     for address in dict.fromkeys(addresses):
         try:
             client = talos(address)
             specs = [resource.spec for resource in client.list(MEMBER)]
         except LiveError as error:
-            why = str(error)
+            problem = str(error)
             continue
         if specs:
             return client, specs
-        why = f"{address} lists no cluster members: Talos discovery is disabled"
-    raise InputError.single("--live", why, "use an os:admin talosconfig with reachable endpoints")
+        problem = f"{address} lists no cluster members: Talos discovery is disabled"
+    raise InputError.single("--live", problem, "use an os:admin talosconfig with reachable endpoints")
 
 
 def _member(spec: Any, configurations: Sequence[Stated] = ()) -> Part:
     from meshlab.importers.partial_spec import Part
 
-    addresses = [str(ip_address(one.ip)) for one in spec.addresses]
+    addresses = [str(ip_address(address.ip)) for address in spec.addresses]
     role = "control-plane" if spec.machine_type in _CONTROL_PLANE else "worker"
-    said = {"address": _own_address(addresses, configurations), "role": role}
-    return Part(Machine, spec.hostname.partition(".")[0], said, "Talos cluster discovery")
+    attributes = {"address": _own_address(addresses, configurations), "role": role}
+    return Part(Machine, spec.hostname.partition(".")[0], attributes, "Talos cluster discovery")
 
 
 def _own_address(addresses: Sequence[str], configurations: Sequence[Stated]) -> str:
     """Return a member's first address that is not a virtual IP. Talos lists a VIP with the node that holds it."""
-    parts = [part for one in configurations for part in one.parts]
+    parts = [part for config in configurations for part in config.parts]
     vips = {part.get("address") for part in parts if part.get("technology") == "vip"}
     first, *others = [address for address in addresses if address not in vips] or addresses
     # kube-vip's address is in the machine configuration only as the endpoint.
-    if first in {urlsplit(str(one.networks.get("endpoint", ""))).hostname for one in configurations}:
+    if first in {urlsplit(str(config.networks.get("endpoint", ""))).hostname for config in configurations}:
         subnet = ip_network(f"{first}/{64 if ':' in first else 24}", strict=False)
         return next((address for address in others if ip_address(address) in subnet), first)
     return first
@@ -152,7 +157,7 @@ def _own_address(addresses: Sequence[str], configurations: Sequence[Stated]) -> 
 def _secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
     from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError, UnsupportedConfiguration
 
-    why = "no machine returned its Talos configuration, so the cluster cannot be imported"
+    problem = "no machine returned its Talos configuration, so the cluster cannot be imported"
     for text in configurations:
         try:
             return SecretsBundle.from_configuration(text)
@@ -161,8 +166,8 @@ def _secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
                 "--live", str(error), "bind your own clients for read-only access"
             ) from None
         except SecretsBundleError as error:  # a worker has no keys
-            why = str(error)
-    raise InputError.single("--live", why, "use a talosconfig with the os:admin role")
+            problem = str(error)
+    raise InputError.single("--live", problem, "use a talosconfig with the os:admin role")
 
 
 def _workloads(kubeconfig: Secret[str], ways: Ways, masters: Sequence[str]) -> Snapshot:
@@ -177,31 +182,33 @@ def _workloads(kubeconfig: Secret[str], ways: Ways, masters: Sequence[str]) -> S
 
 
 def keep(found: Running, topology: Topology, target: Target) -> None:
-    """Keeps the keys of a running cluster, so that day two is worked on it from here; done again, it renews them.
+    """Store or renew an imported cluster's credentials for day-2 operations.
 
     Raises
     ------
     InputError
-        There is another cluster of that name here already, or one that was brought up from here.
+        The target already holds another cluster of that name, or one that meshlab created.
     """
     from meshlab.live.talos.talosconfig import Talosconfig
 
-    masters = [machine.address for machine in topology.control_plane]
-    own = Talosconfig.issue(found.secrets, topology.name, endpoints=masters)
+    control_plane = [machine.address for machine in topology.control_plane]
+    talosconfig = Talosconfig.issue(found.secrets, topology.name, endpoints=control_plane)
     with opened(target, topology.name) as context:
-        box = context.strongbox
-        ours = ADOPTED in box and context.connections.talos_secrets.cluster_id == found.secrets.cluster_id
-        if set(box.names()) - {OWNERSHIP} and not ours:
+        store = context.strongbox
+        already_imported = (
+            ADOPTED in store and context.connections.talos_secrets.cluster_id == found.secrets.cluster_id
+        )
+        if set(store.names()) - {OWNERSHIP} and not already_imported:
             raise InputError.single(
                 "--live",
                 f"{target.directory} already holds secrets for a cluster named {topology.name}",
                 "rename this cluster in the spec, or use another target",
             )
-        box.change(
+        store.change(
             {
                 ADOPTED: Secret(topology.name, name=ADOPTED),
                 TALOS_SECRETS: found.secrets.to_yaml(),
-                TALOSCONFIG: own.to_yaml(),
+                TALOSCONFIG: talosconfig.to_yaml(),
                 KUBECONFIG: found.kubeconfig,
             }
         )
@@ -227,28 +234,28 @@ def insist_on_our_own(topology: Topology, target: Target) -> None:
 
 
 def look_after(draft: Draft) -> None:
-    """Adds what a plan for the whole of an adopted cluster has: our own credentials, and looks at what the spec says.
+    """Add steps that renew meshlab's credentials and check an imported cluster against the spec.
 
-    Nothing of the cluster is made or changed: no spec can say all that its makers decided.
+    The cluster is never changed, because a spec cannot express all of its settings.
     """
     topology = draft.topology
-    masters = draft.control_plane
+    control_plane = draft.control_plane
     credentials = draft.add(
         "strongbox/talosconfig",
         "strongbox.talosconfig",
         "Check meshlab's talosconfig and renew it if needed",
         "The client certificate expires after a year and is reissued locally.",
         LOOK,
-        settings={"endpoints": masters},
+        settings={"endpoints": control_plane},
     )
     draft.add(
         "talos/etcd-voters",
         "talos.etcd-voters",
-        f"Check that etcd has {len(masters)} voter{'s' if len(masters) > 1 else ''}",
+        f"Check that etcd has {len(control_plane)} voter{'s' if len(control_plane) > 1 else ''}",
         "Each control-plane node in the spec must be an etcd voter.",
         LOOK,
         credentials,
-        settings={"control_plane": masters},
+        settings={"control_plane": control_plane},
     )
     kubeconfig = draft.add(
         "talos/kubeconfig",
@@ -257,7 +264,7 @@ def look_after(draft: Draft) -> None:
         "The client certificate expires after a year; a control-plane node issues a new one.",
         LOOK,
         credentials,
-        settings={"node": masters[0]},
+        settings={"node": control_plane[0]},
     )
     api = draft.add(
         "kubernetes/api",
@@ -266,7 +273,7 @@ def look_after(draft: Draft) -> None:
         "Every API server is checked, unless it is behind a shared endpoint or a bound client.",
         LOOK,
         kubeconfig,
-        settings={"control_plane": masters},
+        settings={"control_plane": control_plane},
     )
     draft.add(
         "kubernetes/nodes",
@@ -280,13 +287,15 @@ def look_after(draft: Draft) -> None:
 
 
 def check_only(draft: Draft) -> None:
-    """Add the checks of `look_after` that the bound clients can run, without the steps that issue credentials."""
-    if other := begun(draft.target, draft.topology.name, lambda plan: not only_checks(plan)):
-        raise CannotPlan(f"applying checks here would abandon the unfinished run {other.run}, and {NO_STATE}")
+    """Add the imported-cluster checks that the bound clients can run, without issuing credentials."""
+    if open_plan := begun(draft.target, draft.topology.name, lambda plan: not only_checks(plan)):
+        raise CannotPlan(
+            f"applying checks here would abandon the unfinished run {open_plan.run}, and {NO_STATE}"
+        )
     look_after(draft)
-    bound = draft.target.clients.systems if draft.target.clients else ()
+    bound_systems = draft.target.clients.systems if draft.target.clients else ()
     addresses = {"addresses": {machine.name: machine.address for machine in draft.topology.machines}}
-    checks = [step for step in draft.steps if waits(step) and step.system in bound]
+    checks = [step for step in draft.steps if waits(step) and step.system in bound_systems]
     draft.steps[:] = [replace(step, needs=(), settings={**step.settings, **addresses}) for step in checks]
     if not draft.steps:
         raise CannotPlan(f"nothing to check without talos= or kubernetes= in bind(), and {NO_STATE}")

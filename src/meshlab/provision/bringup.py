@@ -1,4 +1,4 @@
-"""Plans for the whole cluster: bring it up, take it away, and what differs from the spec."""
+"""Whole-cluster plans (bring-up, destroy and adoption) and drift detection."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from meshlab.review.interface import names, stated
 
 @dataclass(frozen=True)
 class Difference:
-    """Where what is differs from the spec: the step that would mend it, and how."""
+    """A difference between the live cluster and the spec, with the step and action that would fix it."""
 
     step: str
     title: str
@@ -46,9 +46,10 @@ class Difference:
 
 @dataclass(frozen=True)
 class Drift:
-    """What differs, and what nobody answered for: that may be as the spec says or not.
+    """The result of comparing the live cluster with the spec.
 
-    `below` is what could not be looked at because it needs something that differs; that comes first.
+    `unseen` lists the steps whose system was unreachable. `below` lists the steps that could not be checked
+    because a prerequisite is missing.
     """
 
     differences: tuple[Difference, ...]
@@ -75,30 +76,29 @@ def plan_bringup(
     for_export: bool = False,
     report_only: bool = False,
 ) -> Plan:
-    """Gives the plan that makes the target be what the topology says; of an adopted cluster, one that only looks.
+    """Return the plan that reconciles the target with the topology. An imported cluster is only checked.
 
-    Where a run of the very same steps was begun and is not finished, its plan is given again: going on with it is
-    what applying it does.
+    If an unfinished run has the same steps, its plan is returned, and applying it resumes that run.
 
     Parameters
     ----------
     mode
-        ``omni``: machines join Omni, which configures them; ``direct``: we do. None: as the `Situation` has it.
+        Who configures the machines: Omni (``omni``) or meshlab (``direct``). With None, `ObservedState` decides.
     revoke_root
         Whether Vault's root token is revoked at the end.
     fresh
-        Make a new plan although one is open.
-    looked
-        Whether to compare with the live systems; without it no action is known (a preview without any access).
+        Build a new plan even if a matching run is unfinished.
+    compare_live
+        Whether to compare with the live systems. If false, the plan is an offline preview without actions.
     for_export
         The plan is only written to files. An Omni template has no addresses, so assumed ones are accepted.
     report_only
-        The plan will not be run, so locks and resources that are not owned do not refuse it.
+        The plan will not be run, so locked or unowned resources are not an error.
     """
-    ours = not adopted(topology, target)
+    managed = not adopted(topology, target)
 
-    def write(draft: Draft, situation: Situation) -> None:
-        if not ours:
+    def add_steps(draft: Draft, situation: Situation) -> None:
+        if not managed:
             return check_only(draft) if situation.context.connections.foreign else look_after(draft)
         draft.revoke_root = revoke_root
         _need_ways(topology)
@@ -115,20 +115,20 @@ def plan_bringup(
         topology,
         target,
         name,
-        write,
+        add_steps,
         purpose="bring-up",
         mode=mode,
         fresh=fresh,
         looked=looked,
         report_only=report_only,
     )
-    if ours and plan.mode == "direct":
+    if managed and plan.mode == "direct":
         insist_on_a_way(Draft(topology, target), plan)
     return plan
 
 
 def _need_ways(topology: Topology) -> None:
-    """Refuses a cluster whose workers can reach no control plane: it would come up in pieces."""
+    """Reject a topology in which a worker cannot reach any control-plane node."""
     for machine in topology.machines:
         if stranded(topology, machine):
             raise CannotPlan(
@@ -138,11 +138,15 @@ def _need_ways(topology: Topology) -> None:
 
 
 def _need_addresses(draft: Draft) -> None:
-    """Refuses to look for racked machines of a real cluster at addresses that an import made up."""
-    made_up = [m.name for m in draft.topology.machines if m not in draft.cloud and not stated(m, "address")]
-    if draft.target.real and made_up:
+    """Refuse to contact real on-premises machines at addresses that an import assumed."""
+    assumed = [
+        machine.name
+        for machine in draft.topology.machines
+        if machine not in draft.cloud and not stated(machine, "address")
+    ]
+    if draft.target.real and assumed:
         raise CannotPlan(
-            f"the addresses of {names(made_up)} were assumed on import and may belong to other hosts: set each"
+            f"the addresses of {names(assumed)} were assumed on import and may belong to other hosts: set each"
             " machine's `address` in the spec and delete its `gap` note"
         )
 
@@ -157,19 +161,19 @@ def destroy(
     fresh: bool = False,
     looked: bool = True,
 ) -> Plan:
-    """Gives the plan that leaves nothing of the cluster: dependents first, then checks that it is gone.
+    """Return the plan that removes the cluster, dependents first, and then verifies the removal.
 
     Parameters
     ----------
     leave_out
-        Machines that are not wiped, because they will not answer: the cloud is not kept running for them. They keep the
-        cluster's keys on their disks.
+        Unreachable machines that are not wiped, so that they do not delay deleting the cloud resources. The
+        cluster's keys remain on their disks.
     aws_only
         Remove only the AWS resources, without contacting Omni or any machine. A later full destroy removes the rest.
     """
     insist_on_our_own(topology, target)
 
-    def write(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: Draft, situation: Situation) -> None:
         draft.left_out = leave_out
         draft.copies = tuple(name for name in copies(situation.context).names() if name.startswith("vault-"))
         if aws_only:
@@ -182,7 +186,7 @@ def destroy(
     name = f"Destroy the AWS resources of {topology.name}" if aws_only else f"Destroy {topology.name}"
     try:
         return planned(
-            topology, target, name, write, purpose="destroy", mode=mode, fresh=fresh, looked=looked
+            topology, target, name, add_steps, purpose="destroy", mode=mode, fresh=fresh, looked=looked
         )
     except StepFailed as error:
         if str(error).endswith(f"[{ErrorKind.DENIED}]"):
@@ -218,15 +222,17 @@ def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) 
         steps += plan_bringup(topology, target, mode, fresh=True, looked=False)
         steps += destroy(topology, target, mode, fresh=True, looked=False)
 
-    def write(draft: Draft, situation: Situation) -> None:
+    def add_steps(draft: Draft, situation: Situation) -> None:
         context = situation.context
-        found = find_unowned(steps, context)
-        resources = found.distinct if steps else cluster_resources(context.connections.systems, context)
+        unowned = find_unowned(steps, context)
+        resources = unowned.distinct if steps else cluster_resources(context.connections.systems, context)
         uids: dict[str, list[str]] = {}
         for resource in resources:
             if not resource.owned:
                 uids.setdefault(str(resource), []).append(resource.uid)
-        unread = "".join(f"; {system} was not checked ({why})" for system, why in found.unread.items())
+        unread = "".join(
+            f"; {system} was not checked ({reason})" for system, reason in unowned.unread.items()
+        )
         if not uids:
             raise CannotPlan(f"found nothing to adopt for {topology.name}{unread}")
         caution = f"later plans can change what is adopted, and `destroy` deletes it with its data{unread}"
@@ -241,54 +247,54 @@ def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) 
                 caution=caution if number == 1 else "",
             )
 
-    return planned(topology, target, f"Adopt the resources of {topology.name}", write, mode=mode)
+    return planned(topology, target, f"Adopt the resources of {topology.name}", add_steps, mode=mode)
 
 
 def left_out(plan: Plan, topology: Topology) -> list[str]:
-    """Gives the machines that a destroy leaves as they are."""
-    taken = {effect.component for step in plan for effect in step.effects}
-    return [machine.name for machine in topology.machines if machine.name not in taken]
+    """Return the machines that a destroy plan leaves untouched."""
+    removed = {effect.component for step in plan for effect in step.effects}
+    return [machine.name for machine in topology.machines if machine.name not in removed]
 
 
 def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift:
-    """Gives where the live systems differ from the topology, and what could not be looked at."""
-    with situation_of(topology, target) as situation, ThreadPoolExecutor(1) as beside:
-        context = situation.context
-        nodes = beside.submit(strangers, context, [machine.name for machine in topology.machines])
-        members = beside.submit(lambda: situation.etcd)
+    """Return how the live systems differ from the topology, and which steps could not be checked."""
+    with situation_of(topology, target) as observed, ThreadPoolExecutor(1) as pool:
+        context = observed.context
+        nodes = pool.submit(strangers, context, [machine.name for machine in topology.machines])
+        members = pool.submit(lambda: observed.etcd)
         plan = plan_bringup(topology, target, mode, fresh=True, report_only=True)
         unowned = find_unowned((step for step in plan if step not in plan.unseen), context)
-        differs = [step for step in plan if plan.actions[step.id] in CHANGING]
-        by = {step.id: last_change(context, step.id) for step in differs if step.system == "aws"}
-        extra = nodes.result()
-        roll = members.result() if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE else None
+        changed_steps = [step for step in plan if plan.actions[step.id] in CHANGING]
+        last_changes = {
+            step.id: last_change(context, step.id) for step in changed_steps if step.system == "aws"
+        }
+        extra_nodes = nodes.result()
+        membership = (
+            members.result() if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE else None
+        )
 
-    def of(step: Step, text: str) -> Difference:
+    def make_entry(step: Step, text: str) -> Difference:
         return Difference(step.id, step.title, str(plan.actions[step.id]), text)
 
     unowned_steps: dict[str, str] = {}
     for step_id, resources in unowned.by_step.items():
         for resource in resources:
             unowned_steps.setdefault(str(resource), step_id)
-    hidden = [
-        of(s, f"not checked: depends on {plan.below[s.id]}, which does not exist")
-        for s in differs
-        if s.id in plan.below
+    unchecked = [
+        make_entry(step, f"not checked: depends on {plan.below[step.id]}, which does not exist")
+        for step in changed_steps
+        if step.id in plan.below
     ]
-    return Drift(
-        (
-            *(
-                of(s, ": ".join(filter(None, (plan.reasons.get(s.id) or "does not exist", by.get(s.id)))))
-                for s in differs
-                if s.id not in plan.below
-            ),
-            *(Difference(step, name, "unowned", _UNOWNED) for name, step in unowned_steps.items()),
-            *(Difference("kubernetes/nodes", f"Node {name}", "extra", _STRANGER) for name in extra),
-            *(
-                Difference("talos/etcd-voters", f"etcd member {one.name}", "extra", _MEMBER)
-                for one in (roll.strangers if roll else ())
-            ),
-        ),
-        tuple(of(s, plan.reasons[s.id]) for s in plan.unseen),
-        tuple(hidden),
-    )
+    differences = []
+    for step in changed_steps:
+        if step.id not in plan.below:
+            details = (plan.reasons.get(step.id) or "does not exist", last_changes.get(step.id))
+            differences.append(make_entry(step, ": ".join(filter(None, details))))
+    for name, step_id in unowned_steps.items():
+        differences.append(Difference(step_id, name, "unowned", _UNOWNED))
+    for name in extra_nodes:
+        differences.append(Difference("kubernetes/nodes", f"Node {name}", "extra", _STRANGER))
+    for member in membership.strangers if membership else ():
+        differences.append(Difference("talos/etcd-voters", f"etcd member {member.name}", "extra", _MEMBER))
+    unreachable = tuple(make_entry(step, plan.reasons[step.id]) for step in plan.unseen)
+    return Drift(tuple(differences), unreachable, tuple(unchecked))

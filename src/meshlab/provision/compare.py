@@ -1,4 +1,4 @@
-"""A plan beside what is: for every step, whether it creates, adopts, changes, deletes, or finds all as it should be."""
+"""Probe the live systems to decide whether each step creates, adopts, changes, deletes or does nothing."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ from meshlab.provision.systems.outcome import (
 
 _OMNI_KUBECONFIG = "omni/kubeconfig"
 LOOKERS = 4
-"""For each system: one that is slow keeps no other waiting."""
+"""Each system has its own pool, so a slow one does not delay the others."""
 
 
 @dataclass(frozen=True)
 class Below:
-    """There is nothing to look at, since this is missing: a step's thing, or a secret to ask with."""
+    """A step cannot be probed because another step's resource, or a credential, is missing."""
 
     missing: str
 
@@ -46,17 +46,16 @@ Look = Probe | Below
 
 
 def compare(plan: Plan, context: Context, journal: Journal | None = None) -> Plan:
-    """Gives the plan with each step's action filled in. Reads only; changes nothing on the live side.
+    """Return the plan with each step's action filled in, without changing the live systems.
 
-    Every step is looked at as soon as what its look `reads` is known, whatever is missing before it: what is there
-    is never to be created. What nobody answers for is `unreachable`, neither there nor absent; so is a wait behind it,
-    since the silent part may be why its condition does not hold.
+    A step is probed as soon as the steps in its `reads` have been, even if earlier resources are missing. An
+    existing resource is therefore never planned for creation. A step whose system does not respond is
+    `unreachable`. So is an unmet wait that depends on it, since the outage may be the cause.
 
     Raises
     ------
     StepFailed
-        A look gave no clear answer, or what is done once in a cluster's life was done and is not there; the text says
-        which and what to do.
+        A probe was inconclusive, or the result of a completed irreversible step is missing.
     """
     return compare_with_results(plan, context, journal)[0]
 
@@ -64,32 +63,45 @@ def compare(plan: Plan, context: Context, journal: Journal | None = None) -> Pla
 def compare_with_results(
     plan: Plan, context: Context, journal: Journal | None
 ) -> tuple[Plan, dict[str, Result]]:
-    """Return the result of `compare`, and what each step found."""
-    ours = settled_in_this_life(journal) if journal else frozenset[str]()
-    looks = _looked(plan, context)
+    """Return the result of `compare`, and each step's probe result."""
+    completed = settled_in_this_life(journal) if journal else frozenset[str]()
+    probes = _looked(plan, context)
     actions: dict[str, Action] = {}
     reasons: dict[str, str] = {}
     for step in plan:
-        action, reason = _action(step, looks[step.id], {n: actions[n] for n in plan.ancestors(step.id)}, ours)
-        if action is Action.UNCHANGED and step.intent == "ensure" and step.id not in ours and journal:
+        ancestor_actions = {ancestor: actions[ancestor] for ancestor in plan.ancestors(step.id)}
+        action, reason = _action(step, probes[step.id], ancestor_actions, completed)
+        if action is Action.UNCHANGED and step.intent == "ensure" and step.id not in completed and journal:
             action = Action.UNCHANGED if waits(step) else Action.ADOPT
         actions[step.id] = action
         if reason:
             reasons[step.id] = reason
-    below = {s.id: look.missing for s in plan if isinstance(look := looks[s.id], Below)}
-    unlooked = tuple(name for name in below if name in ours and actions[name] in (Action.CREATE, Action.WAIT))
+    missing_prerequisites = {
+        step.id: probe.missing for step in plan if isinstance(probe := probes[step.id], Below)
+    }
+    unverified = tuple(
+        name
+        for name in missing_prerequisites
+        if name in completed and actions[name] in (Action.CREATE, Action.WAIT)
+    )
     edits = {
-        step.id: tuple(edit.masked() for edit in look.differs)
+        step.id: tuple(edit.masked() for edit in probe.differs)
         for step in plan
-        if actions[step.id] is Action.CHANGE and isinstance(look := looks[step.id], Found)
+        if actions[step.id] is Action.CHANGE and isinstance(probe := probes[step.id], Found)
     }
     # While a new machine has not joined Omni, the differences of the existing cluster are unknown.
-    updated = edits.keys() | ({"omni/cluster"} & below.keys() & ours)
+    updated = edits.keys() | ({"omni/cluster"} & missing_prerequisites.keys() & completed)
     steps = tuple(_as_update(step) if step.id in updated else step for step in plan)
     compared = replace(
-        plan, steps=steps, actions=actions, reasons=reasons, edits=edits, unlooked=unlooked, below=below
+        plan,
+        steps=steps,
+        actions=actions,
+        reasons=reasons,
+        edits=edits,
+        unlooked=unverified,
+        below=missing_prerequisites,
     )
-    return compared, {name: look.result for name, look in looks.items() if isinstance(look, Found)}
+    return compared, {name: probe.result for name, probe in probes.items() if isinstance(probe, Found)}
 
 
 def _as_update(step: Step) -> Step:
@@ -97,46 +109,48 @@ def _as_update(step: Step) -> Step:
 
 
 def _looked(plan: Plan, context: Context) -> dict[str, Look]:
-    """Looks at every step but checks, side by side; each when what it reads was looked at."""
-    looks: dict[str, Look] = {step.id: Absent() for step in plan if step.intent == "check"}
+    """Probe all steps except checks concurrently, each after the steps whose results it reads."""
+    probes: dict[str, Look] = {step.id: Absent() for step in plan if step.intent == "check"}
     results: dict[str, Result] = {}
     absent: set[str] = set()
-    waiting = [step for step in plan if step.id not in looks]
-    flying: dict[Future[Look], str] = {}
+    waiting = [step for step in plan if step.id not in probes]
+    in_flight: dict[Future[Look], str] = {}
     failures: dict[str, StepFailed] = {}
     context = context.within(look=Once())
     with context.connections.one_look(), ExitStack() as stack:
         systems = {step.system for step in waiting}
-        pools = {one: stack.enter_context(ThreadPoolExecutor(LOOKERS, f"look-{one}")) for one in systems}
-        while waiting or flying:
-            ready = [step for step in waiting if all(name in looks for name in step.reads)]
+        pools = {
+            system: stack.enter_context(ThreadPoolExecutor(LOOKERS, f"look-{system}")) for system in systems
+        }
+        while waiting or in_flight:
+            ready = [step for step in waiting if all(name in probes for name in step.reads)]
             waiting = [step for step in waiting if step not in ready]
-            known = context.within(results=dict(results), absent=frozenset(absent))
-            flying |= {pools[step.system].submit(_look, step, known): step.id for step in ready}
-            for future in wait(flying, return_when=FIRST_COMPLETED).done:
-                name = flying.pop(future)
+            probe_context = context.within(results=dict(results), absent=frozenset(absent))
+            in_flight |= {pools[step.system].submit(_look, step, probe_context): step.id for step in ready}
+            for future in wait(in_flight, return_when=FIRST_COMPLETED).done:
+                name = in_flight.pop(future)
                 try:
-                    look = future.result()
+                    probe = future.result()
                 except StepFailed as error:
                     if _OMNI_KUBECONFIG not in plan.ancestors(name) or error.reaction != "stop":
                         raise
                     failures[name] = error
-                    look = Unreachable("the kubeconfig must be reissued first")
-                looks[name] = look
-                if isinstance(look, Found):
-                    results[name] = look.result
-                elif isinstance(look, Absent) or (isinstance(look, Below) and look.missing in absent):
+                    probe = Unreachable("the kubeconfig must be reissued first")
+                probes[name] = probe
+                if isinstance(probe, Found):
+                    results[name] = probe.result
+                elif isinstance(probe, Absent) or (isinstance(probe, Below) and probe.missing in absent):
                     absent.add(name)
-    kubeconfig = looks.get(_OMNI_KUBECONFIG)
+    kubeconfig = probes.get(_OMNI_KUBECONFIG)
     if failures and not (isinstance(kubeconfig, Found) and kubeconfig.differs):
         raise next(iter(failures.values()))
-    return looks
+    return probes
 
 
 def _look(step: Step, context: Context) -> Look:
-    """Looks at one step. One question may get lost on a busy machine or path; the second one counts."""
-    look = _asked(step, context)
-    return _asked(step, context) if isinstance(look, Unreachable) else look
+    """Probe a step, retrying once because a busy machine or network may drop a request."""
+    probe = _asked(step, context)
+    return _asked(step, context) if isinstance(probe, Unreachable) else probe
 
 
 def _asked(step: Step, context: Context) -> Look:
@@ -160,7 +174,7 @@ def _asked(step: Step, context: Context) -> Look:
 def _action(
     step: Step, look: Look, before: Mapping[str, Action], ours: Collection[str]
 ) -> tuple[Action, str]:
-    """Gives what a step will do and why, by its look and by what the steps before it will do."""
+    """Return a step's action and the reason for it, given its probe and its ancestors' actions."""
     if step.intent == "check":
         return Action.CHECK, ""
     if isinstance(look, Unclear):
@@ -170,8 +184,8 @@ def _action(
     if isinstance(look, Unreachable):
         return Action.UNREACHABLE, f"not checked ({look.reason})"
     if step.intent == "remove":
-        there = isinstance(look, Found)
-        return (Action.DELETE, "") if there else (Action.UNCHANGED, "already removed")
+        exists = isinstance(look, Found)
+        return (Action.DELETE, "") if exists else (Action.UNCHANGED, "already removed")
     if isinstance(look, Found):
         return (Action.CHANGE if look.differs else Action.UNCHANGED), look.reason
     if isinstance(look, Below):
@@ -189,14 +203,14 @@ def _action(
         look = Absent(f"{look.reason}. {look.hint}")
     if not waits(step):
         return Action.CREATE, look.reason
-    unseen = next((name for name, action in before.items() if action is Action.UNREACHABLE), None)
-    if unseen:
-        return Action.UNREACHABLE, f"{look.reason} (depends on {unseen}, which was not checked)"
+    unreachable = next((name for name, action in before.items() if action is Action.UNREACHABLE), None)
+    if unreachable:
+        return Action.UNREACHABLE, f"{look.reason} (depends on {unreachable}, which was not checked)"
     return Action.WAIT, look.reason
 
 
 def waits(step: Step) -> bool:
-    """Says whether a step's operation has no effect of its own, but waits for something."""
+    """Return whether a step only waits for a condition and has no side effect."""
     return isinstance(operation_for(step), Waiting)
 
 
@@ -207,5 +221,7 @@ def only_checks(plan: Plan) -> bool:
 
 def settled_in_this_life(journal: Journal) -> frozenset[str]:
     """Return the ids of the steps that have completed since the cluster was last destroyed."""
-    life = journal.life()
-    return frozenset(r.step for r in journal.records() if r.life == life and r.kind in SETTLED)
+    generation = journal.life()
+    return frozenset(
+        record.step for record in journal.records() if record.life == generation and record.kind in SETTLED
+    )

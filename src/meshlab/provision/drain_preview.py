@@ -1,8 +1,9 @@
-"""What a reboot, upgrade or removal does to pods, predicted node by node in plan order.
+"""Predict the effect of a reboot, upgrade or removal on pods, node by node in plan order.
 
 It starts from the running pods if they were read when the plan was made, and otherwise from the spec.
 
-The preview is not part of the plan and does not affect its hash. After a blocked drain, it continues as if the blocked
+The preview is not part of the plan and does not affect its hash. After a blocked drain, it continues as if the
+blocked
 pods had stayed on their node.
 """
 
@@ -37,7 +38,7 @@ _MAX_LINES = 8
 
 @dataclass(frozen=True)
 class PodOutcome:
-    """What happens to one pod. `target` is its new machine if it moves; `reason` explains why it does not."""
+    """The outcome for one pod. `target` is its new machine if it moves; `reason` explains why it does not."""
 
     workload: str
     machine: str
@@ -102,20 +103,22 @@ def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
 def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
     """Return the predicted effect of each drain and reboot. DaemonSet and static pods stay and are not listed."""
     topology = plan.observed or topology
-    turns = list(_turns(plan, topology))
-    if not turns or not topology.all_workloads:
+    batches = list(_turns(plan, topology))
+    if not batches or not topology.all_workloads:
         return ()
     state = initial_placement(topology).scheduler()
-    found = []
+    drains = []
     clients: dict[str, list[str]] = {}
     for workload in topology.all_workloads:
-        for _, need in dependencies(topology, workload):
-            clients.setdefault(need, []).append(workload.name)
-    for steps, machines, action in turns:
+        for _, dependency in dependencies(topology, workload):
+            clients.setdefault(dependency, []).append(workload.name)
+    for steps, machines, action in batches:
         pods, stopped = _take_down(state, topology, machines, action)
-        indirect = (c for name in stopped for c in clients.get(topology.workload(name).group or name, ()))
-        found.append(NodeDrain(steps, machines, action, pods, tuple(dict.fromkeys((*stopped, *indirect)))))
-    return tuple(found)
+        indirect = (
+            client for name in stopped for client in clients.get(topology.workload(name).group or name, ())
+        )
+        drains.append(NodeDrain(steps, machines, action, pods, tuple(dict.fromkeys((*stopped, *indirect)))))
+    return tuple(drains)
 
 
 def drain_notices(plan: Plan, topology: Topology) -> list[str]:
@@ -125,7 +128,9 @@ def drain_notices(plan: Plan, topology: Topology) -> list[str]:
     drains = [drain for drain in preview_drains(plan, topology) if drain.pods]
     if not drains:
         return _missing_waits(plan)
-    drains.sort(key=lambda d: (not d.count("blocked"), not d.count("pending"), not d.interrupted))
+    drains.sort(
+        key=lambda drain: (not drain.count("blocked"), not drain.count("pending"), not drain.interrupted)
+    )
     total = Counter(pod.outcome for drain in drains for pod in drain.pods)
     lines = [
         f"pods, predicted from {source}: {total['moves']} moving, {total['waits']} waiting for their node, "
@@ -135,9 +140,9 @@ def drain_notices(plan: Plan, topology: Topology) -> list[str]:
     if len(drains) > _MAX_LINES:
         lines.append(f"{len(drains) - _MAX_LINES} more nodes are in the JSON output and in plan.drains()")
     if any(
-        d.action == "reboot" and topology.workload(p.workload).disruption_budget
-        for d in drains
-        for p in d.pods
+        drain.action == "reboot" and topology.workload(pod.workload).disruption_budget
+        for drain in drains
+        for pod in drain.pods
     ):
         lines.append("a reboot does not drain the node, so PodDisruptionBudgets do not delay it")
     return [*lines, *failover_assumptions(topology), *_missing_waits(plan)]
@@ -152,6 +157,7 @@ def _missing_waits(plan: Plan) -> list[str]:
 
 
 def _turns(plan: Plan, topology: Topology) -> Iterator[tuple[tuple[str, ...], tuple[str, ...], Action]]:
+    """Yield the step ids, machines and action of each group of machines that go down together."""
     returning = {step.settings["node"] for step in plan if step.operation == "kubernetes.uncordon"}
     known = {machine.name for machine in topology.machines}
     reboots: dict[tuple[str, ...], dict[str, str]] = {}
@@ -170,7 +176,7 @@ def _turns(plan: Plan, topology: Topology) -> Iterator[tuple[tuple[str, ...], tu
 def _take_down(
     state: Scheduler, topology: Topology, machines: Sequence[str], action: Action
 ) -> tuple[tuple[PodOutcome, ...], list[str]]:
-    """Advance `state` past one turn. Return its pods, and the workloads that drop below their ready minimum."""
+    """Advance `state` past one batch. Return its pods, and the workloads that drop below their ready minimum."""
     cluster = state.cluster
     nodes = [cluster.node_index[name] for name in machines]
     was_open = state.open[nodes]
@@ -199,7 +205,7 @@ def _take_down(
             if pod in state.homes and cluster.templates[pod[0]].mobility == "none":
                 state.bind(pod, leaving[pod])
         state.run([pod for pod in displaced if pod in state.homes])
-    return pods, [cluster.workloads[w].name for w in sorted(stopped)]
+    return pods, [cluster.workloads[workload_index].name for workload_index in sorted(stopped)]
 
 
 def _running(state: Scheduler, w: int) -> int:
@@ -207,7 +213,11 @@ def _running(state: Scheduler, w: int) -> int:
 
 
 def _below_minimum(state: Scheduler, topology: Topology, pods: Sequence[Pod]) -> set[int]:
-    return {w for w, _ in pods if _running(state, w) < topology.pods_needed(state.cluster.workloads[w])}
+    return {
+        workload_index
+        for workload_index, _ in pods
+        if _running(state, workload_index) < topology.pods_needed(state.cluster.workloads[workload_index])
+    }
 
 
 def _evict(state: Scheduler, pod: Pod, action: Action) -> bool:

@@ -42,11 +42,11 @@ class BootMedia:
 def plan_media(topology: Topology, target: Target) -> Plan:
     """Return the plan that creates or extends the cluster's join token and changes nothing else."""
 
-    def write(draft: Draft, _: Situation) -> None:
+    def add_steps(draft: Draft, _: Situation) -> None:
         token_steps(draft, media=True)
 
     try:
-        return planned(topology, target, f"Create boot media for {topology.name}", write, mode="omni")
+        return planned(topology, target, f"Create boot media for {topology.name}", add_steps, mode="omni")
     except CannotPlan:
         raise CannotPlan(f"{topology.name} is configured directly: boot a standard Talos image") from None
 
@@ -66,17 +66,17 @@ def write_media(topology: Topology, target: Target, folder: Path, run: Callable[
     LiveError
         Omni is unreachable or refuses a call.
     """
-    found = _join_arguments(topology, target)
-    if found is None:
+    join_settings = _join_arguments(topology, target)
+    if join_settings is None:
         run(plan_media(topology, target))
-        found = _join_arguments(topology, target)
-    if found is None:
+        join_settings = _join_arguments(topology, target)
+    if join_settings is None:
         raise LiveError(f"{topology.name} has no valid Omni join token yet: see `meshlab status`")
-    arguments = found[0].reveal()
-    expires = found[1]
+    arguments = join_settings[0].reveal()
+    expires = join_settings[1]
     extensions = list(topology.orchestrator.extensions) if topology.orchestrator else []
-    more = {"systemExtensions": {"officialExtensions": extensions}} if extensions else {}
-    schematic = {"customization": {"extraKernelArgs": arguments.split(), **more}}
+    extension_settings = {"systemExtensions": {"officialExtensions": extensions}} if extensions else {}
+    schematic = {"customization": {"extraKernelArgs": arguments.split(), **extension_settings}}
     files = {
         folder / "kernel-arguments": arguments + "\n",
         folder / "schematic.yaml": yaml_text.dump(schematic),

@@ -1,4 +1,4 @@
-"""What a plan omits or could not inspect, shown before it is approved."""
+"""Notices shown before approval, about anything that a plan omits or could not inspect."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ AWS_ONLY_HINT = "to delete them and stop their charges without Omni, use --aws-o
 
 
 def remaining(plan: Plan) -> list[str]:
-    """Return what an AWS-only destroy leaves and how to remove it; nothing for other plans."""
+    """Describe the resources that an AWS-only destroy leaves. Return nothing for other plans."""
     if not plan.aws_only:
         return []
     return [
@@ -29,28 +29,30 @@ def remaining(plan: Plan) -> list[str]:
 
 
 def left_out(made: Plan, names: Sequence[str]) -> list[str]:
-    """Says which machines a destroy does not wipe, and which dead ones it would wait for."""
+    """Return notices about the machines that a destroy skips and the unreachable systems that would block it."""
     lines = remaining(made)
-    if any(step.system == "omni" for step in made.unseen) and any(
-        s.id.startswith("remove/aws/") for s in made.changes
-    ):
+    omni_unreachable = any(step.system == "omni" for step in made.unseen)
+    if omni_unreachable and any(step.id.startswith("remove/aws/") for step in made.changes):
         lines.append(
             f"Omni is unreachable, and AWS resources are deleted only after it responds; {AWS_ONLY_HINT}"
         )
     if names:
         lines.append(f"not wiped, so cluster secrets remain on their disks: {', '.join(names)}")
-    wiped = "remove/talos/"
-    silent = [s.id.removeprefix(wiped) for s in made.unseen if s.id.startswith(wiped)]
-    if silent:
-        also = "".join(f" --leave-out {name}" for name in silent)
+    wipe_prefix = "remove/talos/"
+    unreachable = [
+        step.id.removeprefix(wipe_prefix) for step in made.unseen if step.id.startswith(wipe_prefix)
+    ]
+    if unreachable:
+        flags = "".join(f" --leave-out {name}" for name in unreachable)
         lines.append(
-            f"{', '.join(silent)}: unreachable, but must be wiped before AWS resources are deleted; to skip, use{also}"
+            f"{', '.join(unreachable)}: unreachable, but must be wiped before AWS resources are deleted;"
+            f" to skip, use{flags}"
         )
     return lines
 
 
 def passed_over(plan: Plan, topology: Topology) -> list[str]:
-    """Return what to know before approving: what a bring-up omits, or what maintenance does to pods."""
+    """Return the notices to show before approval: a bring-up's omissions, or the effect of maintenance on pods."""
     from meshlab.model.components import LoadBalancer
     from meshlab.provision.compare import only_checks
     from meshlab.provision.drain_preview import drain_notices
@@ -77,7 +79,7 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
         for disk in machine.disks
         if machine.site in clouds and disk.system and disk.medium not in ("gp3", "io2")
     ]
-    for vault in (one for one in topology.workloads if one.role == "vault"):
+    for vault in (workload for workload in topology.workloads if workload.role == "vault"):
         if not vault.audit_storage:
             lines.append(
                 f"{vault.name} writes its audit log only to stdout; set `audit-storage` to add a volume"
@@ -86,12 +88,14 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
             lines.append(
                 f"{vault.name} has no automatic snapshots; set `snapshot-storage` and `snapshot-every`"
             )
-    manager = topology.orchestrator
-    if manager is not None and plan.mode == "direct":
-        plain = ", without disk encryption" if manager.disk_encryption else ""
-        plain += ", without etcd backups" if manager.backup_every else ""
-        plain += ", without system extensions" if manager.extensions else ""
-        lines.append(f"machines are configured directly{plain}; use --mode omni to go through {manager.name}")
+    orchestrator = topology.orchestrator
+    if orchestrator is not None and plan.mode == "direct":
+        omissions = ", without disk encryption" if orchestrator.disk_encryption else ""
+        omissions += ", without etcd backups" if orchestrator.backup_every else ""
+        omissions += ", without system extensions" if orchestrator.extensions else ""
+        lines.append(
+            f"machines are configured directly{omissions}; use --mode omni to go through {orchestrator.name}"
+        )
     if topology.versions.cni != "flannel":
         lines.append(
             f"this plan does not install the CNI ({topology.versions.cni}): once the Kubernetes API is up, the run"
@@ -113,7 +117,7 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
 
 
 def unseen(plan: Plan) -> list[str]:
-    """Gives why some steps could not be looked at, each reason once, the one of most steps first."""
+    """Return the distinct reasons why steps could not be checked, most common first."""
     reasons = Counter(plan.reasons.get(step.id, "") for step in plan.unseen)
     return [
         f"{count} step{'' if count == 1 else 's'} {reason}"

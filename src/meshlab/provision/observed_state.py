@@ -1,4 +1,4 @@
-"""One cluster on one target as it is now: what the journal says, what is there, who is a member."""
+"""The current state of a cluster, read from its journal and live systems for planning."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from meshlab.provision.systems.talos.maintenance.node_health import Troubles, tr
 from meshlab.provision.systems.vault.operations import health
 
 TRIES = 3
-"""How often each is asked: one question may get lost on a busy machine or path."""
+"""Requests are retried because a busy machine or network may drop one."""
 
 Part = TypeVar("Part")
 Answer = TypeVar("Answer")
@@ -34,7 +34,7 @@ VaultPod = Literal["leads", "has data", "empty", "silent"]
 
 @dataclass(frozen=True)
 class Situation:
-    """What a plan may go by. Nobody is asked before an answer is wanted, and nothing is changed."""
+    """A lazy, read-only view of a cluster's live state."""
 
     topology: Topology
     context: Context
@@ -45,116 +45,114 @@ class Situation:
         return self.context.journal
 
     def mode(self, asked: Mode | None = None) -> Mode:
-        """Gives who configures the machines: Omni, or we ourselves.
+        """Return whether Omni or meshlab configures the machines.
 
-        The mode in which the cluster was begun counts first, then what is `asked`, the target's, and the spec's: a real
-        cluster whose spec has an orchestrator goes through it.
+        The order of precedence is the cluster's existing mode, `requested`, the target, and the spec. A real
+        cluster whose spec has an orchestrator defaults to Omni.
 
         Raises
         ------
         CannotPlan
-            The cluster was begun in the other mode: its machines take their configuration from there only.
+            The cluster was created in the other mode, so its machines accept configuration only from that source.
         """
-        begun = self._begun()
+        existing = self._begun()
         target = self.context.target
-        if begun and asked and asked != begun:
-            own = "managed by Omni" if begun == "omni" else "configured directly by meshlab"
+        if existing and asked and asked != existing:
+            description = "managed by Omni" if existing == "omni" else "configured directly by meshlab"
             raise CannotPlan(
-                f"{self.topology.name} is already {own} and cannot change mode: omit --mode {asked}"
+                f"{self.topology.name} is already {description} and cannot change mode: omit --mode {asked}"
             )
-        by_spec = "omni" if self.topology.orchestrator is not None and target.real else "direct"
-        return "omni" if (begun or asked or target.mode or by_spec) == "omni" else "direct"
+        spec_mode = "omni" if self.topology.orchestrator is not None and target.real else "direct"
+        return "omni" if (existing or asked or target.mode or spec_mode) == "omni" else "direct"
 
     def _begun(self) -> str:
-        now = standing(self.context.target, self.topology.name)
+        status = standing(self.context.target, self.topology.name)
         connections = self.context.connections
-        if now is not None and now.open:
-            return now.plan.mode
+        if status is not None and status.open:
+            return status.plan.mode
         if connections.talosconfig is None:
             return ""
         return "omni" if connections.through_omni else "direct"
 
     @cached_property
     def silent(self) -> frozenset[str]:
-        """The machines that do not answer on the Talos API."""
+        """The machines that do not respond on the Talos API."""
         if self.context.target.clients is not None and self.context.connections.talosconfig is None:
             raise CannotPlan(not_bound("talos"))
         return frozenset(self.context.connections.machines_down(self.topology))
 
     @cached_property
     def etcd(self) -> Roll | None:
-        """Who is in etcd: the spec may have a master that left, or is still to come. None where it has no quorum."""
-        return roll(self.context, {master.name: master.address for master in self.topology.control_plane})
+        """The etcd membership, or None without quorum. It may differ from the spec's control-plane nodes."""
+        return roll(self.context, {node.name: node.address for node in self.topology.control_plane})
 
     @cached_property
     def troubles(self) -> dict[str, Troubles]:
-        """The clock and the volumes of each machine that answers."""
+        """The clock and volume health of each reachable machine."""
         machines = [machine for machine in self.topology.machines if machine.name not in self.silent]
-        told = of_each(lambda machine: troubles(self.context, machine.address), machines)
-        return {machine.name: one for machine, one in zip(machines, told, strict=True) if one is not None}
+        reports = of_each(lambda machine: troubles(self.context, machine.address), machines)
+        return {
+            machine.name: report
+            for machine, report in zip(machines, reports, strict=True)
+            if report is not None
+        }
 
     def volumes_on(self, machine: str) -> dict[str, str]:
-        """Gives the paths of the persistent volumes that are folders of a machine, or may be, by their names."""
+        """Return the path of each local or hostPath PersistentVolume that may be on a machine, by volume name."""
         from meshlab.importers.configs.kubectl import nodes_of
 
-        def ask() -> list[dict[str, Any]]:
+        def request() -> list[dict[str, Any]]:
             with kubernetes_errors("reading the persistent volumes"):
                 return self.context.connections.kubernetes.list("v1", "PersistentVolume")
 
-        return {
-            one["metadata"]["name"]: str(folder["path"])
-            for one in insisted(ask)
-            if (folder := one["spec"].get("local") or one["spec"].get("hostPath"))
-            and machine in (nodes_of(one["spec"]) or {machine})
-        }
+        paths = {}
+        for volume in insisted(request):
+            spec = volume["spec"]
+            source = spec.get("local") or spec.get("hostPath")
+            if source and machine in (nodes_of(spec) or {machine}):
+                paths[volume["metadata"]["name"]] = str(source["path"])
+        return paths
 
     def vault_pod(self, name: str) -> tuple[str, str]:
-        """Gives the machine and the image of a pod of Vault.
+        """Return a Vault pod's node and image. Raises `CannotPlan` if it is not scheduled."""
 
-        Raises
-        ------
-        CannotPlan
-            It is on no machine.
-        """
-
-        def ask() -> dict[str, Any] | None:
+        def request() -> dict[str, Any] | None:
             with kubernetes_errors(f"reading pod {name}"):
                 return self.context.connections.kubernetes.find("v1", "Pod", name, NAMESPACE)
 
-        there = insisted(ask)
-        if there is None or not there["spec"].get("nodeName"):
+        pod = insisted(request)
+        if pod is None or not pod["spec"].get("nodeName"):
             raise CannotPlan(f"pod {name} is not scheduled: restore its control-plane node first")
-        return there["spec"]["nodeName"], there["spec"]["containers"][0]["image"]
+        return pod["spec"]["nodeName"], pod["spec"]["containers"][0]["image"]
 
     def vault(self, pods: Sequence[str]) -> dict[str, VaultPod]:
-        """Gives how each pod of Vault is."""
-        told = of_each(lambda pod: health(self.context, pod), pods)
-        return {
-            pod: "silent"
-            if now is None
-            else "leads"
-            if now.active
-            else "has data"
-            if now.initialized
-            else "empty"
-            for pod, now in zip(pods, told, strict=True)
-        }
+        """Return the status of each Vault pod: active, initialized, uninitialized or unreachable."""
+        reports = of_each(lambda pod: health(self.context, pod), pods)
+        statuses: dict[str, VaultPod] = {}
+        for pod, report in zip(pods, reports, strict=True):
+            if report is None:
+                statuses[pod] = "silent"
+            elif report.active:
+                statuses[pod] = "leads"
+            else:
+                statuses[pod] = "has data" if report.initialized else "empty"
+        return statuses
 
 
 @contextmanager
 def situation_of(topology: Topology, target: Target) -> Iterator[Situation]:
-    """Gives the situation of a cluster, with connections of its own."""
+    """Yield a cluster's observed state, using new connections."""
     with opened(target, topology.name) as context:
         yield Situation(topology, context)
 
 
 def insisted(ask: Callable[[], Answer]) -> Answer:
-    """Gives the first answer of a few tries.
+    """Call `request` up to `MAX_ATTEMPTS` times and return its first response.
 
     Raises
     ------
     StepFailed
-        A refusal, at once; else the last try's failure.
+        The request was rejected, which is not retried, or the last attempt failed.
     """
     for _ in range(TRIES - 1):
         try:
@@ -166,15 +164,15 @@ def insisted(ask: Callable[[], Answer]) -> Answer:
 
 
 def of_each(ask: Callable[[Part], Answer], parts: Sequence[Part]) -> list[Answer | None]:
-    """Asks all side by side, and gives what each said; None for one that gave no answer in a few tries.
+    """Query all items concurrently. The response is None for an item that stays unreachable after retries.
 
     Raises
     ------
     StepFailed
-        One refuses, as where it does not take our credentials: that is no silence.
+        A request was rejected, for example because of invalid credentials.
     """
 
-    def asked(part: Part) -> Answer | None:
+    def query(part: Part) -> Answer | None:
         try:
             return insisted(lambda: ask(part))
         except StepFailed as error:
@@ -183,7 +181,7 @@ def of_each(ask: Callable[[Part], Answer], parts: Sequence[Part]) -> list[Answer
             return None
 
     with ThreadPoolExecutor(len(parts) or 1) as pool:
-        return list(pool.map(asked, parts))
+        return list(pool.map(query, parts))
 
 
 def _unanswered(error: StepFailed) -> bool:

@@ -34,17 +34,21 @@ def free_steps_first(draft: Draft, settled: Collection[str]) -> list[Step]:
     account = ("omni/account",) if omni else ()
     clients = draft.target.clients
     # With only an AWS client bound, the free network can still be created step by step.
-    first = () if clients is not None and clients.aws is not None and clients.omni is None else account
+    network_gates = (
+        () if clients is not None and clients.aws is not None and clients.omni is None else account
+    )
 
-    def ordered(step: Step) -> Step:
+    def add_gates(step: Step) -> Step:
         if step.system != "aws" or step.operation == "aws.preflight":
             return step
         # Direct edges: a step that is found in place completes early, and so holds nothing back.
-        gates = first if step.operation in AWS_NETWORK else (*account, *inspections)
+        gates = network_gates if step.operation in AWS_NETWORK else (*account, *inspections)
         return replace(step, needs=tuple(dict.fromkeys((*step.needs, *gates))))
 
-    def position(step: Step) -> int:
+    def rank_step(step: Step) -> int:
         """The listed order is the one in which a run is stepped through."""
-        return 0 if step.operation in AWS_NETWORK or step.id in first else 1 if prepares_machines(step) else 2
+        if step.operation in AWS_NETWORK or step.id in network_gates:
+            return 0
+        return 1 if prepares_machines(step) else 2
 
-    return sorted(map(ordered, draft.steps), key=position)
+    return sorted(map(add_gates, draft.steps), key=rank_step)

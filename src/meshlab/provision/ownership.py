@@ -63,7 +63,7 @@ class NotOwned(CannotPlan):
 
 @dataclass(frozen=True)
 class Findings(Generic[T]):
-    """What a check found, by step id, and why it could not read some systems, by system."""
+    """A check's findings by step id, and the error for each system that could not be read."""
 
     by_step: dict[str, list[T]]
     unread: dict[str, str]
@@ -71,30 +71,32 @@ class Findings(Generic[T]):
     @property
     def distinct(self) -> list[T]:
         """Every finding once, in the order of the steps."""
-        return list(dict.fromkeys(one for found in self.by_step.values() for one in found))
+        return list(dict.fromkeys(finding for findings in self.by_step.values() for finding in findings))
 
 
 def cluster_resources(systems: Sequence[str], context: Context) -> list[LiveResource]:
     """Return the cluster that calls to these systems would reach, unless the stored credentials prove it is ours."""
-    found: list[LiveResource] = []
+    resources: list[LiveResource] = []
     clients = context.target.clients
     if _through_omni(systems, context):
-        found += context.shared("Omni cluster", lambda: omni_cluster(context))
+        resources += context.shared("Omni cluster", lambda: omni_cluster(context))
     elif "talos" in systems and clients and clients.talos and context.connections.foreign:
         digest = hashlib.sha256(clients.talos.ca.encode()).hexdigest()
-        found.append(context.ownership.classify(f"Talos cluster with CA {digest[:12]}", f"talos/{digest}"))
+        resources.append(
+            context.ownership.classify(f"Talos cluster with CA {digest[:12]}", f"talos/{digest}")
+        )
     if "kubernetes" in systems:
-        found += context.shared("Kubernetes cluster", lambda: kubernetes_cluster(context))
-    return found
+        resources += context.shared("Kubernetes cluster", lambda: kubernetes_cluster(context))
+    return resources
 
 
 def find_unowned(steps: Iterable[Step], context: Context) -> Findings[LiveResource]:
     """Return the existing resources of these steps that are not owned. Reads only."""
 
-    def unowned(operation: Operation, shared: Context) -> list[LiveResource]:
-        return [one for one in _resources(operation, shared) if not one.owned]
+    def list_unowned(operation: Operation, shared: Context) -> list[LiveResource]:
+        return [resource for resource in _resources(operation, shared) if not resource.owned]
 
-    return _inspect(steps, context, unowned)
+    return _inspect(steps, context, list_unowned)
 
 
 def check_plan(plan: Plan, context: Context) -> None:
@@ -107,8 +109,8 @@ def check_plan(plan: Plan, context: Context) -> None:
     CannotPlan
         Omni has locked something that the plan would change.
     """
-    unseen = {step.id for step in plan.unseen if step.operation != "omni.cluster"}
-    unowned = find_unowned((step for step in plan if step.id not in unseen), context)
+    unreachable = {step.id for step in plan.unseen if step.operation != "omni.cluster"}
+    unowned = find_unowned((step for step in plan if step.id not in unreachable), context)
     if unowned.distinct:
         raise NotOwned(unowned.distinct)
     changes = (step for step in plan.changes if step not in plan.unseen and step.system not in unowned.unread)
@@ -126,12 +128,12 @@ def check_step(operation: Operation, context: Context, *, writing: bool) -> None
     StepFailed
         A resource is not owned or is locked, or that could not be determined.
     """
-    found = _resources(operation, context) if writing else operation.resources(context)
-    require_owned(found)
+    resources = _resources(operation, context) if writing else operation.resources(context)
+    require_owned(resources)
     if writing and (locks := _locks(operation, context)):
         raise StepFailed("; ".join(locks), "needs-you")
-    if found:
-        context.ownership.record(one.uid for one in found)
+    if resources:
+        context.ownership.record(resource.uid for resource in resources)
 
 
 def _scopes(operation: Operation) -> tuple[str, ...]:
@@ -175,7 +177,7 @@ def _inspect(
     clients = context.target.clients
     unread = {"aws": "no AWS session is bound"} if clients and clients.aws is None else {}
 
-    def checked(step: Step) -> list[T]:
+    def run_check(step: Step) -> list[T]:
         if step.system in unread:
             return []
         try:
@@ -188,8 +190,11 @@ def _inspect(
             unread[step.system] = str(error)
             return []
 
-    listed = list(steps)
+    step_list = list(steps)
     with context.connections.one_look(), ThreadPoolExecutor(_READERS) as pool:
-        by_step = {step.id: found for step, found in zip(listed, pool.map(checked, listed), strict=True)}
-    systems = {step.system for step in listed}
+        by_step = {
+            step.id: findings
+            for step, findings in zip(step_list, pool.map(run_check, step_list), strict=True)
+        }
+    systems = {step.system for step in step_list}
     return Findings(by_step, {system: unread[system] for system in sorted(systems & unread.keys())})

@@ -1,4 +1,4 @@
-"""The one way to a plan: for bring-up, destroy, maintenance and recovery alike."""
+"""The shared entry point for building bring-up, destroy, maintenance and recovery plans."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from meshlab.provision.systems.aws.account import require_same_account
 from meshlab.provision.systems.outcome import StepFailed
 
 TO_A_STATE: tuple[Purpose, ...] = ("bring-up", "destroy")
-"""Plans that say how things are to be, and do what is missing. The others say what is to be done, and do all of it."""
+"""Plans that describe a desired state and skip what is in place. Other plans run all of their steps."""
 _REQUESTED = frozenset({"vault.revoke-root", "talos.bootstrap", "omni.cluster"})
 """Operations whose presence in a bring-up depends on its options, or on whether the cluster was adopted."""
 
@@ -38,58 +38,59 @@ def planned(
     looked: bool = True,
     report_only: bool = False,
 ) -> Plan:
-    """Gives the plan whose steps `write` adds to a draft, by the cluster's situation.
+    """Build a plan from the steps that `add_steps` derives from the cluster's observed state.
 
-    Where a run for the same was begun and is not finished, its plan is given again: going on with it is what applying
-    it does.
+    If a matching run is unfinished, its plan is returned, and applying it resumes that run.
 
     Parameters
     ----------
-    same
-        Tells the plan of such a run, where the steps depend on what it has changed by now. None: its steps do the same
-        `Step.work`. It must not read names or titles, which may differ between releases.
+    matches
+        Recognizes the plan of such a run, for plans whose steps depend on the run's progress. By default,
+        `Step.work` is compared. It must not read names or titles, which may differ between releases.
     mode
-        Who configures the machines; None: as the situation has it.
+        Who configures the machines. With None, `ObservedState` decides.
     fresh
-        Make a new plan although one is open.
-    looked
-        Whether a bring-up or destroy is compared with the live systems; without it no action is known.
+        Build a new plan even if a matching run is unfinished.
+    compare_live
+        Whether a bring-up or destroy is compared with the live systems. If false, it has no actions.
     report_only
-        The plan will not be run, so locks and resources that are not owned do not refuse it.
+        The plan will not be run, so locked or unowned resources are not an error.
 
     Raises
     ------
     CannotPlan
-        There is no such plan in this situation; says what to do.
+        The operation is impossible in the cluster's current state.
     """
     if same and not fresh and (open_plan := begun(target, topology.name, same)):
         return open_plan
-    with situation_of(topology, target) as situation:
-        draft = Draft(topology, target, mode=situation.mode(mode))
-        write(draft, situation)
+    with situation_of(topology, target) as observed:
+        draft = Draft(topology, target, mode=observed.mode(mode))
+        write(draft, observed)
         steps = in_order(tuple(draft.steps)) if purpose in TO_A_STATE else tuple(draft.steps)
         plan = Plan(name, purpose, topology.name, target.name, draft.mode, steps)
         if looked and works_on_aws(plan) and reaches_a_cloud(target):
             with suppress(StepFailed):  # the steps report an unreachable AWS, and the runner checks again
-                require_same_account(situation.context)
+                require_same_account(observed.context)
         if not (same or fresh):
             open_plan = begun(
                 target,
                 topology.name,
-                lambda old: _work(old) == _work(plan) or _same_request(old, plan, situation),
+                lambda old: _work(old) == _work(plan) or _same_request(old, plan, observed),
             )
             if open_plan is not None:
                 return open_plan
         if purpose in TO_A_STATE and not looked:
             return plan
-        journal = situation.journal
+        journal = observed.journal
         plan = replace(plan, life=journal.life(), serial=journal.next_serial())
         if purpose in TO_A_STATE:
-            return compare(plan, situation.context, journal) if report_only else _checked(plan, situation)
+            return compare(plan, observed.context, journal) if report_only else _checked(plan, observed)
         if looked:
-            check_plan(plan, situation.context)
-    actions = {s.id: Action.CHECK if s.intent == "check" or waits(s) else Action.CHANGE for s in steps}
-    edits = {step: tuple(edit.masked() for edit in foreseen) for step, foreseen in draft.edits.items()}
+            check_plan(plan, observed.context)
+    actions = {
+        step.id: Action.CHECK if step.intent == "check" or waits(step) else Action.CHANGE for step in steps
+    }
+    edits = {step: tuple(edit.masked() for edit in diffs) for step, diffs in draft.edits.items()}
     return replace(plan, actions=actions, edits=edits)
 
 
@@ -108,9 +109,8 @@ def _checked(plan: Plan, situation: Situation) -> Plan:
 
 
 def _work(plan: Plan) -> object:
-    if (
-        plan.purpose == "bring-up"
-    ):  # its order depends on which machines are members, which its own run changes
+    if plan.purpose == "bring-up":
+        # Ignore the order: it depends on which machines are members, which the run itself changes.
         return {step.id: step.work | {"needs": ()} for step in plan}
     return plan.purpose, [step.work for step in plan]
 
@@ -122,18 +122,23 @@ def _same_request(old: Plan, new: Plan, situation: Situation) -> bool:
     """
     from meshlab.model.spec import dump, load
 
-    def request(plan: Plan) -> object:
+    def make_request_key(plan: Plan) -> object:
         return plan.purpose, plan.mode, {step.operation for step in plan} & _REQUESTED
 
     run = situation.journal.run(old.run)
     target = situation.context.target
-    if new.purpose != "bring-up" or request(old) != request(new) or run is None or run.outcome.final:
+    if (
+        new.purpose != "bring-up"
+        or make_request_key(old) != make_request_key(new)
+        or run is None
+        or run.outcome.final
+    ):
         return False
     stored = Workspace.of(target, old.cluster).run(old.run)
     try:
         topology = load(stored.topology)
-        before = target if target.clients is not None else Target.load(stored.target)
+        stored_target = target if target.clients is not None else Target.load(stored.target)
     except MeshlabError:
         return False
-    same_target = (before.dial_rules, before.reach) == (target.dial_rules, target.reach)
+    same_target = (stored_target.dial_rules, stored_target.reach) == (target.dial_rules, target.reach)
     return same_target and dump(topology) == dump(situation.topology)

@@ -26,7 +26,7 @@ OPTION_NAMES = {
     "mend_clocks": "sync_clocks",
     "make_room": "wipe_ephemeral",
 }
-"""The option for each field of `Asked` that is named differently."""
+"""The option name of each `PlanRequest` field that is named differently."""
 _MODIFIERS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image")
 
 
@@ -36,40 +36,40 @@ def _flag(field: str) -> str:
 
 @dataclass(frozen=True)
 class Asked:
-    """What is to be planned; bring-up where nothing else is said.
+    """The operation to plan. The default is a bring-up.
 
     Parameters
     ----------
     reboot
-        The machines to reboot, in this order.
+        The machines to reboot, in order.
     upgrade
-        What to upgrade on all machines.
+        The software to upgrade on all machines.
     retire
-        The machines that leave the cluster.
+        The machines to remove from the cluster.
     recover, snapshot
-        What to bring back after its quorum was lost for good, and the copy to do it from.
+        The system to recover after permanent quorum loss, and the snapshot to restore.
     lost
-        The machines that are gone for good, of those that leave, or of the masters of an etcd to recover.
+        The permanently lost machines among those to retire, or among the control-plane nodes in an etcd recovery.
     rekey
-        The new unseal shares of Vault, how many are enough and how many there are: ``3/5``.
+        The threshold and number of Vault's new unseal shares, such as ``3/5``.
     reseal
-        Whether Vault is to get the seal that the spec names.
+        Whether to migrate Vault to the seal in the spec.
     rotate_ca
-        Whose certificate authority is followed by a new one.
+        The system whose CA to rotate.
     rotate_jwt
-        Whether the clients of Ethereum nodes get another secret.
+        Whether to rotate the JWT secret of the Ethereum clients.
     save
-        What to save a copy of.
+        The system to take a snapshot of.
     defragment
-        Whether to give back what etcd's databases do not use.
+        Whether to defragment etcd.
     mend_members
-        Whether to make etcd's members the masters of the spec again.
+        Whether to reconcile etcd's members with the spec's control-plane nodes.
     mend_clocks
-        Whether to set the clocks that are off.
+        Whether to synchronize skewed clocks.
     make_room
-        The machine whose full system volume is emptied.
+        The machine whose full EPHEMERAL volume to wipe.
     destroy, leave_out
-        Whether to take everything away, and the dead machines that this does not wait for.
+        Whether to destroy the cluster, and the unreachable machines to skip.
     aws_only
         Whether a destroy removes only the AWS resources, without contacting Omni or any machine.
     installer_image
@@ -104,10 +104,10 @@ class Asked:
             # Outside a recovery, the option names what to take a snapshot of.
             object.__setattr__(self, "save", str(self.snapshot))
             object.__setattr__(self, "snapshot", None)
-        given = [_flag(name) for name, value in asdict(self).items() if value and name not in _MODIFIERS]
-        if len(given) > 1:
+        flags = [_flag(name) for name, value in asdict(self).items() if value and name not in _MODIFIERS]
+        if len(flags) > 1:
             raise InputError.single(
-                given[0], f"cannot be combined with {given[1]}", "run one operation at a time"
+                flags[0], f"cannot be combined with {flags[1]}", "run one operation at a time"
             )
         if (self.leave_out or self.aws_only) and not self.destroy:
             flag = "--aws-only" if self.aws_only else "--leave-out"
@@ -133,7 +133,7 @@ class Asked:
 
     @classmethod
     def of(cls, plan: Plan, topology: Topology) -> Asked:
-        """Gives what a plan was made for, as its steps tell."""
+        """Reconstruct the request from a plan's steps."""
         from meshlab.provision.bringup import left_out
         from meshlab.provision.maintenance import (
             clocks,
@@ -155,8 +155,8 @@ class Asked:
         if plan.purpose == "destroy":
             return cls(destroy=True, leave_out=tuple(left_out(plan, topology)))
         if plan.purpose == "recovery":
-            if found := etcd.recovered(plan, topology):
-                return cls(recover="etcd", lost=found[0], snapshot=found[1])
+            if recovery := etcd.recovered(plan, topology):
+                return cls(recover="etcd", lost=recovery[0], snapshot=recovery[1])
             return cls(recover="vault", snapshot=vault_copy.restored(plan))
         if seal.reseals(plan):
             return cls(reseal=True)
@@ -170,10 +170,10 @@ class Asked:
             return cls(make_room=machine)
         if jwt.renews_jwt(plan):
             return cls(rotate_jwt=True)
-        if of := authority.rotated(plan):
-            return cls(rotate_ca=of)
-        if what := snapshots.saved(plan):
-            return cls(save=what)
+        if ca_system := authority.rotated(plan):
+            return cls(rotate_ca=ca_system)
+        if snapshot_system := snapshots.saved(plan):
+            return cls(save=snapshot_system)
         if split := shares.rekeyed(plan):
             return cls(rekey=split)
         if leaving := retire.retired(plan):
@@ -184,13 +184,13 @@ class Asked:
     def plan(
         self, topology: Topology, target: Target, mode: Mode | None = None, *, looked: bool = True
     ) -> Plan:
-        """Gives the plan, or that of its run where this was begun.
+        """Return a new plan, or the plan of a matching unfinished run.
 
         Parameters
         ----------
         mode
-            Who configures the machines; None: as the cluster was begun, else as target or spec say.
-        looked
+            Who configures the machines. Defaults to the cluster's existing mode, then the target's or the spec's.
+        compare_live
             Whether a new plan is compared with the live systems.
         """
         from meshlab.provision.drain_preview import with_running_pods
@@ -254,11 +254,11 @@ class Asked:
         return plan_bringup(topology, target, mode, looked=looked)
 
     def command(self, spec: str, target: str = "embedded") -> str:
-        """Gives the command that runs such a plan, or goes on with its run."""
-        words = ["meshlab", "destroy" if self.destroy else "apply", spec]
-        words += [] if target == "embedded" else ["--target", target]
+        """Return the shell command that starts or resumes this operation."""
+        argv = ["meshlab", "destroy" if self.destroy else "apply", spec]
+        argv += [] if target == "embedded" else ["--target", target]
         for name, value in asdict(self).items():
             if value and name != "destroy":
-                for one in value if isinstance(value, (tuple, list)) else (value,):
-                    words += [_flag(name)] if one is True else [_flag(name), str(one)]
-        return shlex.join(words)
+                for item in value if isinstance(value, (tuple, list)) else (value,):
+                    argv += [_flag(name)] if item is True else [_flag(name), str(item)]
+        return shlex.join(argv)

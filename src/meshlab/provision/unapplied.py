@@ -25,11 +25,13 @@ def unapplied_settings(topology: Topology) -> Iterator[str]:
     components: dict[str, list[str]] = {}
     for component in topology:
         names = _FIELDS.get(component.kind, "").split()
-        stated = [
-            f.name for f in fields(component) if f.name in names and getattr(component, f.name) != f.default
+        customized = [
+            field.name
+            for field in fields(component)
+            if field.name in names and getattr(component, field.name) != field.default
         ]
-        if stated:
-            components.setdefault(", ".join(stated).replace("_", "-"), []).append(component.name)
+        if customized:
+            components.setdefault(", ".join(customized).replace("_", "-"), []).append(component.name)
     for keys, names in components.items():
         yield f"this plan does not apply these settings of {first_few(names)}: {keys}"
     yield from _node_notices(topology)
@@ -37,7 +39,8 @@ def unapplied_settings(topology: Topology) -> Iterator[str]:
     if notice := unencrypted_volumes(topology):
         yield notice
     if topology.applications:
-        yield f"this plan omits workloads without a role: {first_few([w.name for w in topology.applications])}"
+        applications = [workload.name for workload in topology.applications]
+        yield f"this plan omits workloads without a role: {first_few(applications)}"
 
 
 def _node_notices(topology: Topology) -> Iterator[str]:
@@ -46,19 +49,21 @@ def _node_notices(topology: Topology) -> Iterator[str]:
     notices: dict[str, list[str]] = {}
     for machine in map(desired, topology.machines):
         taints = applied_taints(machine, topology)
-        found = []
+        machine_notices = []
         if labels := sorted(dict(machine.labels).keys() - applied_labels(machine).keys()):
-            found.append(
+            machine_notices.append(
                 f"this plan does not apply the reserved labels {', '.join(labels)}; use `kubectl label`"
             )
         if omitted := [taint for taint in machine.taints if taint not in taints]:
-            found.append(
+            machine_notices.append(
                 f"this plan does not apply the taints {', '.join(omitted)}, which are reserved, repeat a key or would"
                 " repel its own pods"
             )
         if taints and machine.role == "worker":
-            found.append("a worker gets its taints only when it first joins; later, use `kubectl taint`")
-        for notice in found:
+            machine_notices.append(
+                "a worker gets its taints only when it first joins; later, use `kubectl taint`"
+            )
+        for notice in machine_notices:
             notices.setdefault(notice, []).append(machine.name)
     for notice, names in notices.items():
         yield f"{first_few(names)}: {notice}"
@@ -66,7 +71,9 @@ def _node_notices(topology: Topology) -> Iterator[str]:
 
 def unencrypted_volumes(topology: Topology) -> str:
     """Return a notice naming the user volumes that ``disk-encryption: true`` does not cover, if there are any."""
-    names = sorted({name for w in topology.workloads if w.volume == "local" for name in w.volumes})
+    names = sorted(
+        {name for workload in topology.workloads if workload.volume == "local" for name in workload.volumes}
+    )
     if not (names and topology.orchestrator and topology.orchestrator.disk_encryption):
         return ""
     return f"`disk-encryption` covers only STATE and EPHEMERAL; these user volumes stay unencrypted: {', '.join(names)}"
