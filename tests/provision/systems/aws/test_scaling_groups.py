@@ -22,7 +22,7 @@ from meshlab.provision.systems.aws import claims
 from meshlab.provision.systems.aws.scaling import AutoScalingGroup
 from meshlab.provision.systems.aws.steps import remove_instance
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.review.quorum import asg_around_etcd
+from meshlab.review.quorum import check_etcd_in_scaling_group
 from support.clock import until
 from support.provision.aws_account import Account, instant
 from support.provision.aws_crash_runs import carried, killed_after
@@ -80,7 +80,7 @@ def test_a_retired_machine_loses_its_group_before_its_instance(cluster: Topology
 
 
 def test_the_review_warns_that_suspended_groups_repair_nothing(cluster: Topology) -> None:
-    assert [finding.severity for finding in asg_around_etcd.look(grouped(cluster))] == ["warning"]
+    assert [finding.severity for finding in check_etcd_in_scaling_group(grouped(cluster))] == ["warning"]
 
 
 def test_exported_groups_are_empty_and_suspended(cluster: Topology, target: Target) -> None:
