@@ -1,4 +1,4 @@
-"""Files whose values are of another kind than is meant: they are read without them, or refused in words."""
+"""Importers ignore or report values of the wrong type instead of crashing."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ODD = (None, -1, "x", "", [], {}, [1], ["a"], {"a": 1}, True, 1e30, [[]], "10.0.
 
 
 def parts_of(text: str) -> str:
-    return json.dumps([one.data for one in documents(text, "f")])
+    return json.dumps([document.data for document in documents(text, "f")])
 
 
 FILES: dict[str, tuple[Importer, str]] = {
@@ -42,7 +42,7 @@ FILES: dict[str, tuple[Importer, str]] = {
 
 
 def places(value: Any) -> Iterator[tuple[Any, Any]]:
-    """Every key and number of an item, with the map or list that it is in."""
+    """Yield the container and key of every nested value."""
     for key in value if isinstance(value, dict) else range(len(value)) if isinstance(value, list) else ():
         yield value, key
         yield from places(value[key])
@@ -50,17 +50,17 @@ def places(value: Any) -> Iterator[tuple[Any, Any]]:
 
 @pytest.mark.parametrize("name", FILES)
 def test_no_value_of_another_kind_gives_a_traceback(name: str) -> None:
-    importer, whole = FILES[name]
-    chance = random.Random(0)
-    read = 0
+    importer, original = FILES[name]
+    rng = random.Random(0)
+    accepted = 0
     for _ in range(40):
-        data = json.loads(whole)
-        for holder, key in chance.sample(list(places(data)), 2):
-            holder[key] = chance.choice(ODD)
+        data = json.loads(original)
+        for holder, key in rng.sample(list(places(data)), 2):
+            holder[key] = rng.choice(ODD)
         text = "\n---\n".join(map(json.dumps, data)) if isinstance(data, list) else json.dumps(data)
         try:
             importer.read(text, name, {})
-            read += 1
+            accepted += 1
         except InputError as error:
             assert error.problems
-    assert read > 20
+    assert accepted > 20

@@ -1,4 +1,4 @@
-"""Designs from other notations and back: the user's own document, other drawings, GraphML, node-link."""
+"""Import of the sample design and other diagrams, and export to Mermaid, GraphML and node-link JSON."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from meshlab.model.topology import Topology
 
 DATA = Path(__file__).parents[1] / "data"
 SEED = DATA / "design.md"
-"""The user's own design document, as it was given."""
+"""An unmodified design document from a user."""
 
 OTHER = """graph LR
     subgraph rack["Colo rack"]
@@ -206,41 +206,49 @@ def test_a_flowchart_that_is_written_reads_back_the_same() -> None:
         (Edge("a-1", "b", "label", True), Edge("s", "b"), Edge("b", "a-1", "4 ms", dotted=True)),
     )
 
-    again = read(write(chart))
+    round_tripped = read(write(chart))
 
-    assert set(again.nodes) == set(chart.nodes)
-    assert (again.subgraphs, again.edges, again.direction) == (chart.subgraphs, chart.edges, "LR")
+    assert set(round_tripped.nodes) == set(chart.nodes)
+    assert (round_tripped.subgraphs, round_tripped.edges, round_tripped.direction) == (
+        chart.subgraphs,
+        chart.edges,
+        "LR",
+    )
 
 
 def test_the_exported_mermaid_keeps_nodes_and_edges() -> None:
     cluster = reference()
 
-    again = read(to_mermaid(cluster))
-    meant = flowchart(cluster)
+    round_tripped = read(to_mermaid(cluster))
+    expected = flowchart(cluster)
 
-    assert set(again.nodes) == set(meant.nodes)
-    assert set(again.subgraphs) == set(meant.subgraphs)
-    assert again.edges == meant.edges
-    assert {n.id for n in again.nodes} >= {m.name for m in cluster.machines}
+    assert set(round_tripped.nodes) == set(expected.nodes)
+    assert set(round_tripped.subgraphs) == set(expected.subgraphs)
+    assert round_tripped.edges == expected.edges
+    assert {n.id for n in round_tripped.nodes} >= {m.name for m in cluster.machines}
 
 
 def test_the_exported_mermaid_imports_to_the_same_design(tmp_path: Path) -> None:
     cluster = reference()
 
-    again = import_design(drawn(to_mermaid(cluster), tmp_path)).topology
+    round_tripped = import_design(drawn(to_mermaid(cluster), tmp_path)).topology
 
-    assert [(m.name, m.role, m.place) for m in again.machines] == [
+    assert [(m.name, m.role, m.place) for m in round_tripped.machines] == [
         (m.name, m.role, m.place) for m in cluster.machines
     ]
-    assert {w.role: w.machines for w in again.workloads} == {w.role: w.machines for w in cluster.workloads}
-    assert {g.name: g.voters for g in again.raft_groups} == {g.name: g.voters for g in cluster.raft_groups}
-    assert {(g.name, g.technology) for g in again.of(MachineGroup)} == {
+    assert {w.role: w.machines for w in round_tripped.workloads} == {
+        w.role: w.machines for w in cluster.workloads
+    }
+    assert {g.name: g.voters for g in round_tripped.raft_groups} == {
+        g.name: g.voters for g in cluster.raft_groups
+    }
+    assert {(g.name, g.technology) for g in round_tripped.of(MachineGroup)} == {
         (g.name, g.technology) for g in cluster.of(MachineGroup)
     }
-    assert again.drawn == cluster.drawn
-    assert again.overlay is not None
-    assert again.overlay.claimed_prefix == 24
-    wan = again.link_between("us-east-1", "dc-1")
+    assert round_tripped.drawn == cluster.drawn
+    assert round_tripped.overlay is not None
+    assert round_tripped.overlay.claimed_prefix == 24
+    wan = round_tripped.link_between("us-east-1", "dc-1")
     assert wan is not None
     assert wan.latency.quantile(0.5) == pytest.approx(0.004)
 

@@ -76,20 +76,20 @@ def test_the_catalogue_covers_the_common_clouds(name: str, cores: int, gib: floa
 def test_proxmox_machines_have_their_host_disks_and_talos_configuration(tmp_path: Path) -> None:
     (tmp_path / "nodes.yaml").write_text("pear: controlplane\nplum: worker\n")
     (tmp_path / "patch.tftpl").write_text(PATCH)
-    found = load(tmp_path, "main.tf", PROXMOX)
+    topology = load(tmp_path, "main.tf", PROXMOX)
 
-    assert [(m.role, m.taints) for m in found.machines_in("attic")] == [
+    assert [(m.role, m.taints) for m in topology.machines_in("attic")] == [
         ("control-plane", ()),
         ("worker", ("pool=db:NoSchedule",)),
     ]
-    assert (size(found["plum"]), found["plum"].max_pods, found["plum"].labels) == (
+    assert (size(topology["plum"]), topology["plum"].max_pods, topology["plum"].labels) == (
         (4, 8, [40, 200]),
         200,
         (("disk", "ssd"),),
     )
-    assert (found.versions.talos, found.versions.kubernetes) == ("v1.12.3", "v1.34.2")
-    assert found.settings.allow_scheduling
-    assert found["attic"].reliability
+    assert (topology.versions.talos, topology.versions.kubernetes) == ("v1.12.3", "v1.34.2")
+    assert topology.settings.allow_scheduling
+    assert topology["attic"].reliability
 
 
 def test_telmate_tags_override_the_name(tmp_path: Path) -> None:
@@ -100,10 +100,10 @@ def test_telmate_tags_override_the_name(tmp_path: Path) -> None:
   disks { scsi { scsi0 { disk { size = "1T" } } } }
 }
 variable "talos_version" { default = "v1.10.4" }"""
-    found = load(tmp_path, "main.tf", text)
-    (machine,) = found.machines
+    topology = load(tmp_path, "main.tf", text)
+    (machine,) = topology.machines
 
-    assert found.versions.talos == "v1.12.6"
+    assert topology.versions.talos == "v1.12.6"
     assert (machine.role, machine.host, size(machine)) == ("control-plane", "db-host", (0, 0, [1024]))
 
 
@@ -129,9 +129,9 @@ resource "aws_autoscaling_group" "workers" {
   min_size             = 2
   launch_configuration = aws_launch_configuration.x.name
 }"""
-    found = load(tmp_path, "main.tf", text)
+    topology = load(tmp_path, "main.tf", text)
 
-    assert [(m.site, size(m), m.disks[0].medium) for m in found.machines] == [
+    assert [(m.site, size(m), m.disks[0].medium) for m in topology.machines] == [
         ("eu-west-1", (2, 4, [30]), "gp2")
     ] * 2
 
@@ -143,9 +143,9 @@ def test_a_machine_class_sizes_every_set_that_uses_it(tmp_path: Path) -> None:
         "    providerdata: '{cores: 3, sockets: 2, memory: 6144, disk_size: 45, node: attic}'\n"
     )
     sets = (f"kind: {kind}\nmachineClass: {{name: vm, size: 1}}\n" for kind in ("ControlPlane", "Workers"))
-    found = load(tmp_path, "template.yaml", "---\n".join(sets), classes)
+    topology = load(tmp_path, "template.yaml", "---\n".join(sets), classes)
 
-    assert [size(m) for m in found.machines_in("attic")] == [(6, 6, [45])] * 2
+    assert [size(m) for m in topology.machines_in("attic")] == [(6, 6, [45])] * 2
 
 
 @pytest.mark.parametrize(
@@ -187,12 +187,14 @@ def test_bad_inventory_cells_are_reported_by_line(tmp_path: Path) -> None:
 
 
 def test_unused_inventory_rows_and_columns_are_listed(tmp_path: Path) -> None:
-    found = load(tmp_path, "a.csv", "name,role,count,serial,monthly cost\na,worker,2,x,$12\nb,router,1,y,\n")
+    topology = load(
+        tmp_path, "a.csv", "name,role,count,serial,monthly cost\na,worker,2,x,$12\nb,router,1,y,\n"
+    )
 
-    assert [(m.name, size(m), m.monthly_cost) for m in found.machines] == [
+    assert [(m.name, size(m), m.monthly_cost) for m in topology.machines] == [
         (f"a-{n}", (0, 0, []), 12) for n in (1, 2)
     ]
-    assert [note.split(":")[1] for note in found.left_out] == ["1", "3"]
+    assert [note.split(":")[1] for note in topology.left_out] == ["1", "3"]
 
 
 def test_a_node_list_gives_the_role_and_address_of_a_dhcp_machine(tmp_path: Path) -> None:

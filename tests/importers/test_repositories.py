@@ -84,7 +84,7 @@ def test_equal_names_stay_apart(
     topology = imported(tmp_path, REPOSITORY | files)
 
     assert topology.name == "lab"
-    assert [one.namespace for one in topology.applications] == namespaces
+    assert [application.namespace for application in topology.applications] == namespaces
     assert scope_of(topology).to_dict()["complete"] is complete
 
 
@@ -123,8 +123,8 @@ def test_a_kubeconfig_points_to_the_running_cluster(tmp_path: Path, text: str) -
 
 def test_an_inventory_without_workers_schedules_on_the_control_plane(tmp_path: Path) -> None:
     (tmp_path / "nodes.csv").write_text("name,role,cpu,ram\na,control-plane,8,32GiB\n")
-    found = import_design(tmp_path / "nodes.csv")
+    result = import_design(tmp_path / "nodes.csv")
 
-    assert found.topology.settings.allow_scheduling
-    assert "allow-scheduling" in {gap.field for gap in found.gaps}
+    assert result.topology.settings.allow_scheduling
+    assert "allow-scheduling" in {gap.field for gap in result.gaps}
     assert not imported(tmp_path, REPOSITORY).settings.allow_scheduling

@@ -1,4 +1,4 @@
-"""Several files make one design: a machine is itself under any name, and disagreements name both places."""
+"""Merging several files: machines are matched across names, and conflicts cite both sources."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Topology:
 
 
 def test_template_state_and_running_cluster_are_five_machines(cluster: Topology) -> None:
-    """The template knows UUIDs and a number of machines, Terraform instance ids, Kubernetes both."""
+    """The template has UUIDs and counts, Terraform has instance ids, and Kubernetes has both."""
     assert [m.name for m in cluster.machines] == ["master-1", "master-2", "master-3", "hall-1", "hall-2"]
     assert {g.name: g.machines for g in cluster.of(c.MachineGroup)} == {"big-iron": ("hall-1", "hall-2")}
     assert cluster.raft_group("vault").voters == ("master-1", "master-2", "master-3")
@@ -68,9 +68,9 @@ def test_machines_outside_the_ranges_of_a_cloud_are_somewhere_else(tmp_path: Pat
         "machine: {type: worker, network: {hostname: w, interfaces: [{addresses: [10.99.0.5/24]}]}}\n"
     )
     (tmp_path / "state.json").write_text(FILES["state.json"])
-    found = import_design(tmp_path / "state.json", tmp_path / "w.yaml").topology
+    result = import_design(tmp_path / "state.json", tmp_path / "w.yaml").topology
 
-    assert found.machine("w").site == "dc-1"
+    assert result.machine("w").site == "dc-1"
 
 
 def test_a_machine_that_two_files_have_in_two_regions_is_in_the_first(tmp_path: Path) -> None:
@@ -100,17 +100,17 @@ def test_documents_that_disagree_are_both_named() -> None:
     second = Stated(
         (Part(c.Machine, "A", {"cores": 8}, "y.json"),), {"talos": "v1.12.0"}, places={"talos": "y.json"}
     )
-    found = merge([first, second])
+    result = merge([first, second])
 
-    assert found.parts[0].doubts == ("cores: x.yaml:3 has 4, y.json has 8; using the first",)
-    assert found.doubts == ("talos: x.yaml:1 has v1.13.1, y.json has v1.12.0; using the first",)
+    assert result.parts[0].doubts == ("cores: x.yaml:3 has 4, y.json has 8; using the first",)
+    assert result.doubts == ("talos: x.yaml:1 has v1.13.1, y.json has v1.12.0; using the first",)
 
 
 def test_what_is_known_stands_over_what_is_guessed() -> None:
     guess = Part(c.Machine, "a", {"role": "worker"}, "x", ("role: by its name",))
-    found = merge([Stated((guess,)), Stated((Part(c.Machine, "a", {"role": "control-plane"}, "y"),))])
+    result = merge([Stated((guess,)), Stated((Part(c.Machine, "a", {"role": "control-plane"}, "y"),))])
 
-    assert (found.parts[0].get("role"), found.parts[0].doubts) == ("control-plane", ())
+    assert (result.parts[0].get("role"), result.parts[0].doubts) == ("control-plane", ())
 
 
 def test_two_machines_of_one_file_stay_two_whatever_they_share() -> None:
@@ -124,10 +124,12 @@ def test_two_machines_of_one_file_stay_two_whatever_they_share() -> None:
 def test_pods_on_a_machine_that_no_file_has_are_left_to_the_scheduler(tmp_path: Path) -> None:
     items = amber.node("a", "10.0.0.1", {}), amber.pod("shop-0", "StatefulSet/shop", "gone", "shop:1")
     (tmp_path / "k.json").write_text(amber.listed(*items))
-    found = import_design(tmp_path / "k.json").topology
+    result = import_design(tmp_path / "k.json").topology
 
-    assert found.left_out == ("k.json:37: Pod shop-0: shop on gone: no imported file defines these machines",)
-    assert found["shop"].bound == ("",)
+    assert result.left_out == (
+        "k.json:37: Pod shop-0: shop on gone: no imported file defines these machines",
+    )
+    assert result["shop"].bound == ("",)
 
 
 def test_files_without_a_machine_say_what_is_missing(tmp_path: Path) -> None:
@@ -144,7 +146,7 @@ def test_no_key_or_token_reaches_the_spec(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["template.yaml", "talconfig.yaml", "old.yaml", "new.yaml", "state.json"])
 def test_no_key_or_token_reaches_an_error(name: str, tmp_path: Path) -> None:
-    """Files that break off, at a key and inside of it."""
+    """Truncate or corrupt each file at and inside a secret."""
     text = FILES[name]
     at = text.index(amber.CANARY)
     for broken in (
@@ -168,10 +170,10 @@ def test_a_range_that_cannot_be_is_a_gap_and_the_rest_is_taken(tmp_path: Path) -
         "cluster:\n  network: {podSubnets: [10.1.0.0/16], serviceSubnets: [10.1.4.0/22]}\n"
         "  etcd: {extraArgs: {heartbeat-interval: 500, election-timeout: 900}}\n"
     )
-    found = import_design(file)
+    result = import_design(file)
 
-    assert found.topology.networks.services == "10.96.0.0/12"
-    told = {gap.field: gap.text for gap in found.gaps if gap.component in ("kubernetes-api", "etcd")}
-    assert told["services"].startswith("a.yaml:3 specifies 10.1.4.0/22, which is invalid: ")
-    assert "five heartbeats" in told["election"]
-    assert found.topology.raft_group("etcd").election == 1.0
+    assert result.topology.networks.services == "10.96.0.0/12"
+    gap_texts = {gap.field: gap.text for gap in result.gaps if gap.component in ("kubernetes-api", "etcd")}
+    assert gap_texts["services"].startswith("a.yaml:3 specifies 10.1.4.0/22, which is invalid: ")
+    assert "five heartbeats" in gap_texts["election"]
+    assert result.topology.raft_group("etcd").election == 1.0

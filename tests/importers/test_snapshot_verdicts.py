@@ -1,4 +1,4 @@
-"""A verdict about an imported cluster claims no more than the import read, and importing plans no change."""
+"""Verdicts on an imported cluster reflect missing data, and importing never changes a plan."""
 
 from __future__ import annotations
 
@@ -46,9 +46,9 @@ def node(name: str, ready: bool = True) -> Object:
     roles = [CONTROL_PLANE] if name.startswith(("cp", "master")) else []
     keys = roles if ready else [*roles, "node.kubernetes.io/unreachable"]
     spec = {"taints": [{"key": key, "effect": "NoSchedule"} for key in keys]}
-    made = item("Node", name, "", spec, {"capacity": size, "allocatable": size, "conditions": conditions})
-    made["metadata"]["labels"] = {"disk": "ssd", **dict.fromkeys(roles, "")}
-    return made
+    manifest = item("Node", name, "", spec, {"capacity": size, "allocatable": size, "conditions": conditions})
+    manifest["metadata"]["labels"] = {"disk": "ssd", **dict.fromkeys(roles, "")}
+    return manifest
 
 
 def deployment(name: str, namespace: str, gib: int, replicas: int = 3) -> list[Object]:
@@ -72,15 +72,15 @@ def cluster(gib: int = 2, not_ready: str = "") -> list[Object]:
 def snapshot(
     objects: list[Object], denied: tuple[str, ...] = (), scopes: tuple[str, ...] = ("",)
 ) -> Snapshot:
-    """Return what a reader sees who may list all kinds but `denied`, in these namespaces."""
+    """Return the snapshot of a user who may list all kinds except `denied` in the given namespaces."""
     reads = [
         Coverage(kind, Outcome.DENIED if kind in denied else Outcome.READ, scope, 1.0, "Kubernetes")
         for kind, resource in WORKLOAD_KINDS.items()
         for scope in (scopes if resource.namespaced else ("",))
     ]
-    records = (kubernetes_record(one["kind"], one, "Kubernetes") for one in copy.deepcopy(objects))
-    rights = Snapshot((), reads)
-    return Snapshot((one for one in records if rights.covers(one.kind, one.namespace)), reads)
+    records = (kubernetes_record(entry["kind"], entry, "Kubernetes") for entry in copy.deepcopy(objects))
+    permissions = Snapshot((), reads)
+    return Snapshot((entry for entry in records if permissions.covers(entry.kind, entry.namespace)), reads)
 
 
 def write_dump(objects: list[Object], folder: Path) -> list[Path]:
@@ -89,7 +89,9 @@ def write_dump(objects: list[Object], folder: Path) -> list[Path]:
     for kind, namespaces in (("Node", [""]), ("Pod", NAMESPACES), ("Deployment", NAMESPACES)):
         for namespace in namespaces:
             items = [
-                one for one in objects if (one["kind"], one["metadata"]["namespace"]) == (kind, namespace)
+                entry
+                for entry in objects
+                if (entry["kind"], entry["metadata"]["namespace"]) == (kind, namespace)
             ]
             file = folder / namespace / f"{kind.lower()}s.json"
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -105,15 +107,15 @@ def status(topology: Topology) -> str:
 def assurances(topology: Topology) -> set[tuple[str, str]]:
     """Return every positive verdict."""
     rows = n_plus_one(topology)
-    found = {("survives", row.name) for row in rows if row.survives}
-    found |= {("has capacity", row.name) for row in rows if row.has_capacity}
+    verdicts = {("survives", row.name) for row in rows if row.survives}
+    verdicts |= {("has capacity", row.name) for row in rows if row.has_capacity}
     if status(topology) not in ("lost", "unknown"):
-        found.add(("holds", ""))
+        verdicts.add(("holds", ""))
     for lost in ("cp-2", "wk-1"):
         result = meshlab.load(topology).fail(lost)
         serving = {name for name, state in result.states.items() if state.serving}
-        found |= {(lost, name) for name in serving - set(result.unknown)}
-    return found
+        verdicts |= {(lost, name) for name in serving - set(result.unknown)}
+    return verdicts
 
 
 def test_live_saved_and_exported_clusters_import_alike(tmp_path: Path) -> None:
@@ -132,25 +134,27 @@ def test_live_saved_and_exported_clusters_import_alike(tmp_path: Path) -> None:
 def test_removing_evidence_never_improves_a_verdict(tmp_path: Path) -> None:
     outcomes: Counter[tuple[str, str]] = Counter()
     for seed in range(40):
-        draw = random.Random(seed)
-        objects = cluster(draw.randint(1, 9), draw.choice(("", "", "cp-1", "wk-3")))
-        objects += deployment("posts", "blog", draw.randint(1, 6), draw.randint(1, 3))
-        whole = topology_of(snapshot(objects))
-        design = with_node_states(whole.without("dns", "web", "posts"), dict.fromkeys(NODES, False))
-        kinds = tuple(draw.sample(("Node", "Pod", "Deployment"), draw.randint(1, 2)))
+        rng = random.Random(seed)
+        objects = cluster(rng.randint(1, 9), rng.choice(("", "", "cp-1", "wk-3")))
+        objects += deployment("posts", "blog", rng.randint(1, 6), rng.randint(1, 3))
+        complete = topology_of(snapshot(objects))
+        design = with_node_states(complete.without("dns", "web", "posts"), dict.fromkeys(NODES, False))
+        kinds = tuple(rng.sample(("Node", "Pod", "Deployment"), rng.randint(1, 2)))
         parts = [
             with_workloads(design, snapshot(objects, denied=kinds)),
-            topology_of(snapshot(objects, scopes=tuple(draw.sample(NAMESPACES, 4)))),
-            topology_of(snapshot([one for one in objects if one["kind"] != "Pod" or draw.random() < 0.7])),
+            topology_of(snapshot(objects, scopes=tuple(rng.sample(NAMESPACES, 4)))),
+            topology_of(
+                snapshot([entry for entry in objects if entry["kind"] != "Pod" or rng.random() < 0.7])
+            ),
         ]
-        for file in draw.sample(write_dump(objects, tmp_path / str(seed))[1:], draw.randint(1, 3)):
+        for file in rng.sample(write_dump(objects, tmp_path / str(seed))[1:], rng.randint(1, 3)):
             file.unlink()
         parts.append(import_design(tmp_path / str(seed)).topology)
 
-        proven = assurances(whole)
+        proven = assurances(complete)
         for number, part in enumerate(parts):
             assert assurances(part) <= proven, (seed, number)
-            outcomes[status(whole), status(part)] += 1
+            outcomes[status(complete), status(part)] += 1
     assert {("lost", "unknown"), ("lost", "lost"), ("no-growth-data", "unknown")} <= outcomes.keys()
 
 
@@ -181,7 +185,9 @@ def test_contradictions_make_a_saved_spec_unknown(
 
 def test_a_shortage_is_proven_without_all_pods_but_not_without_all_nodes() -> None:
     assert status(topology_of(snapshot(cluster(9), scopes=("shop",)))) == "lost"
-    assert status(topology_of(snapshot([one for one in cluster(9) if one != node("wk-3")]))) == "unknown"
+    assert (
+        status(topology_of(snapshot([entry for entry in cluster(9) if entry != node("wk-3")]))) == "unknown"
+    )
 
 
 def test_every_result_reports_an_incomplete_import() -> None:
@@ -238,8 +244,8 @@ def test_importing_nodes_leaves_the_plan_unchanged(mode: Any, tmp_path: Path) ->
     design = reference().with_component(first)
     design = design.with_component(replace(design.machine("master-2"), cores=0, disks=()))
     nodes = [node(machine.name, machine.name != "worker-3") for machine in design.machines]
-    for one in nodes:
-        one["spec"]["taints"].append({"key": "spot", "effect": "PreferNoSchedule"})
+    for entry in nodes:
+        entry["spec"]["taints"].append({"key": "spot", "effect": "PreferNoSchedule"})
     imported = parse(dump(with_workloads(with_workloads(design, snapshot(nodes)), snapshot(nodes))))
     target = Target("test", tmp_path)
 

@@ -1,3 +1,5 @@
+"""The import summary groups repeated gaps, and gap wording from earlier releases is still recognised."""
+
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A file in no notation that is known is told what it looks like, and what is known."""
+"""Format detection, and the errors for unsupported files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Designs as people write them down: PlantUML, lists of machines, the output of a command."""
+"""Import of PlantUML diagrams, host lists and pasted kubectl output."""
 
 from __future__ import annotations
 
@@ -124,11 +124,11 @@ beta    NotReady   <none>                 43m   v1.34.2+k3s1   10.6.0.3      <no
 def test_machines_of_a_list_are_taken(
     tmp_path: Path, text: str, machines: list[tuple[str, str, str | None]]
 ) -> None:
-    found = {machine.name: machine for machine in read(tmp_path, text).machines}
-    assert list(found) == [name for name, _, _ in machines]
+    by_name = {machine.name: machine for machine in read(tmp_path, text).machines}
+    assert list(by_name) == [name for name, _, _ in machines]
     for name, role, address in machines:
-        assert found[name].role == role
-        assert address in (None, found[name].address)
+        assert by_name[name].role == role
+        assert address in (None, by_name[name].address)
 
 
 def test_a_list_that_explains_kubernetes_has_no_machines(tmp_path: Path) -> None:

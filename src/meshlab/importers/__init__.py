@@ -1,4 +1,7 @@
-"""Designs in other notations: drawings, files of Omni, Talos, Terraform and kubectl in; Mermaid, GraphML, JSON out."""
+"""Import diagrams and Omni, Talos, Terraform and kubectl files; export Mermaid, GraphML and JSON.
+
+Start at `table.import_design`. Each importer returns a `PartialSpec`, which `defaults` completes to a topology.
+"""
 
 from __future__ import annotations
 

@@ -54,16 +54,16 @@ def assumed_fields(topology: Topology) -> tuple[str, ...]:
 
 
 def _short_gaps(component: Component) -> Iterator[str]:
-    own = {field.name.replace("_", "-") for field in fields(component)}
+    field_names = {field.name.replace("_", "-") for field in fields(component)}
     for gap in component.gaps:
         match = _NOT_STATED.match(gap)
-        if match is None or match[1] not in own | _OTHER_KEYS:
+        if match is None or match[1] not in field_names | _OTHER_KEYS:
             yield gap
             continue
         yield match[1]
         # One gap can cover several fields ("gives no cores or memory"), and the review looks each one up.
         if listed := re.search(r"gives no ([^;]*)", gap):
-            yield from (word for word in re.findall(r"[a-z-]+", listed[1].lower()) if word in own)
+            yield from (word for word in re.findall(r"[a-z-]+", listed[1].lower()) if word in field_names)
 
 
 def _sources(value: Any) -> Iterator[str]:

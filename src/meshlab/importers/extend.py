@@ -37,7 +37,7 @@ def extended(base: Topology, stated: Stated) -> Topology:
     InputError
         The result is not a valid spec.
     """
-    own = tuple(
+    base_machines = tuple(
         Part(
             Machine,
             m.name,
@@ -45,9 +45,9 @@ def extended(base: Topology, stated: Stated) -> Topology:
         )
         for m in base.machines
     )
-    pairs = same_machines(own, stated.of(Machine))
+    pairs = same_machines(base_machines, stated.of(Machine))
     names = {m.name: m.name for m in base.machines} | {node.name: part.name for part, node in pairs}
-    components: dict[str, Component] = {one.name: one for one in base}
+    components: dict[str, Component] = {component.name: component for component in base}
     for part, node in pairs:
         components[part.name] = _machine(base.machine(part.name), node)
     notes = [
@@ -66,8 +66,8 @@ def extended(base: Topology, stated: Stated) -> Topology:
         updated.add(application.name)
     left_out = tuple(dict.fromkeys((*base.left_out, *stated.left_out, *notes)))
     topology = replace(base, components=tuple(components.values()), left_out=left_out)
-    if found := objections(topology):
-        message = f"the imported workloads are inconsistent with the spec: {found[0].message}"
+    if errors := objections(topology):
+        message = f"the imported workloads are inconsistent with the spec: {errors[0].message}"
         raise InputError.single(base.origin or base.name, message, "correct the source file")
     if stated.running:
         # This read replaces the coverage of earlier ones. It adds no machine, so missing nodes can stay missing.
@@ -89,26 +89,28 @@ def _coverage_gaps(base: Topology, stated: Stated, matched: set[str]) -> Iterato
 
 def with_workload_gaps(topology: Topology, gaps: Iterable[str]) -> Topology:
     """Record on the API service what was not read; see `meshlab.model.scope`. Other gaps are ignored."""
-    holder = next((one for one in topology.services if one.role == "api"), topology.components[0])
-    own = (*holder.gaps, *(gap for gap in gaps if gap.partition(":")[0] in GAP_KEYS))
-    return topology.with_component(replace(holder, gaps=tuple(dict.fromkeys(own))))
+    holder = next((service for service in topology.services if service.role == "api"), topology.components[0])
+    all_gaps = (*holder.gaps, *(gap for gap in gaps if gap.partition(":")[0] in GAP_KEYS))
+    return topology.with_component(replace(holder, gaps=tuple(dict.fromkeys(all_gaps))))
 
 
 def without_gaps(topology: Topology, keys: Collection[str]) -> Topology:
     """Return the topology without the gaps that have these keys."""
     for component in topology.components:
-        kept = tuple(gap for gap in component.gaps if gap.partition(":")[0] not in keys)
-        if kept != component.gaps:
-            topology = topology.with_component(replace(component, gaps=kept))
+        remaining = tuple(gap for gap in component.gaps if gap.partition(":")[0] not in keys)
+        if remaining != component.gaps:
+            topology = topology.with_component(replace(component, gaps=remaining))
     return topology
 
 
 def _designed(base: Topology, part: Part) -> Iterator[Workload]:
-    for one in base.workloads:
-        if one.role == part.ids.get("profile") and (
-            one.role == "vault" or one.name == part.name or set(one.machines) & set(part.get("machines", ()))
+    for workload in base.workloads:
+        if workload.role == part.ids.get("profile") and (
+            workload.role == "vault"
+            or workload.name == part.name
+            or set(workload.machines) & set(part.get("machines", ()))
         ):
-            yield one
+            yield workload
 
 
 def _application(part: Part, components: dict[str, Component], updated: set[str]) -> Workload:
@@ -128,10 +130,12 @@ def _application(part: Part, components: dict[str, Component], updated: set[str]
             and name not in updated
             and (old.namespace == namespace or (old.namespace == "default" and not old.labels))
         ):
-            kept = {key: getattr(old, key) for key in _USER_FIELDS}
-            return type(old)(name=name, gaps=(*part.doubts, *gaps), **(kept | fields))
+            user_fields = {key: getattr(old, key) for key in _USER_FIELDS}
+            return type(old)(name=name, gaps=(*part.doubts, *gaps), **(user_fields | fields))
     name = next(
-        one for one in chain(names, (f"{part.name[:56]}-{n}" for n in count(2))) if one not in components
+        candidate
+        for candidate in chain(names, (f"{part.name[:56]}-{n}" for n in count(2)))
+        if candidate not in components
     )
     return Application(name=name, gaps=(*part.doubts, *gaps), **fields)
 
@@ -167,11 +171,11 @@ def _is_open(machine: Machine, key: str, from_node: bool) -> bool:
 
 def _metadata(machine: Machine, node: Part) -> dict[str, Any]:
     """Return the labels and taints of both sources. A Node replaces the values that were observed earlier."""
-    given: dict[str, Any] = {key: node.get(key, ()) for key in ("labels", "taints", "observed")}
-    new = explicit_labels(replace(machine, **given))
+    imported: dict[str, Any] = {key: node.get(key, ()) for key in ("labels", "taints", "observed")}
+    new = explicit_labels(replace(machine, **imported))
     if "observed" in node.said:
         order = desired(machine), new
     else:
         order = new, replace(machine, taints=()) if new.taints else machine
-    first, second = (Part(Machine, one.name, vars(one)) for one in order)
+    first, second = (Part(Machine, source.name, vars(source)) for source in order)
     return node_metadata(first, second)

@@ -1,4 +1,4 @@
-"""What a file looks like that is in no notation that can be imported, and what to do with it."""
+"""Recognise files that cannot be imported, and suggest what to do with them."""
 
 from __future__ import annotations
 
@@ -49,12 +49,12 @@ _KEYS = re.compile(r"\A(?:\s*(?:#.*|---.*|%YAML.*)?\n)*[\w.\"'-]+:(?:\s|$)")
 
 
 def looks_like(text: str) -> tuple[str, str]:
-    """Gives what a text looks like, and what to do about it; nothing where it may be a drawing, or words."""
+    """Return a description of the format and a hint. Both are empty for a diagram or prose."""
     if _DRAWING.search(text):
         return "", ""
-    for pattern, what, hint in _KNOWN:
+    for pattern, description, hint in _KNOWN:
         if re.search(pattern, text, re.MULTILINE):
-            return what, hint
+            return description, hint
     return ("YAML in an unknown format", "") if _KEYS.match(text) else ("", "")
 
 
@@ -65,15 +65,15 @@ def is_helm_values(file: str, text: str) -> bool:
 
 
 def is_for_people(file: str, text: str) -> bool:
-    """Whether a file is a document for people: what it quotes of configurations does not make it one."""
+    """Return whether a file is Markdown or Mermaid, even if it quotes a configuration."""
     return file.lower().endswith((".md", ".markdown", ".mmd")) or bool(_FENCE.search(text))
 
 
 def is_spec(text: str) -> bool:
-    """Whether a text means to be a spec of meshlab."""
+    """Return whether the text has the top-level key of a meshlab spec."""
     return bool(re.search(r"^\ufeff?meshlab:", text, re.MULTILINE))
 
 
 def is_drawing(text: str) -> bool:
-    """Whether a text has a drawing in it, or is one."""
+    """Return whether the text is or contains a diagram."""
     return bool(_DRAWING.search(text))

@@ -49,8 +49,10 @@ def with_workloads(topology: Topology, snapshot: Snapshot) -> Topology:
 def with_node_states(topology: Topology, failed: Mapping[str, bool]) -> Topology:
     """Return the topology with newly observed machine states. Machines that are not named keep their state."""
     components = tuple(
-        replace(one, not_ready=failed[one.name]) if isinstance(one, Machine) and one.name in failed else one
-        for one in topology
+        replace(component, not_ready=failed[component.name])
+        if isinstance(component, Machine) and component.name in failed
+        else component
+        for component in topology
     )
     updated = replace(topology, components=components)
     if all(machine.name in failed for machine in topology.machines):

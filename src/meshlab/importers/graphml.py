@@ -10,7 +10,7 @@ from meshlab.model.topology import Topology
 
 
 def to_graphml(topology: Topology) -> str:
-    """Gives GraphML that ``networkx.parse_graphml`` reads; what is no number or word stands in it as JSON."""
+    """Return GraphML for ``networkx.parse_graphml``. Non-scalar values are encoded as JSON."""
     import networkx as nx
 
     graph = plain_graph(topology)

@@ -1,4 +1,4 @@
-"""What a notation of designs offers: an importer says what a file states, an exporter writes a topology as text."""
+"""The importer and exporter interfaces, and the result of an import."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from meshlab.model.topology import Topology
 
 @dataclass(frozen=True)
 class Gap:
-    """Something that the design does not say: of which component, which field, and what was assumed."""
+    """A component field that the source does not specify, with the assumption made for it."""
 
     component: str
     field: str
@@ -24,10 +24,9 @@ class Gap:
 
 @dataclass(frozen=True)
 class Imported:
-    """A design as a valid topology, and all that had to be assumed to make it one.
+    """A valid topology and the assumptions needed to complete it.
 
-    What was found in the design and not taken is in the topology's `left_out`; `questions` are those parts of it
-    that a person can answer.
+    Skipped items are in the topology's `left_out`. `questions` lists those that the user can classify.
     """
 
     topology: Topology
@@ -36,35 +35,35 @@ class Imported:
 
     @classmethod
     def of(cls, topology: Topology, questions: tuple[Question, ...] = ()) -> Imported:
-        """Gives the design of a topology whose components name their gaps, each as "field: text"."""
-        found = []
+        """Collect the gaps of all components, which have the form "field: text"."""
+        gaps = []
         for component in topology:
             for gap in component.gaps:
                 field, _, text = gap.partition(": ")
-                found.append(Gap(component.name, field, text))
-        return cls(topology, tuple(found), questions)
+                gaps.append(Gap(component.name, field, text))
+        return cls(topology, tuple(gaps), questions)
 
 
 class Importer(Protocol):
-    """Reads one notation."""
+    """A reader for one file format."""
 
     name: str
-    """Of the notation, as a person would say it."""
+    """The display name of the format."""
 
     def recognises(self, file: str, text: str) -> bool:
-        """Says whether a file is in this notation, by its name or its text."""
+        """Return whether the file's name or text matches this format."""
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
-        """Gives what a text states, no more: what it leaves open is filled in later, for all notations alike.
+        """Return only what the text specifies. Defaults are applied later, for all formats.
 
-        `said_as` is what a user says that parts of it are, by their names there.
+        `said_as` maps names in the document to the kinds that the user assigned to them.
 
         Raises
         ------
         InputError
-            Nothing can be made of it; each problem with its line.
+            The text cannot be imported. Each problem has its line number.
         """
 
 
 Exporter = Callable[[Topology], str]
-"""Writes a topology in one notation."""
+"""A function that serializes a topology in one format."""

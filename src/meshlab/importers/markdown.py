@@ -1,4 +1,4 @@
-"""Finds the diagrams of a Markdown document, as CommonMark has its fences, and the words around them."""
+"""Split a Markdown document into its diagrams (CommonMark code fences) and its prose."""
 
 from __future__ import annotations
 
@@ -12,13 +12,12 @@ from meshlab.importers.mermaid.source import Source
 _DRAWN = re.compile(r"\s*\{?\s*\.?(mermaid|plantuml|puml|uml)(?=[\s{},:]|$)", re.IGNORECASE)
 _SUFFIXES = {".mmd", ".mermaid"}
 _BARE = re.compile(r"^[ \t]*@startuml\b(?>(?!^[ \t]*@enduml\b)[\s\S])*+", re.MULTILINE)
-"""A drawing of PlantUML that stands in no fence."""
 _PLANTUML = re.compile(r"\A(?:\s*(?:'.*)?\n)*\s*@startuml")
 
 
 @dataclass(frozen=True)
 class Diagram:
-    """One diagram: its text, the line of the file that this begins on, and its kind, as `Source` names it."""
+    """A diagram's text, first line number and type."""
 
     text: str
     line: int
@@ -27,34 +26,33 @@ class Diagram:
 
 @dataclass(frozen=True)
 class Diagrams:
-    """What a document has: its diagrams in order, and its words, in which the diagrams' lines are empty.
-
-    So a line of `words` is the same line of the file.
-    """
+    """The diagrams of a document and its prose. Diagram lines are blanked in the prose to preserve line numbers."""
 
     diagrams: tuple[Diagram, ...]
     words: str
 
 
 def diagrams(text: str, file: str = "") -> Diagrams:
-    """Gives the diagrams of a document, and the words around them.
+    """Return the diagrams of a document and the surrounding prose.
 
-    A fence may be indented, stand in a list or a quotation, be of tildes, longer than three, and have attributes; one
-    without an end goes to the end of what it stands in. A file that is a diagram itself, by its name or by its first
-    line, is one.
+    A fence may be indented, nested in a list or quote, use tildes or more than three characters, and have
+    attributes. An unclosed fence ends with its container. A file with a Mermaid suffix or header is a single
+    diagram.
     """
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     lines = text.split("\n")
-    found = []
+    fenced = []
     for begin, end, content in _fences(text):
-        found.append(Diagram(content, begin + 2, _kind(content)))
+        fenced.append(Diagram(content, begin + 2, _kind(content)))
         lines[begin:end] = [""] * (end - begin)
-    if not found and (bare := list(_BARE.finditer(text))):
-        drawn = (Diagram(one[0], 1 + text.count("\n", 0, one.start()), plantuml.KIND) for one in bare)
-        return Diagrams(tuple(drawn), _BARE.sub(lambda one: "\n" * one[0].count("\n"), text))
-    if not found and (Path(file).suffix.lower() in _SUFFIXES or _begins_as_one(text)):
+    if not fenced and (bare := list(_BARE.finditer(text))):
+        unfenced = (
+            Diagram(match[0], 1 + text.count("\n", 0, match.start()), plantuml.KIND) for match in bare
+        )
+        return Diagrams(tuple(unfenced), _BARE.sub(lambda match: "\n" * match[0].count("\n"), text))
+    if not fenced and (Path(file).suffix.lower() in _SUFFIXES or _begins_as_one(text)):
         return Diagrams((Diagram(text, 1, Source(text).kind),), "")
-    return Diagrams(tuple(found), "\n".join(lines))
+    return Diagrams(tuple(fenced), "\n".join(lines))
 
 
 def _kind(content: str) -> str:
@@ -62,7 +60,7 @@ def _kind(content: str) -> str:
 
 
 def _fences(text: str) -> list[tuple[int, int, str]]:
-    """Each block with a drawing: its first line counted from 0, the line behind it, and what is in it."""
+    """Return the zero-based start line, exclusive end line and content of each diagram fence."""
     if not re.search(r"mermaid|uml", text, re.IGNORECASE):
         return []
     from markdown_it import MarkdownIt

@@ -10,7 +10,7 @@ from meshlab.model.topology import Topology, attributes
 
 
 def to_node_link(topology: Topology) -> str:
-    """Gives JSON that ``networkx.node_link_graph(json.loads(text), edges="edges")`` reads to a MultiDiGraph.
+    """Return JSON that ``networkx.node_link_graph(json.loads(text), edges="edges")`` loads as a MultiDiGraph.
 
     Nodes carry ``kind`` and the component's own fields, seconds and bytes; edges carry ``relation``.
     """
@@ -20,16 +20,16 @@ def to_node_link(topology: Topology) -> str:
 
 
 def plain_graph(topology: Topology) -> Any:
-    """Gives the topology's graph with plain values in place of components: numbers, strings, lists, maps."""
+    """Return the topology's graph with components replaced by JSON-compatible attributes."""
     import networkx as nx
 
     plain: Any = nx.MultiDiGraph(name=topology.name)
     for name, data in topology.graph.nodes(data=True):
         component = data["component"]
-        given = {key: plain_value(value) for key, value in attributes(component).items()}
-        given.pop("name")
+        values = {key: plain_value(value) for key, value in attributes(component).items()}
+        values.pop("name")
         plain.add_node(
-            name, kind=component.kind, **{k: v for k, v in given.items() if v not in (None, "", [])}
+            name, kind=component.kind, **{k: v for k, v in values.items() if v not in (None, "", [])}
         )
     for source, target, key, data in topology.graph.edges(keys=True, data=True):
         plain.add_edge(source, target, key=key, relation=data["relation"])
@@ -41,7 +41,7 @@ def plain_graph(topology: Topology) -> Any:
 
 
 def plain_value(value: Any) -> Any:
-    """Gives a value as JSON has it."""
+    """Convert dataclasses and tuples to dicts and lists, recursively."""
     if is_dataclass(value) and not isinstance(value, type):
         return {f.name: plain_value(getattr(value, f.name)) for f in fields(value)}
     if isinstance(value, (tuple, list)):

@@ -1,6 +1,6 @@
-"""What documents say of a design, as they say it: parts that hold only the fields that were stated.
+"""Partial specs, which hold only the fields that a source document specifies.
 
-Every importer gives a `Stated`; several documents make one by `merge`; `complete` makes a topology of it.
+Every importer returns a `PartialSpec`. `merge` combines several, and `defaults.complete` builds a topology.
 """
 
 from __future__ import annotations
@@ -17,22 +17,22 @@ from meshlab.model.parsing import YAML, beyond
 from meshlab.model.units import size
 
 _LISTS = ("machines", "voters", "members", "targets", "other_addresses")
-"""Fields that two documents each say a part of."""
+"""Fields whose items are combined across documents."""
 _VALUES_OF_A_MACHINE = 100
-"""Of the limit on a spec's values; with the comments on its gaps a machine takes about that share of its size too."""
+"""A machine's share of the limit on a spec's values. With its gaps, it uses a similar share of the size limit."""
 
 
 @dataclass(frozen=True)
 class Part:
-    """What is said of one component.
+    """The specified fields of one component.
 
-    `said` maps fields of the component's class to values as the class has them (units of the model); what is not
-    said is not in it. `where` is the place: "design.md:5". `doubts` are things said that had to be guessed at, each
-    as "field: text": they become gaps of the component.
+    `said` maps field names of the component class to values in model units. `where` is the source location,
+    such as "design.md:5". `doubts` describes the guessed values, each as "field: text"; they become the
+    component's gaps.
 
-    `ids` are further names of a machine, by what they are: ``{"uuid": …, "instance": "i-…", "hostname": …}``; another
-    document may know it by one of them. `named` is false where the document gives no name and this one was made up.
-    `places` has where single fields stand, where that is another document than `where`.
+    `ids` holds other identifiers of a machine, for matching across documents: ``{"uuid": …, "instance": "i-…",
+    "hostname": …}``. `named` is false if the name was generated. `places` has the source location of each field
+    that came from another document.
     """
 
     kind: type[Component]
@@ -45,17 +45,17 @@ class Part:
     places: Mapping[str, str] = field(default_factory=dict)
 
     def at(self, name: str) -> str:
-        """Gives where a field is said."""
+        """Return the source location of a field."""
         return self.places.get(name, self.where)
 
     def get(self, name: str, default: Any = None) -> Any:
-        """Gives a field's value, or the default where nothing is said of it."""
+        """Return a field's value, or the default if it is unspecified."""
         return self.said.get(name, default)
 
 
 @dataclass(frozen=True)
 class Question:
-    """A thing in a document that nothing tells what it is: its id there, its label, its line."""
+    """A diagram element whose kind could not be determined."""
 
     id: str
     label: str
@@ -64,13 +64,15 @@ class Question:
 
 @dataclass(frozen=True)
 class Stated:
-    """All that one or more documents say.
+    """Everything that one or more documents specify.
 
-    `versions`, `networks` and `settings` map the fields of `Versions`, `Networks` and `ControlPlane`; `places` has
-    where each of them stands. `absent` are kinds of components that the design says it does not have: an overlay,
-    where KubeSpan is off. `left_out` is what was found and not taken, each with its place; `questions` are those of
-    them that a person can answer. `doubts` are those of the cluster as a whole; `name` is what the documents call it.
-    `ranges` are those that machines have their addresses from, by their own interfaces.
+    `versions`, `networks` and `settings` hold fields of `Versions`, `Networks` and `ControlPlane`; `places` has
+    the source location of each. `absent` lists explicitly disabled component types, such as the overlay when
+    KubeSpan is off.
+
+    `left_out` lists skipped items, and `questions` those that the user can classify. `doubts` holds
+    cluster-wide gaps, and `name` is the cluster's name. `ranges` holds the subnets configured on the machines'
+    interfaces.
     """
 
     parts: tuple[Part, ...] = ()
@@ -95,7 +97,7 @@ class Stated:
     """Whether a source is a snapshot of a running cluster."""
 
     def of(self, kind: type[Component]) -> tuple[Part, ...]:
-        """Gives the parts of one kind, in the order of the documents."""
+        """Return the components of one type, in document order."""
         return self._by_kind.get(kind, ())
 
     @cached_property
@@ -104,57 +106,50 @@ class Stated:
         return {kind: tuple(part for part in self.parts if part.kind is kind) for kind in kinds}
 
     def one(self, kind: type[Component]) -> Part | None:
-        """Gives the only part of a kind that a cluster has one of."""
+        """Return the first component of a type, or None."""
         return next(iter(self.of(kind)), None)
 
 
 def few_enough(counts: Iterable[int], file: str) -> None:
-    """Refuses more machines than a spec holds that can be read again; it stops counting there.
-
-    Raises
-    ------
-    InputError
-        The counts add up to more.
-    """
-    most = YAML.raised().values // _VALUES_OF_A_MACHINE
-    if any(total > most for total in accumulate(counts)):
-        raise beyond(file, f"has more than {most:,} machines", "values")
+    """Raise `InputError` as soon as the counts exceed the number of machines that a loadable spec can hold."""
+    max_machines = YAML.raised().values // _VALUES_OF_A_MACHINE
+    if any(total > max_machines for total in accumulate(counts)):
+        raise beyond(file, f"has more than {max_machines:,} machines", "values")
 
 
 def merge(documents: Iterable[Stated]) -> Stated:
-    """Gives one design of several documents, each thing in it once.
+    """Combine several partial specs, merging duplicate components.
 
-    A machine is the same where its name, an id or an address is; one that a document only counts (three of a machine
-    class) is taken for one that another names and that fits. Where two documents disagree the earlier one is
-    taken, and a doubt names both places.
+    Machines match by name, id or address. An unnamed machine, such as one of a machine class, matches a
+    compatible named one. On a conflict the earlier document wins, and a gap cites both locations.
     """
-    whole = Stated()
-    for one in documents:
-        whole, one = _with_cni(whole, one), _with_cni(one, whole)
-        pairs = same_machines(whole.of(Machine), one.of(Machine))
-        known, new = _names(pairs)
-        before = _called(_doubted(whole, pairs), known)
-        one = _called(_doubted(one, [(second, first) for first, second in pairs]), new)
-        whole = Stated(
-            united((*before.parts, *one.parts)),
-            {**one.versions, **before.versions},
-            {**one.networks, **before.networks},
-            {**one.settings, **before.settings},
-            before.absent | one.absent,
-            tuple(dict.fromkeys((*before.drawn, *one.drawn))),
-            tuple(dict.fromkeys((*before.left_out, *one.left_out))),
-            (*before.questions, *one.questions),
-            {**one.places, **before.places},
-            tuple(dict.fromkeys((*before.doubts, *one.doubts, *_contradictions(before, one)))),
-            before.name or one.name,
-            tuple(dict.fromkeys((*before.ranges, *one.ranges))),
-            (*before.classes, *one.classes),
-            before.sketch or one.sketch,
-            before.machine_configs or one.machine_configs,
-            before.running or one.running,
+    merged = Stated()
+    for document in documents:
+        merged, document = _with_cni(merged, document), _with_cni(document, merged)
+        pairs = same_machines(merged.of(Machine), document.of(Machine))
+        old_renames, new_renames = _names(pairs)
+        before = _called(_doubted(merged, pairs), old_renames)
+        document = _called(_doubted(document, [(second, first) for first, second in pairs]), new_renames)
+        merged = Stated(
+            united((*before.parts, *document.parts)),
+            {**document.versions, **before.versions},
+            {**document.networks, **before.networks},
+            {**document.settings, **before.settings},
+            before.absent | document.absent,
+            tuple(dict.fromkeys((*before.drawn, *document.drawn))),
+            tuple(dict.fromkeys((*before.left_out, *document.left_out))),
+            (*before.questions, *document.questions),
+            {**document.places, **before.places},
+            tuple(dict.fromkeys((*before.doubts, *document.doubts, *_contradictions(before, document)))),
+            before.name or document.name,
+            tuple(dict.fromkeys((*before.ranges, *document.ranges))),
+            (*before.classes, *document.classes),
+            before.sketch or document.sketch,
+            before.machine_configs or document.machine_configs,
+            before.running or document.running,
         )
-    present = {part.kind for part in whole.parts}
-    return replace(whole, absent=whole.absent - present)
+    present = {part.kind for part in merged.parts}
+    return replace(merged, absent=merged.absent - present)
 
 
 def _with_cni(document: Stated, other: Stated) -> Stated:
@@ -168,33 +163,33 @@ def _with_cni(document: Stated, other: Stated) -> Stated:
 
 
 def united(parts: Iterable[Part]) -> tuple[Part, ...]:
-    """Gives each thing once: what several parts say of it together."""
-    found: dict[tuple[type[Component], str], Part] = {}
+    """Merge components that have the same type and name."""
+    merged: dict[tuple[type[Component], str], Part] = {}
     for part in parts:
         key = part.kind, part.name
-        found[key] = _both(found[key], part) if key in found else part
-    return tuple(found.values())
+        merged[key] = _both(merged[key], part) if key in merged else part
+    return tuple(merged.values())
 
 
 def _doubted(document: Stated, pairs: list[tuple[Part, Part]]) -> Stated:
-    """The document with a doubt where a machine that it only counts gives its site to a named one that has none."""
-    lent = {
-        own.name
-        for own, other in pairs
-        if own.get("site") and other.named and not (own.named or other.get("site") or own.ids)
-        if not own.get("address") or own.get("address") != other.get("address")
+    """Add a gap wherever an unnamed machine supplies the site of a named one."""
+    site_sources = {
+        machine.name
+        for machine, other in pairs
+        if machine.get("site") and other.named and not (machine.named or other.get("site") or machine.ids)
+        if not machine.get("address") or machine.get("address") != other.get("address")
     }
 
-    def doubted(part: Part) -> Part:
-        doubt = f"site: {part.where} lists unnamed machines in this site; assuming this is one of them"
-        return replace(part, doubts=(*part.doubts, doubt))
+    def add_gap(part: Part) -> Part:
+        gap = f"site: {part.where} lists unnamed machines in this site; assuming this is one of them"
+        return replace(part, doubts=(*part.doubts, gap))
 
-    parts = (doubted(p) if p.kind is Machine and p.name in lent else p for p in document.parts)
-    return replace(document, parts=tuple(parts)) if lent else document
+    parts = (add_gap(p) if p.kind is Machine and p.name in site_sources else p for p in document.parts)
+    return replace(document, parts=tuple(parts)) if site_sources else document
 
 
 def _names(pairs: list[tuple[Part, Part]]) -> tuple[dict[str, str], dict[str, str]]:
-    """What machines of both are called from now on, by their names in each: the first name that is no makeshift."""
+    """Return the machine renames for each document, preferring the first name that was not generated."""
     known: dict[str, str] = {}
     new: dict[str, str] = {}
     for first, second in pairs:
@@ -207,51 +202,54 @@ def _names(pairs: list[tuple[Part, Part]]) -> tuple[dict[str, str], dict[str, st
 
 
 def same_machines(known: tuple[Part, ...], new: tuple[Part, ...]) -> list[tuple[Part, Part]]:
-    """The machines that two documents both speak of: by name, id or address, then those that are only counted."""
+    """Pair the machines of two documents by name, id or address, then pair unnamed ones by compatibility."""
     owner: dict[tuple[str, str], Part] = {}
     for part in known:
         for key in _keys(part):
             owner.setdefault(key, part)
     pairs: list[tuple[Part, Part]] = []
-    taken: set[str] = set()
-    left = list(new)
+    matched: set[str] = set()
+    unmatched = list(new)
     for kinds in ({"hostname", "uuid", "instance"}, {"address"}):
-        for part in tuple(left):
+        for part in tuple(unmatched):
             keys = (key for key in _keys(part) if key[0] in kinds and key in owner)
-            if same := next((owner[key] for key in keys if owner[key].name not in taken), None):
-                taken.add(same.name)
-                left.remove(part)
-                pairs.append((same, part))
-    free = [part for part in known if part.name not in taken]
-    counted = [part for part in free if not part.named]
-    for part in left:
-        fitting = (other for other in (counted if part.named else free) if fits(other, part))
-        if same := next(fitting, None):
-            free.remove(same)
-            if same in counted:
-                counted.remove(same)
-            pairs.append((same, part))
+            if match := next((owner[key] for key in keys if owner[key].name not in matched), None):
+                matched.add(match.name)
+                unmatched.remove(part)
+                pairs.append((match, part))
+    free = [part for part in known if part.name not in matched]
+    unnamed = [part for part in free if not part.named]
+    for part in unmatched:
+        fitting = (other for other in (unnamed if part.named else free) if fits(other, part))
+        if match := next(fitting, None):
+            free.remove(match)
+            if match in unnamed:
+                unnamed.remove(match)
+            pairs.append((match, part))
     return pairs
 
 
 def _keys(part: Part) -> Iterable[tuple[str, str]]:
-    """What a machine is known by, the surest first."""
+    """Yield a machine's identifiers, most reliable first."""
     if part.named:
         yield "hostname", part.name.lower()
     yield from ((kind, name.lower()) for kind, name in part.ids.items())
-    yield from (("address", one) for one in (part.get("address"), *part.get("other_addresses", ())) if one)
+    yield from (
+        ("address", address) for address in (part.get("address"), *part.get("other_addresses", ())) if address
+    )
 
 
 def fits(one: Part, other: Part) -> bool:
-    """Whether nothing that is said of two machines speaks against their being one."""
-    apart = any(other.ids.get(kind, name).lower() != name.lower() for kind, name in one.ids.items())
+    """Return whether two descriptions could refer to the same machine."""
+    ids_conflict = any(other.ids.get(kind, name).lower() != name.lower() for kind, name in one.ids.items())
     guessed = _guessed(one) | _guessed(other)
-    alike = {"role", "zone", "instance_type", "address"} - guessed
-    return not apart and all(other.get(key, one.get(key)) == one.get(key, other.get(key)) for key in alike)
+    compared_fields = {"role", "zone", "instance_type", "address"} - guessed
+    return not ids_conflict and all(
+        other.get(key, one.get(key)) == one.get(key, other.get(key)) for key in compared_fields
+    )
 
 
 def _called(document: Stated, names: Mapping[str, str]) -> Stated:
-    """The document with machines called as the names say, wherever it speaks of them."""
     if not names:
         return document
     return replace(
@@ -267,55 +265,55 @@ def _called(document: Stated, names: Mapping[str, str]) -> Stated:
 
 
 def _renamed(part: Part, names: Mapping[str, str]) -> Part:
-    said = {
+    values = {
         key: tuple(names.get(item, item) for item in value) if key in _LISTS else value
         for key, value in part.said.items()
     }
     name = names.get(part.name, part.name) if part.kind is Machine else part.name
-    return replace(part, name=name, said=said)
+    return replace(part, name=name, said=values)
 
 
 def _both(first: Part, second: Part) -> Part:
-    """What two parts say together: of each field what the first says, or the second where the first guesses."""
-    said = {**second.said, **first.said}
+    """Merge two descriptions of a component. The first wins unless its value is a guess."""
+    values = {**second.said, **first.said}
     guessed = _guessed(first)
-    sure = second.said.keys() - _guessed(second)
+    certain = second.said.keys() - _guessed(second)
     disagreements = []
-    metadata = node_metadata(first, second) if "observed" in said else {}
-    said |= metadata
+    metadata = node_metadata(first, second) if "observed" in values else {}
+    values |= metadata
     for key in sorted((first.said.keys() & second.said.keys()) - metadata.keys()):
-        one = first.said[key]
-        other = second.said[key]
-        if key == "machines" and "replicas" in said:  # one entry per pod
-            said[key] = one if "replicas" in first.said else other
+        first_value = first.said[key]
+        second_value = second.said[key]
+        if key == "machines" and "replicas" in values:  # one entry per pod
+            values[key] = first_value if "replicas" in first.said else second_value
         elif key == "labels":
-            said[key] = tuple(sorted(dict((*other, *one)).items()))
+            values[key] = tuple(sorted(dict((*second_value, *first_value)).items()))
         elif key == "memory" and (hidden := _kernel_memory(first, second)) is not None:
-            said["reserved_memory"] += hidden
+            values["reserved_memory"] += hidden
         elif key in _LISTS:
-            said[key] = tuple(dict.fromkeys((*one, *other)))
-        elif key in guessed and key in sure:
-            said[key] = other
+            values[key] = tuple(dict.fromkeys((*first_value, *second_value)))
+        elif key in guessed and key in certain:
+            values[key] = second_value
         elif (
-            one != other
-            and key in sure
-            and not (key == "address" and (_has(first, other) or _has(second, one)))
+            first_value != second_value
+            and key in certain
+            and not (key == "address" and (_has(first, second_value) or _has(second, first_value)))
         ):
-            disagreements.append(_disagreement(key, one, first.at(key), other, second.at(key)))
-    if second.get("site", said.get("site")) != said.get("site") and "zone" not in first.said:
-        said.pop("zone", None)  # it is one of the other site
-    if said.get("address") in said.get("other_addresses", ()):
-        said["other_addresses"] = tuple(a for a in said["other_addresses"] if a != said["address"])
+            disagreements.append(_disagreement(key, first_value, first.at(key), second_value, second.at(key)))
+    if second.get("site", values.get("site")) != values.get("site") and "zone" not in first.said:
+        values.pop("zone", None)  # the zone belongs to the other site
+    if values.get("address") in values.get("other_addresses", ()):
+        values["other_addresses"] = tuple(a for a in values["other_addresses"] if a != values["address"])
     named = first.named or second.named
-    open_ = [*_unsettled(first, sure), *_unsettled(second, first.said.keys())]
-    doubts = [doubt for doubt in open_ if not (named and doubt.startswith("name:"))] + disagreements
+    unresolved = [*_unsettled(first, certain), *_unsettled(second, first.said.keys())]
+    gaps = [gap for gap in unresolved if not (named and gap.startswith("name:"))] + disagreements
     places = {
-        key: second.at(key) for key in said if key not in first.said or (key in guessed and key in sure)
+        key: second.at(key) for key in values if key not in first.said or (key in guessed and key in certain)
     }
     return replace(
         first,
-        said=said,
-        doubts=tuple(dict.fromkeys(doubts)),
+        said=values,
+        doubts=tuple(dict.fromkeys(gaps)),
         ids={**second.ids, **first.ids},
         named=named,
         places={**first.places, **places},
@@ -329,9 +327,9 @@ def node_metadata(first: Part, second: Part) -> dict[str, Any]:
     configured: set[str] = set()
     for part in (second, first):
         observed = part.get("observed", ())
-        own = desired_labels(part.get("labels", ()), observed)
-        labels.update(own)
-        configured.update(markers(own, desired_taints(part.get("taints", ()), observed)))
+        configured_labels = desired_labels(part.get("labels", ()), observed)
+        labels.update(configured_labels)
+        configured.update(markers(configured_labels, desired_taints(part.get("taints", ()), observed)))
     merged = tuple(sorted(labels.items()))
     observed = tuple(marker for marker in markers(merged, taints) if marker not in configured)
     return {"labels": merged, "taints": taints, "observed": observed}
@@ -347,13 +345,12 @@ def _kernel_memory(first: Part, second: Part) -> float | None:
 
 
 def _guessed(part: Part) -> set[str]:
-    """The fields that a part has a doubt about."""
-    return {doubt.partition(":")[0].replace("-", "_") for doubt in part.doubts}
+    return {gap.partition(":")[0].replace("-", "_") for gap in part.doubts}
 
 
 def _unsettled(part: Part, settled: Iterable[str]) -> list[str]:
-    """The doubts of one part about fields that the other does not settle."""
-    return [doubt for doubt in part.doubts if doubt.partition(":")[0].replace("-", "_") not in set(settled)]
+    """Return the component's gaps for fields that are not in `settled`."""
+    return [gap for gap in part.doubts if gap.partition(":")[0].replace("-", "_") not in set(settled)]
 
 
 def _has(part: Part, address: Any) -> bool:
@@ -361,25 +358,27 @@ def _has(part: Part, address: Any) -> bool:
 
 
 def _contradictions(first: Stated, second: Stated) -> list[str]:
-    """What two documents say differently of the cluster as a whole."""
-    found = []
-    for ours, theirs in (
+    """Describe the cluster-wide settings on which two documents disagree."""
+    conflicts = []
+    for first_values, second_values in (
         (first.versions, second.versions),
         (first.networks, second.networks),
         (first.settings, second.settings),
     ):
-        for key in sorted(ours.keys() & theirs.keys()):
-            if ours[key] != theirs[key]:
+        for key in sorted(first_values.keys() & second_values.keys()):
+            if first_values[key] != second_values[key]:
                 places = first.places.get(key, "one document"), second.places.get(key, "another")
-                found.append(_disagreement(key, ours[key], places[0], theirs[key], places[1]))
+                conflicts.append(
+                    _disagreement(key, first_values[key], places[0], second_values[key], places[1])
+                )
     for without, having in ((first, second), (second, first)):
         for kind in sorted(without.absent, key=lambda kind: kind.kind):
             if part := having.one(kind):
-                here = without.places.get(kind.kind, "one document")
-                found.append(
-                    f"{kind.kind}: disabled in {here} but present in {part.where or 'another'}; keeping it"
+                location = without.places.get(kind.kind, "one document")
+                conflicts.append(
+                    f"{kind.kind}: disabled in {location} but present in {part.where or 'another'}; keeping it"
                 )
-    return found
+    return conflicts
 
 
 def _disagreement(key: str, one: Any, here: str, other: Any, there: str) -> str:
@@ -388,7 +387,6 @@ def _disagreement(key: str, one: Any, here: str, other: Any, there: str) -> str:
 
 
 def _told(key: str, value: Any) -> str:
-    """A value as a message says it."""
     if isinstance(value, tuple):
         return ", ".join(_told(key, item) for item in value) or "none"
     if isinstance(value, Disk):

@@ -1,6 +1,6 @@
-"""Reads PlantUML's deployment and component diagrams: which boxes, frames and arrows there are.
+"""Parse PlantUML deployment and component diagrams into nodes, subgraphs and edges.
 
-As plantuml.com/deployment-diagram has them, with the macros of its standard library (C4, AWS): ``Node(a, "Master 1")``.
+Follows plantuml.com/deployment-diagram, including standard library macros (C4, AWS): ``Node(a, "Master 1")``.
 """
 
 from __future__ import annotations
@@ -44,12 +44,9 @@ _MARKS = re.compile(r"</?[a-zA-Z$&][^>]{0,60}>|\*\*|__|~~")
 
 
 def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
-    """Gives the drawing that a text describes.
+    """Parse a diagram, listing invalid statements in `unread`.
 
-    Raises
-    ------
-    InputError
-        It is a diagram of another kind, or nothing in it can be read. What else cannot be read is in `unread`.
+    Raise `InputError` if the diagram type is unsupported or no statement can be parsed.
     """
     if other := _OTHER.search(text):
         line = first_line + text.count("\n", 0, other.start())
@@ -60,7 +57,7 @@ def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
 
 
 def _lines(text: str, first: int) -> Iterator[tuple[int, str]]:
-    """The statements with their lines; comments, notes and styles are none."""
+    """Yield each statement with its line number, skipping comments, notes and styles."""
     text = _COMMENT.sub(lambda comment: "\n" * comment[0].count("\n"), text)
     inside = False
     for number, line in enumerate(text.split("\n"), first):
@@ -106,7 +103,7 @@ class _Reading:
         return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).whole(self.file)
 
     def text_of(self, lines: Iterator[tuple[int, str]]) -> Iterator[str]:
-        """The lines of a label that stands in brackets below its box."""
+        """Yield the lines of a label up to its closing bracket."""
         for _, line in lines:
             if line.endswith("]"):
                 yield line[:-1]
@@ -120,20 +117,20 @@ class _Reading:
         id_, title = (name, other) if other[:1] in '"[' and other else (other or name, name)
         kind = found["kind"] or ""
         stereotype = "\n".join(re.findall(r"<<\s*([^$>]{1,60}?)\s*>>", found["rest"] or ""))
-        said = "\n".join(filter(None, (label or _plain(title), stereotype)))
-        self.add(_id(id_) or f"{kind}-{line}", said, line, frame=found["open"] == "{")
+        full_label = "\n".join(filter(None, (label or _plain(title), stereotype)))
+        self.add(_id(id_) or f"{kind}-{line}", full_label, line, frame=found["open"] == "{")
 
     def macro(self, found: re.Match[str], line: int) -> None:
-        """A box or an arrow of the standard library: its first words are names, the others say what it is."""
-        given = [one[1] or one[2].strip() for one in _GIVEN.finditer(found["given"])]
-        if re.match(r"(?:Bi)?Rel", found["macro"]) and len(given) > 1:
+        """Add the node or edge of a standard library macro, whose arguments are ids followed by labels."""
+        arguments = [argument[1] or argument[2].strip() for argument in _GIVEN.finditer(found["given"])]
+        if re.match(r"(?:Bi)?Rel", found["macro"]) and len(arguments) > 1:
             both = found["macro"].startswith("Bi")
             self.edges.append(
-                Edge(_id(given[0]), _id(given[1]), _plain("\n".join(given[2:3])), both, line=line)
+                Edge(_id(arguments[0]), _id(arguments[1]), _plain("\n".join(arguments[2:3])), both, line=line)
             )
-        elif given:
-            label = "\n".join(_plain(one) for one in given[1:] if one) or given[0]
-            self.add(_id(given[0]), label, line, frame=bool(found["open"]))
+        elif arguments:
+            label = "\n".join(_plain(argument) for argument in arguments[1:] if argument) or arguments[0]
+            self.add(_id(arguments[0]), label, line, frame=bool(found["open"]))
 
     def add(self, id_: str, label: str, line: int, *, frame: bool = False) -> None:
         parent = self.around[-1] if self.around else ""
@@ -156,10 +153,9 @@ class _Reading:
 
 
 def _id(name: str) -> str:
-    """A name without the marks of its shape: ``[etcd]``, ``:admin:``, ``() api`` and ``"etcd"`` are names too."""
+    """Strip the shape delimiters from ``[etcd]``, ``:admin:``, ``() api`` or ``"etcd"``."""
     return re.sub(r"^\(\)\s*", "", name).strip('"[]():').strip()
 
 
 def _plain(text: str) -> str:
-    """A label as a person reads it."""
     return _MARKS.sub("", _id(text).replace("\\n", "\n").replace("\\l", "\n")).strip()

@@ -1,4 +1,4 @@
-"""A design of which a part cannot be so: a range that Kubernetes refuses leaves the rest as it is."""
+"""Build a valid topology from a partial spec, replacing invalid CIDR ranges and Raft settings with defaults."""
 
 from __future__ import annotations
 
@@ -18,37 +18,33 @@ _TIMES = {"heartbeat", "election", "quota"}
 
 
 def possible(stated: Stated, name: str, origin: str) -> Topology:
-    """Gives the topology that documents describe; what they state of the whole cluster and cannot be is a gap.
-
-    Raises
-    ------
-    InputError
-        Something else cannot be so.
-    """
+    """Complete a partial spec. Invalid cluster-wide settings become gaps; other errors raise `InputError`."""
     topology = complete(stated, name, origin)
-    found = objections(topology)
-    lighter = _without(stated, found)
-    if lighter != stated:
-        topology = complete(lighter, name, origin)
-        found = objections(topology)
-    if found:
-        said = "; ".join(one.message for one in found[:5])
+    errors = objections(topology)
+    cleaned = _without(stated, errors)
+    if cleaned != stated:
+        topology = complete(cleaned, name, origin)
+        errors = objections(topology)
+    if errors:
+        messages = "; ".join(error.message for error in errors[:5])
         raise InputError.single(
-            topology.origin, f"the design is inconsistent: {said}", "correct the source file"
+            topology.origin, f"the design is inconsistent: {messages}", "correct the source file"
         )
     return topology
 
 
 def _without(stated: Stated, found: Iterable[Found]) -> Stated:
-    """The same without ranges and raft times that are objected to, each with a doubt that says why."""
-    for one in found:
-        key = str(one.path[1]).replace("-", "_") if one.path[:1] == ("networks",) and one.path[1:] else ""
+    """Remove the rejected ranges and Raft settings, and record each reason as a gap."""
+    for error in found:
+        key = (
+            str(error.path[1]).replace("-", "_") if error.path[:1] == ("networks",) and error.path[1:] else ""
+        )
         if key in stated.networks:
             rest = {other: value for other, value in stated.networks.items() if other != key}
-            doubt = _doubt(key, stated.places.get(key, "the design"), stated.networks[key], one)
-            stated = replace(stated, networks=rest, doubts=(*stated.doubts, doubt))
-        elif one.path[:1] == ("raft-groups",):
-            stated = replace(stated, parts=tuple(_without_times(part, one) for part in stated.parts))
+            gap = _doubt(key, stated.places.get(key, "the design"), stated.networks[key], error)
+            stated = replace(stated, networks=rest, doubts=(*stated.doubts, gap))
+        elif error.path[:1] == ("raft-groups",):
+            stated = replace(stated, parts=tuple(_without_times(part, error) for part in stated.parts))
     return stated
 
 

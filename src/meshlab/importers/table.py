@@ -1,4 +1,4 @@
-"""The notations that designs come in and go out in, and a design read from files in whichever they are."""
+"""The registry of importers and exporters, and `import_design`, which detects each file's format."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ IMPORTERS: tuple[Importer, ...] = (
     Inventory(),
     Drawn(),
 )
-"""Asked in this order; the first that recognises a file reads it."""
+"""Tried in order; the first importer that recognises a file reads it."""
 EXPORTERS: dict[str, Exporter] = {
     "node-link": to_node_link,
     "mermaid": to_mermaid,
@@ -82,7 +82,7 @@ EXPORTERS: dict[str, Exporter] = {
 }
 
 DRAWING = Limits(size=2.0**18)
-"""A design is drawn by hand: what is larger is something else."""
+"""Diagrams are written by hand, so a larger file is unlikely to be one."""
 
 
 def import_design(
@@ -92,43 +92,43 @@ def import_design(
     path: str | Path | None = None,
     base: Topology | None = None,
 ) -> Imported:
-    """Gives the topology that design documents describe together, each in the notation that it is in.
+    """Build one topology from design documents in any supported formats.
 
     Parameters
     ----------
     files
-        One or more; where two disagree the earlier one is taken, and a gap says so.
+        The documents. On a conflict the earlier one wins, and a gap records it.
     said_as
-        What parts of the documents are that do not tell it, by their names there: ``{"lb": "load-balancer"}``.
+        The kinds of ambiguous elements, by their names in the documents: ``{"lb": "load-balancer"}``.
     beside
-        What is stated elsewhere, by a running cluster for instance; where a file says another thing, this is taken.
+        Partial specs from other sources, such as a running cluster. They take precedence over the files.
     path
         The first file, for callers that pass it by keyword.
     base
-        A topology to add workloads to; see `extended`. A spec among the files has the same effect.
+        A topology to add workloads to; see `extend_topology`. A spec among the files has the same effect.
 
     Raises
     ------
     InputError
-        A file cannot be read, is in no notation that is known, or nothing can be made of what it says.
+        A file is unreadable, has an unknown format, or describes no valid cluster.
     """
     if path is not None:
         files = (path, *files)
     sources = _Sources(said_as or {}, base)
     read = sources.read(files)
     _of_one_cluster(read)
-    for file, one in read.items():
-        few_enough([len(one.of(Machine))], file)
-    stated = merge([*beside, *(one for one in read.values() if one != Stated())])
+    for file, partial in read.items():
+        few_enough([len(partial.of(Machine))], file)
+    stated = merge([*beside, *(partial for partial in read.values() if partial != Stated())])
     if sources.base is not None:
         before = Imported.of(sources.base).gaps
         imported = Imported.of(extended(sources.base, stated))
         return Imported(imported.topology, tuple(sorted(set(imported.gaps) - set(before), key=str)))
     if not stated.of(Machine):
-        passed = left_out_releases(sources.releases) if sources.releases else "; ".join(stated.left_out[:3])
+        skipped = left_out_releases(sources.releases) if sources.releases else "; ".join(stated.left_out[:3])
         raise InputError.single(
             str(next(iter(files), "--live")),
-            f"no machines found in the imported files{f' ({passed})' * bool(passed)}",
+            f"no machines found in the imported files{f' ({skipped})' * bool(skipped)}",
             "add a file that lists them, such as your spec, a cluster template or `kubectl get nodes -o json`, "
             f"or {CLUSTER_HINT}",
         )
@@ -139,36 +139,40 @@ def import_design(
 
 
 def _of_one_cluster(read: Mapping[str, Stated]) -> None:
-    """Refuses files that are of several clusters: each names its own, and has a control plane."""
+    """Reject files that define control planes under different cluster names."""
     named = {
-        one.name: file
-        for file, one in read.items()
-        if one.name and any(part.get("role") == "control-plane" for part in one.of(Machine))
+        partial.name: file
+        for file, partial in read.items()
+        if partial.name and any(part.get("role") == "control-plane" for part in partial.of(Machine))
     }
     if len(named) > 1:
         root = os.path.commonpath([Path(file).absolute().parent for file in named.values()])
-        said = ", ".join(f"{name} ({os.path.relpath(file, root)})" for name, file in named.items())
+        clusters = ", ".join(f"{name} ({os.path.relpath(file, root)})" for name, file in named.items())
         raise InputError.single(
-            next(iter(read)), f"the files describe {len(named)} clusters: {said}", "import each separately"
+            next(iter(read)),
+            f"the files describe {len(named)} clusters: {clusters}",
+            "import each separately",
         )
 
 
 def notation_of(file: str | Path) -> str:
-    """Gives the notation that a file is in, as a person would say it; nothing where it is in none that is known."""
+    """Return the display name of a file's format, or an empty string if it is unknown."""
     if is_snapshot_source(file):
         return "an archive, such as a snapshot or a support bundle"
     text = read_text(file, JSON)
-    found = _importer(str(file), text)
-    return "" if is_spec(text) or (isinstance(found, Drawn) and not is_drawing(text)) else found.name
+    detected = _importer(str(file), text)
+    return "" if is_spec(text) or (isinstance(detected, Drawn) and not is_drawing(text)) else detected.name
 
 
 def _importer(file: str, text: str) -> Importer:
-    """The first that recognises a file; `Drawn` takes every text."""
+    """Return the first importer that recognises a file. The diagram importer accepts any text."""
     if re.match(r'\s*\{\s*"(?:apiVersion|kind)"', text) and Kubectl().recognises(file, text):
         return Kubectl()  # spares a large dump the searches of the other importers
-    written = is_for_people(file, text)
+    documentation = is_for_people(file, text)
     return next(
-        one for one in IMPORTERS if (isinstance(one, Drawn) or not written) and one.recognises(file, text)
+        importer
+        for importer in IMPORTERS
+        if (isinstance(importer, Drawn) or not documentation) and importer.recognises(file, text)
     )
 
 
@@ -225,7 +229,11 @@ class _Sources:
         ]
         resolved = resolve_tree(manifests)
         for export in self._folder_exports:
-            export.records = [kept for record in export.records if (kept := resolved.get(record, record))]
+            export.records = [
+                resolved_record
+                for record in export.records
+                if (resolved_record := resolved.get(record, record))
+            ]
         snapshot = snapshot_of(self._exports, name)
         self.releases = unrendered(snapshot)
         stated = stated_snapshot(snapshot)
@@ -236,7 +244,7 @@ class _Sources:
 
     def _cluster_definitions(self) -> None:
         """Read the cluster definitions that were found in folders, unless another input lists the machines."""
-        needed = self.base is None and not any(one.of(Machine) for one in self.stated.values())
+        needed = self.base is None and not any(partial.of(Machine) for partial in self.stated.values())
         for folder, texts in self._definitions.items():
             if needed:
                 self.stated |= _one_cluster_in(folder, texts)
@@ -269,8 +277,8 @@ class _Sources:
             if reason:
                 skipped.setdefault(reason, []).append(os.path.relpath(file, folder))
         notes = tuple(
-            f"{names[0]}{f' and {len(names) - 1} more' * (len(names) > 1)}: {why}"
-            for why, names in skipped.items()
+            f"{names[0]}{f' and {len(names) - 1} more' * (len(names) > 1)}: {reason_text}"
+            for reason_text, names in skipped.items()
         )
         if len(self.stated) == before and folder not in self._definitions:
             message = "the folder has no Terraform configuration, cluster definition or Kubernetes objects"
@@ -281,22 +289,24 @@ class _Sources:
     def _folder_file(self, file: str, folder: str) -> str:
         """Read one file of a folder, and return the reason if it is skipped."""
         text = _text(file)
-        found = _importer(file, text)
+        detected = _importer(file, text)
         if Path(file).name in KUSTOMIZATION_FILES and "kustomize.toolkit.fluxcd.io/" not in text:
             export = Export(file, [kustomization_record(text, file, folder)])
-        elif isinstance(found, Kubectl):
+        elif isinstance(detected, Kubectl):
             export = intact_export(text, file)
         elif is_helm_values(file, text):
             return f"the file looks like Helm values; {HELM_HINT}"
-        elif isinstance(found, OmniClasses):
+        elif isinstance(detected, OmniClasses):
             self._file(file, text)
             return ""
-        elif isinstance(found, Talconfig | Topf | OmniTemplate):
+        elif isinstance(detected, Talconfig | Topf | OmniTemplate):
             self._definitions.setdefault(folder, {})[file] = text
             return ""
         else:
             return (
-                "not a manifest" if isinstance(found, Drawn) else f"{found.name}; name the file to import it"
+                "not a manifest"
+                if isinstance(detected, Drawn)
+                else f"{detected.name}; name the file to import it"
             )
         self._add(export)
         self._folder_exports.append(export)
@@ -313,7 +323,9 @@ def _one_cluster_in(folder: str, texts: Mapping[str, str]) -> dict[str, Stated]:
         except InputError as error:
             errors.append(error)
             read[file] = Stated(left_out=(f"{os.path.relpath(file, folder)}: {error.problems[0].message}",))
-    clusters = {(one.name, Path(file).parent): file for file, one in read.items() if one.of(Machine)}
+    clusters = {
+        (partial.name, Path(file).parent): file for file, partial in read.items() if partial.of(Machine)
+    }
     if errors and not clusters:
         raise errors[0]
     if len(clusters) > 1:
@@ -331,34 +343,28 @@ def _text(file: str) -> str:
 
 
 def stated_in(text: str, file: str, said_as: Mapping[str, str] | None = None) -> Stated:
-    """Gives what a text states, in whichever notation it is; `file` is what messages call it.
-
-    Raises
-    ------
-    InputError
-        It is in no notation that is known, or nothing can be made of it.
-    """
+    """Import a text in any supported format, or raise `InputError`. `file` is the name used in messages."""
     if is_helm_values(file, text):
         raise InputError.single(
             file, "the file looks like Helm values, which cannot be imported", HELM_HINT, 1
         )
-    found = _importer(file, text)
-    if isinstance(found, OmniTemplate) and OmniClasses().recognises(file, text):
-        return merge(one.read(text, file, {}) for one in (found, OmniClasses()))
-    if isinstance(found, Drawn):
-        what, hint = ("", "") if is_for_people(file, text) else looks_like(text)
-        if what:
+    detected = _importer(file, text)
+    if isinstance(detected, OmniTemplate) and OmniClasses().recognises(file, text):
+        return merge(reader.read(text, file, {}) for reader in (detected, OmniClasses()))
+    if isinstance(detected, Drawn):
+        description, hint = ("", "") if is_for_people(file, text) else looks_like(text)
+        if description:
             known = f"known: {', '.join(importer.name for importer in IMPORTERS)}"
             if hint != CLUSTER_HINT:
                 hint = "; ".join(filter(None, (hint, known)))
-            message = f"the file looks like {what}, which cannot be imported"
+            message = f"the file looks like {description}, which cannot be imported"
             raise InputError.single(file, message, hint, 1)
         if len(text) > DRAWING.raised().size:
             raise beyond(file, "is too large to import as a diagram", "size")
-    return found.read(text, file, said_as or {})
+    return detected.read(text, file, said_as or {})
 
 
 def _name(stem: str) -> str:
-    """A name for the cluster: the file's, unless that is a number or a digest."""
+    """Name the cluster after its file, unless the file name is a number or a digest."""
     words = re.sub(r"[^A-Za-z0-9]+", "-", stem).strip("-").lower()
     return words[:63] if re.fullmatch(r"[a-z][a-z-]*\d*", words) else "imported"

@@ -7,20 +7,23 @@ from meshlab.model.components import Machine, MachineGroup, Site
 from meshlab.model.profiles import CHAINS, PROFILES
 from meshlab.model.topology import Topology
 
-_PODS = {name: f"{one.title}-node pod" if name in CHAINS else one.title for name, one in PROFILES.items()}
+_PODS = {
+    name: f"{profile.title}-node pod" if name in CHAINS else profile.title
+    for name, profile in PROFILES.items()
+}
 
 
 def to_mermaid(topology: Topology) -> str:
-    """Gives the drawing: sites and groups as frames, machines with what runs on them, arrows as drawn.
+    """Render sites and groups as subgraphs, and machines as nodes that list their workloads.
 
-    Links between places are dotted, with their latency; a group that spans sites is left out, for frames
+    Links are dotted and labelled with their latency. A group that spans sites is omitted because subgraphs
     cannot overlap.
     """
     return write(flowchart(topology))
 
 
 def flowchart(topology: Topology) -> Flowchart:
-    """Gives the same drawing as a value."""
+    """Return the flowchart that `to_mermaid` renders."""
     nodes = []
     if topology.orchestrator:
         hosted = "SaaS" if topology.orchestrator.hosted == "saas" else "Self-hosted"
@@ -66,8 +69,8 @@ def _edges(topology: Topology, nodes: list[Node], subgraphs: list[Subgraph]) -> 
 def _site_label(site: Site) -> str:
     if site.place == "datacentre":
         return f"{site.name} (data centre)"
-    whose = "AWS" if site.place == "aws-region" else site.provider
-    return f"{whose} Cloud\n({site.region or site.name})".lstrip()
+    provider = "AWS" if site.place == "aws-region" else site.provider
+    return f"{provider} Cloud\n({site.region or site.name})".lstrip()
 
 
 def _machine_label(topology: Topology, machine: Machine) -> str:

@@ -1,4 +1,4 @@
-"""What a person reads of an import: what was found where, what was left out, and each thing assumed, once."""
+"""Summarize an import for the user: machines found, items skipped and values assumed."""
 
 from __future__ import annotations
 
@@ -12,47 +12,47 @@ _FEW = 4
 
 
 def told(imported: Imported) -> Iterator[str]:
-    """Gives the lines: machines by place, what was left out, what was assumed of whom; the spec has it part by part."""
+    """Yield the summary lines. The spec has the details for each component."""
     topology = imported.topology
     for site in topology.sites:
-        here = [machine for machine in topology.machines if machine.site == site.name]
-        masters = [machine.name for machine in here if machine.role == "control-plane"]
-        workers = [machine.name for machine in here if machine.role == "worker"]
-        said = [
-            f"{len(some)} {what}{'s' * (len(some) > 1)} ({_few(some)})"
-            for what, some in (("control-plane node", masters), ("worker", workers))
-            if some
+        machines = [machine for machine in topology.machines if machine.site == site.name]
+        control_planes = [machine.name for machine in machines if machine.role == "control-plane"]
+        workers = [machine.name for machine in machines if machine.role == "worker"]
+        counts = [
+            f"{len(members)} {role}{'s' * (len(members) > 1)} ({_few(members)})"
+            for role, members in (("control-plane node", control_planes), ("worker", workers))
+            if members
         ]
-        yield f"found in {site.name}: {', '.join(said) or 'no machine'}"
+        yield f"found in {site.name}: {', '.join(counts) or 'no machine'}"
     if topology.applications:
-        names = [one.name for one in topology.all_workloads]
+        names = [item.name for item in topology.all_workloads]
         yield f"found {len(names)} workload{'s' * (len(names) > 1)}: {_few(names)}"
     scope = scope_of(topology)
     yield from (*scope.notes, *scope.not_ready_notes())
-    yield from (f"left out: {one}" for one in topology.left_out)
+    yield from (f"left out: {item}" for item in topology.left_out)
     yield from _gaps(gap for gap in imported.gaps if gap.field not in GAP_KEYS)
 
 
 def _gaps(gaps: Iterable[Gap]) -> Iterator[str]:
-    """Gaps of one text in one line; last, in one line too, what is simply as in the reference cluster."""
-    alike: dict[tuple[str, str], list[Gap]] = {}
-    usual = set()
+    """Yield one line for each group of similar gaps, then one for all reference cluster defaults."""
+    groups: dict[tuple[str, str], list[Gap]] = {}
+    default_fields = set()
     for gap in gaps:
-        why, _, assumed = gap.text.partition("; ")
+        reason, _, assumed = gap.text.partition("; ")
         if assumed.startswith(AS_THERE):
-            usual.add(gap.field)
+            default_fields.add(gap.field)
         else:
-            alike.setdefault((gap.field, why), []).append(gap)
-    for (field, why), some in alike.items():
-        one = all(gap.text == some[0].text for gap in some)
-        text = some[0].text if one else f"{why}; see the spec for the assumed values"
-        yield f"gap: {_few([gap.component for gap in some])}, {field}: {text}"
-    if usual:
-        yield f"gap: {', '.join(sorted(usual))}: where not specified, {AS_THERE}"
+            groups.setdefault((gap.field, reason), []).append(gap)
+    for (field, reason), group in groups.items():
+        identical = all(gap.text == group[0].text for gap in group)
+        text = group[0].text if identical else f"{reason}; see the spec for the assumed values"
+        yield f"gap: {_few([gap.component for gap in group])}, {field}: {text}"
+    if default_fields:
+        yield f"gap: {', '.join(sorted(default_fields))}: where not specified, {AS_THERE}"
 
 
 def _few(names: Sequence[str]) -> str:
-    """Names as a person lists them, the first few of many."""
+    """Join names with commas and "and", truncating a long list."""
     if len(names) > _FEW:
         names = [*names[: _FEW - 1], f"{len(names) - _FEW + 1} more"]
     return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))

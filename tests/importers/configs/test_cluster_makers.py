@@ -1,4 +1,4 @@
-"""Files of the tools that make clusters by their own templates: the Cluster API and topf."""
+"""Import of Cluster API templates and topf configurations."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ def imported(folder: Path, files: dict[str, str]) -> Imported:
 
 def test_the_cluster_api_tells_how_many_machines_there_are_of_what_and_where(tmp_path: Path) -> None:
     values = "export NAME=fjord\nexport MASTERS=3\n"
-    found = imported(tmp_path, {"capi.yaml": CLUSTER, "capi.env": values})
-    cluster = found.topology
+    result = imported(tmp_path, {"capi.yaml": CLUSTER, "capi.env": values})
+    cluster = result.topology
     assert (cluster.name, cluster.networks.pods, cluster.versions.kubernetes) == (
         "fjord",
         "10.60.0.0/16",
@@ -32,7 +32,7 @@ def test_the_cluster_api_tells_how_many_machines_there_are_of_what_and_where(tmp
     assert {(m.instance_type, m.disks[0].size) for m in cluster.machines} == {("c7g.large", 80 * 2.0**30)}
     assert cluster.overlay is not None
     assert len(cluster.workers) == 1
-    assert any(gap.field == "machines" and "replica count" in gap.text for gap in found.gaps)
+    assert any(gap.field == "machines" and "replica count" in gap.text for gap in result.gaps)
     assert any("WORKERS" in line and "capi.env" in line for line in cluster.left_out)
 
 

@@ -1,4 +1,4 @@
-"""What a running cluster tells: nodes with sizes and places, and what runs on them, each controller once."""
+"""Import of nodes and workloads from kubectl output."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_versions_cni_and_ranges_are_those_that_run(found: Stated) -> None:
 
 def test_chains_and_vault_are_workloads_and_the_rest_applications(found: Stated) -> None:
     geth, vault = found.of(c.Workload)
-    (shop,) = (one for one in found.of(c.Application) if one.name == "shop")
+    (shop,) = (application for application in found.of(c.Application) if application.name == "shop")
 
     assert (vault.name, vault.get("role"), vault.get("replicas")) == ("vault-server", "vault", 3)
     assert (geth.get("role"), geth.get("machines"), geth.get("storage")) == (
@@ -75,12 +75,12 @@ def test_a_local_volume_does_not_invent_a_disk(found: Stated) -> None:
 
 
 def test_pods_of_one_namespace_only_are_told_so() -> None:
-    one = pod("shop-1", "ReplicaSet/shop-5d8", "a", "shop:1")
-    one["metadata"] |= {"namespace": "shop", "labels": {"pod-template-hash": "5d8"}}
-    found = read(listed(node("a", "10.0.0.1", {}), one))
+    shop_pod = pod("shop-1", "ReplicaSet/shop-5d8", "a", "shop:1")
+    shop_pod["metadata"] |= {"namespace": "shop", "labels": {"pod-template-hash": "5d8"}}
+    spec = read(listed(node("a", "10.0.0.1", {}), shop_pod))
 
-    assert [app.name for app in found.of(c.Application)] == ["shop"]
-    assert any(gap.startswith("workloads:") and "shop" in gap for gap in found.doubts)
+    assert [app.name for app in spec.of(c.Application)] == ["shop"]
+    assert any(gap.startswith("workloads:") and "shop" in gap for gap in spec.doubts)
 
 
 def test_a_single_object_is_read_as_well() -> None:

@@ -39,10 +39,13 @@ def controller(kind: str = "Deployment", replicas: Any = 2, name: str = "web", *
 def pod(
     name: str, node: str, owner: str = "ReplicaSet/web-5d", phase: str = "Running", **spec: Any
 ) -> dict[str, Any]:
-    made = item("Pod", name, **{"nodeName": node, "containers": [container()], **spec})
+    manifest = item("Pod", name, **{"nodeName": node, "containers": [container()], **spec})
     reference = dict(zip(("kind", "name"), owner.split("/"), strict=True))
-    made["metadata"] |= {"labels": {"app": "web", "pod-template-hash": "5d"}, "ownerReferences": [reference]}
-    return made | {"status": {"phase": phase}}
+    manifest["metadata"] |= {
+        "labels": {"app": "web", "pod-template-hash": "5d"},
+        "ownerReferences": [reference],
+    }
+    return manifest | {"status": {"phase": phase}}
 
 
 STATUS = {
@@ -58,8 +61,8 @@ def load(tmp_path: Path) -> Load:
     """Import each object or text from a file of its own, and check that the spec can be read back."""
 
     def run(*objects: Any, nodes: bool = True) -> Topology:
-        for i, one in enumerate([*objects, *NODES * nodes]):
-            (tmp_path / f"{i:02}").write_text(one if isinstance(one, str) else yaml.safe_dump(one))
+        for i, entry in enumerate([*objects, *NODES * nodes]):
+            (tmp_path / f"{i:02}").write_text(entry if isinstance(entry, str) else yaml.safe_dump(entry))
         return parse(dump(import_design(*sorted(tmp_path.iterdir())).topology))
 
     return run
@@ -80,17 +83,17 @@ def gaps(component: Any) -> set[str]:
         ),
         lambda items: "".join(map(yaml.safe_dump, items)),
         lambda items: "\n".join(map(json.dumps, items)),
-        lambda items: "$ kubectl get all -o json\n" + "".join(json.dumps(one, indent=4) for one in items),
+        lambda items: "$ kubectl get all -o json\n" + "".join(json.dumps(entry, indent=4) for entry in items),
         lambda items: '\n==== START logs ====\n{"level": \n==== END logs ====\n'.join(
-            json.dumps(one, indent=4) for one in items
+            json.dumps(entry, indent=4) for entry in items
         ),
     ],
 )
 def test_every_serialisation_gives_the_same_cluster(load: Load, write: Callable[[Any], str]) -> None:
-    found = load(write([*NODES, controller()]), "", '{"kind": "PodList", "items": []}', nodes=False)
+    result = load(write([*NODES, controller()]), "", '{"kind": "PodList", "items": []}', nodes=False)
 
-    assert (found["web"].replicas, found["web"].memory) == (2, GIB)
-    assert [(m.cores, m.reserved_cores, m.reserved_memory, m.max_pods) for m in found.machines] == [
+    assert (result["web"].replicas, result["web"].memory) == (2, GIB)
+    assert [(m.cores, m.reserved_cores, m.reserved_memory, m.max_pods) for m in result.machines] == [
         (4, 0.1, GIB, 250)
     ] * 3
 
@@ -104,11 +107,11 @@ def test_requests_include_defaults_sidecars_and_overhead(load: Load) -> None:
     limits = item(
         "LimitRange", "x", limits=[{"type": "Container", "default": {"cpu": "250m", "memory": "3Gi"}}]
     )
-    found = load(web, limits, item("RuntimeClass", "kata") | {"overhead": {"podFixed": {"memory": "1Gi"}}})[
+    result = load(web, limits, item("RuntimeClass", "kata") | {"overhead": {"podFixed": {"memory": "1Gi"}}})[
         "web"
     ]
 
-    assert (found.cores, found.memory) == (0.75, 10 * GIB)
+    assert (result.cores, result.memory) == (0.75, 10 * GIB)
 
 
 def test_scheduling_constraints_are_kept(load: Load) -> None:
@@ -126,16 +129,20 @@ def test_scheduling_constraints_are_kept(load: Load) -> None:
         priorityClassName="high",
     )
     budget = item("PodDisruptionBudget", "x", selector=WEB, minAvailable="50%")
-    found = load(web, budget, item("PriorityClass", "high") | {"value": 7})["web"]
+    result = load(web, budget, item("PriorityClass", "high") | {"value": 7})["web"]
 
-    assert (found.node_selector, found.tolerations, found.host_ports) == (
+    assert (result.node_selector, result.tolerations, result.host_ports) == (
         "disk=ssd",
         ("pool=db",),
         ("53/udp",),
     )
-    assert found.anti_affinity == (PodAffinity("node", "app=web"),)
-    assert found.spread == (TopologySpread("node", "app=web", 2, required=False),)
-    assert (found.eviction_delay, found.priority, found.disruption_budget) == (30, 7, DisruptionBudget("50%"))
+    assert result.anti_affinity == (PodAffinity("node", "app=web"),)
+    assert result.spread == (TopologySpread("node", "app=web", 2, required=False),)
+    assert (result.eviction_delay, result.priority, result.disruption_budget) == (
+        30,
+        7,
+        DisruptionBudget("50%"),
+    )
 
 
 def test_a_controller_and_its_pods_count_once(load: Load) -> None:
@@ -166,13 +173,13 @@ def test_an_autoscaler_bounds_the_replicas(load: Load, replicas: int | None, exp
 
 
 def test_a_budget_over_two_workloads_counts_the_pods_of_both(load: Load) -> None:
-    found = load(
+    result = load(
         controller(),
         controller(name="canary"),
         item("PodDisruptionBudget", "x", selector=WEB, minAvailable=3),
     )
 
-    assert [one.disruption_budget.allowed(2) for one in found.applications] == [1, 1]
+    assert [entry.disruption_budget.allowed(2) for entry in result.applications] == [1, 1]
 
 
 @pytest.mark.parametrize(
@@ -228,9 +235,9 @@ def test_only_servers_get_a_profile_and_no_size_is_invented(
     load: Load, image: str, args: list[str], role: str
 ) -> None:
     pods = (pod(name, "a", containers=[container(image=image, args=args)]) for name in "12")
-    (found,) = load(*pods).all_workloads
+    (result,) = load(*pods).all_workloads
 
-    assert (found.role, found.machines, found.cores, found.memory, found.storage) == (
+    assert (result.role, result.machines, result.cores, result.memory, result.storage) == (
         role,
         ("a", "a"),
         0,
@@ -266,11 +273,11 @@ def test_a_folder_lists_what_it_skips_and_copies_no_secret(tmp_path: Path) -> No
         yaml.safe_dump_all([*NODES, web, secret, item("HelmRelease", "db")])
     )
     (tmp_path / "values.yaml").write_text("cluster:\n  password: hunter2\n")
-    found = import_design(tmp_path)
+    result = import_design(tmp_path)
 
-    assert "hunter2" not in dump(found.topology)
-    assert [note.partition(":")[0] for note in found.topology.left_out] == ["all.yaml", "values.yaml"]
-    assert "workloads" in {gap.field for gap in found.gaps}
+    assert "hunter2" not in dump(result.topology)
+    assert [note.partition(":")[0] for note in result.topology.left_out] == ["all.yaml", "values.yaml"]
+    assert "workloads" in {gap.field for gap in result.gaps}
 
 
 def test_workloads_are_added_to_a_spec_and_updated_later(tmp_path: Path) -> None:
@@ -278,10 +285,12 @@ def test_workloads_are_added_to_a_spec_and_updated_later(tmp_path: Path) -> None
     file.write_text(yaml.safe_dump(controller()))
     meshlab.reference().import_workloads(file).update("web", needs=["vault"]).save(tmp_path / "spec.yaml")
     file.write_text(yaml.safe_dump(controller(replicas=5)))
-    found = import_design(tmp_path / "spec.yaml", file).topology
+    result = import_design(tmp_path / "spec.yaml", file).topology
 
-    assert [(one.name, one.replicas, one.needs) for one in found.applications] == [("web", 5, ("vault",))]
-    assert found.machines == meshlab.reference().machines
+    assert [(entry.name, entry.replicas, entry.needs) for entry in result.applications] == [
+        ("web", 5, ("vault",))
+    ]
+    assert result.machines == meshlab.reference().machines
 
 
 def test_a_wide_table_gives_placement_but_no_requests(load: Load) -> None:
@@ -297,18 +306,18 @@ def test_a_wide_table_gives_placement_but_no_requests(load: Load) -> None:
 
 
 def test_a_described_node_has_its_size_taints_and_pods(load: Load) -> None:
-    found = load(
+    result = load(
         "Name:    d\nRoles:   <none>\nLabels:  disk=ssd\n         pool=db\nTaints:  pool=db:NoSchedule\n"
         "Capacity:\n  cpu:     8\n  memory:  32Gi\nAllocatable:\n  cpu:     7950m\n  memory:  31Gi\n"
         "Non-terminated Pods:  (1 in total)\n  shop  db-0  500m (6%)  0 (0%)  2Gi (6%)  4Gi (12%)  1d\n"
     )
 
-    assert (found["d"].memory, found["d"].taints, len(found["d"].labels)) == (
+    assert (result["d"].memory, result["d"].taints, len(result["d"].labels)) == (
         32 * GIB,
         ("pool=db:NoSchedule",),
         2,
     )
-    assert (found["db"].machines, found["db"].cores, found["db"].memory) == (("d",), 0.5, 2 * GIB)
+    assert (result["db"].machines, result["db"].cores, result["db"].memory) == (("d",), 0.5, 2 * GIB)
 
 
 def test_a_described_pod_takes_its_effective_requests_from_its_described_node(load: Load) -> None:

@@ -1,4 +1,4 @@
-"""A machine's Talos configuration: the old form and the new one say the same, a patch says what it says."""
+"""Import of Talos machine configs, in single- and multi-document form, and of patches."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ def read(text: str) -> Stated:
 
 @pytest.mark.parametrize("text", [OLD_FORM, NEW_FORM], ids=["up to 1.13", "from 1.14 on"])
 def test_both_forms_give_the_machine_its_address_and_what_the_cluster_shares(text: str) -> None:
-    found = read(text)
+    spec = read(text)
 
-    machine, balancer, overlay = (found.one(kind) for kind in (c.Machine, c.LoadBalancer, c.Overlay))
+    machine, balancer, overlay = (spec.one(kind) for kind in (c.Machine, c.LoadBalancer, c.Overlay))
     assert machine and balancer and overlay
     assert (machine.name, machine.said) == (
         "amber-1",
@@ -28,19 +28,19 @@ def test_both_forms_give_the_machine_its_address_and_what_the_cluster_shares(tex
     )
     assert balancer.said == {"technology": "vip", "address": "10.30.1.5", "targets": ("amber-1",)}
     assert overlay.said == {"allow_down_peer_bypass": True}
-    assert found.name == "amber"
-    assert found.networks == {
+    assert spec.name == "amber"
+    assert spec.networks == {
         "endpoint": "https://10.30.1.5:6443",
         "pods": "10.80.0.0/16",
         "services": "10.81.0.0/20",
         "time_servers": ("time.example",),
     }
-    assert found.settings == {
+    assert spec.settings == {
         "allow_scheduling": True,
         "cert_sans": ("k8s.amber.example",),
         "advertised_subnets": ("10.30.0.0/16",),
     }
-    assert found.versions["kubernetes"] == "v1.35.4"
+    assert spec.versions["kubernetes"] == "v1.35.4"
 
 
 def test_versions_and_cni_come_from_images_and_manifests() -> None:
@@ -68,9 +68,9 @@ def test_kubespan_is_off_where_a_whole_configuration_does_not_turn_it_on() -> No
 
 
 def test_a_patch_for_all_machines_gives_no_machine() -> None:
-    found = read("machine:\n  network:\n    kubespan: {enabled: true, mtu: 1300}\n")
+    spec = read("machine:\n  network:\n    kubespan: {enabled: true, mtu: 1300}\n")
 
-    assert [(part.kind, part.said) for part in found.parts] == [(c.Overlay, {"mtu": 1300})]
+    assert [(part.kind, part.said) for part in spec.parts] == [(c.Overlay, {"mtu": 1300})]
 
 
 def test_a_file_without_a_hostname_says_that_the_name_is_made_up() -> None:
@@ -93,24 +93,24 @@ machine: {{type: worker, network: {{hostname: w}}}}
 ---
 {rule}, ingress: [{{subnet: 10.0.0.0/8}}]}}
 """
-    wall = read(text).one(c.Firewall)
+    firewall = read(text).one(c.Firewall)
 
-    assert wall
-    assert wall.said == {
+    assert firewall
+    assert firewall.said == {
         "machines": ("w",),
         "rules": (c.FirewallRule("tcp", (2379, 2380), ("10.0.0.0/8",), "x"),),
     }
 
 
 def test_times_of_etcd_and_settings_of_the_kernel_are_taken_from_either_form() -> None:
-    found = read(
+    spec = read(
         "cluster:\n  etcd:\n"
         "    extraArgs: {heartbeat-interval: 200, election-timeout: '2000', quota-backend-bytes: 4294967296}\n"
         "machine:\n  type: controlplane\n  sysctls: {vm.max_map_count: 1000000}\n"
         "---\n{apiVersion: v1alpha1, kind: SysctlConfig, params: {net.core.rmem_max: '7'}}\n"
     )
-    etcd = found.one(c.RaftGroup)
-    machine = found.one(c.Machine)
+    etcd = spec.one(c.RaftGroup)
+    machine = spec.one(c.Machine)
 
     assert etcd and machine
     assert etcd.said == {"heartbeat": 0.2, "election": 2.0, "quota": 2.0**32}
@@ -119,22 +119,24 @@ def test_times_of_etcd_and_settings_of_the_kernel_are_taken_from_either_form() -
 
 def test_a_worker_holds_no_virtual_address() -> None:
     interfaces = "{interfaces: [{interface: eth0, addresses: [10.9.0.7/24], vip: {ip: 10.9.0.5}}]}"
-    found = read(f"version: v1alpha1\nmachine:\n  type: worker\n  network: {interfaces}\n")
-    machine = found.one(c.Machine)
+    spec = read(f"version: v1alpha1\nmachine:\n  type: worker\n  network: {interfaces}\n")
+    machine = spec.one(c.Machine)
 
-    assert machine and found.one(c.LoadBalancer) is None
-    assert any(doubt.startswith("vip: x.yaml:4 ") for doubt in machine.doubts)
+    assert machine and spec.one(c.LoadBalancer) is None
+    assert any(gap.startswith("vip: x.yaml:4 ") for gap in machine.doubts)
 
 
 def test_what_talosctl_prints_of_running_machines_is_read() -> None:
-    def printed(name: str, spec: str) -> str:
+    def format_resource(name: str, spec: str) -> str:
         return f"node: {name}\nmetadata:\n    type: MachineConfigs.config.talos.dev\n    id: v1alpha1\nspec: {spec}\n"
 
     text = "|\n    version: v1alpha1\n    machine:\n        type: worker\n        network: {hostname: NAME}\n"
-    found = read("---\n".join(printed(name, text.replace("NAME", name)) for name in ("a-1", "a-2")))
-    old = read(printed("b", "{version: v1alpha1, machine: {type: controlplane, network: {hostname: b}}}"))
+    spec = read("---\n".join(format_resource(name, text.replace("NAME", name)) for name in ("a-1", "a-2")))
+    old = read(
+        format_resource("b", "{version: v1alpha1, machine: {type: controlplane, network: {hostname: b}}}")
+    )
 
-    assert [machine.name for machine in found.of(c.Machine)] == ["a-1", "a-2"]
+    assert [machine.name for machine in spec.of(c.Machine)] == ["a-1", "a-2"]
     assert [machine.get("role") for machine in old.of(c.Machine)] == ["control-plane"]
 
 
@@ -143,13 +145,13 @@ def test_an_encrypted_file_is_called_so_and_single_encrypted_values_are_open() -
     with pytest.raises(InputError, match="SOPS"):
         read(f"version: {secret}\nmachine:\n  type: {secret}\nsops: {{mac: x}}\n")
 
-    found = read(f"machine:\n  type: worker\n  network:\n    hostname: {secret}\nsops: {{mac: x}}\n")
-    assert [machine.name for machine in found.of(c.Machine)] == ["worker-1"]
-    assert "x.yaml:4: machine.network.hostname is encrypted" in found.left_out
+    spec = read(f"machine:\n  type: worker\n  network:\n    hostname: {secret}\nsops: {{mac: x}}\n")
+    assert [machine.name for machine in spec.of(c.Machine)] == ["worker-1"]
+    assert "x.yaml:4: machine.network.hostname is encrypted" in spec.left_out
 
 
 def test_what_a_patch_deletes_is_not_taken_as_said() -> None:
-    found = read(
+    spec = read(
         "machine: {type: controlplane}\n"
         "---\n{apiVersion: v1alpha1, kind: KubeNodeConfig, labels: {a: b}, taints: {x: NoSchedule}}\n"
         "---\n{apiVersion: v1alpha1, kind: Layer2VIPConfig, name: 10.7.0.5, link: eth0}\n"
@@ -159,13 +161,13 @@ def test_what_a_patch_deletes_is_not_taken_as_said() -> None:
         "taints:\n  node-role.kubernetes.io/control-plane: {$patch: delete}\n"
     )
 
-    assert found.versions["cni"] == "none"
-    assert found.settings["allow_scheduling"] is True
-    assert found.one(c.LoadBalancer) is None
-    assert found.left_out == ()
+    assert spec.versions["cni"] == "none"
+    assert spec.settings["allow_scheduling"] is True
+    assert spec.one(c.LoadBalancer) is None
+    assert spec.left_out == ()
 
 
 def test_a_patch_of_ranges_says_nothing_of_the_cni() -> None:
-    found = read("apiVersion: v1alpha1\nkind: KubeNetworkConfig\npodSubnets: [10.90.0.0/16]\n")
+    spec = read("apiVersion: v1alpha1\nkind: KubeNetworkConfig\npodSubnets: [10.90.0.0/16]\n")
 
-    assert "cni" not in found.versions
+    assert "cni" not in spec.versions

@@ -1,4 +1,4 @@
-"""Templates that make Talos configurations: Omni's, which knows no names, and talhelper's."""
+"""Import of Omni cluster templates and talhelper configurations."""
 
 from __future__ import annotations
 
@@ -52,16 +52,16 @@ def test_a_machine_class_is_a_group_of_so_many_machines() -> None:
 
 
 def test_versions_features_and_patches_of_a_template_are_taken_and_the_rest_is_listed() -> None:
-    found = omni(TEMPLATE)
+    spec = omni(TEMPLATE)
 
-    overlay = found.one(c.Overlay)
-    manager = found.one(c.Orchestrator)
+    overlay = spec.one(c.Overlay)
+    manager = spec.one(c.Orchestrator)
     assert overlay and manager
-    assert found.versions == {"kubernetes": "v1.36.1", "talos": "v1.13.2"}
+    assert spec.versions == {"kubernetes": "v1.36.1", "talos": "v1.13.2"}
     assert overlay.said == {"mtu": 1380, "endpoint_filters": ("0.0.0.0/0", "!10.0.0.0/8")}
     assert manager.said == {"disk_encryption": True}
-    assert found.left_out == ("t.yaml:7: Cluster.features.enableWorkloadProxy",)
-    assert found.of(c.Machine)[-1].get("sysctls") == ("vm.max_map_count=1000000",)
+    assert spec.left_out == ("t.yaml:7: Cluster.features.enableWorkloadProxy",)
+    assert spec.of(c.Machine)[-1].get("sysctls") == ("vm.max_map_count=1000000",)
 
 
 def test_a_machines_own_patch_stands_over_that_of_the_cluster(tmp_path: Path) -> None:
@@ -79,10 +79,10 @@ patches: [{file: all.yaml}]
 
 def test_a_patch_that_is_not_there_leaves_open_what_it_may_say() -> None:
     text = "kind: Cluster\nname: x\npatches: [{file: gone.yaml}]\n---\n{kind: ControlPlane, machines: [a]}\n"
-    found = omni(text)
+    spec = omni(text)
 
-    assert found.left_out == ("t.yaml:3: the patch gone.yaml, which cannot be read",)
-    assert not found.absent
+    assert spec.left_out == ("t.yaml:3: the patch gone.yaml, which cannot be read",)
+    assert not spec.absent
     assert omni(text.replace("patches: [{file: gone.yaml}]\n", "")).absent == {c.Overlay, c.Discovery}
     assert omni(text.replace("gone.yaml", "kubespan.yaml")).one(c.Overlay)
     assert not omni(text.replace("gone.yaml", "no-kubespan.yaml")).one(c.Overlay)
@@ -98,10 +98,10 @@ def test_talhelpers_nodes_have_names_addresses_and_places(tmp_path: Path) -> Non
     (tmp_path / "env.yaml").write_text(
         "- op: add\n  path: /cluster/allowSchedulingOnControlPlanes\n  value: true\n"
     )
-    found = talhelper(tmp_path)
+    spec = talhelper(tmp_path)
 
     labels = (("topology.kubernetes.io/region", "hall"),)
-    assert {m.name: m.said for m in found.of(c.Machine)} == {
+    assert {m.name: m.said for m in spec.of(c.Machine)} == {
         "hall-1": {"labels": labels, "role": "worker", "address": "10.50.0.11", "site": "hall"},
         "hall-2": {
             "role": "worker",
@@ -111,25 +111,25 @@ def test_talhelpers_nodes_have_names_addresses_and_places(tmp_path: Path) -> Non
             "site": "hall",
         },
     }
-    assert found.versions == {"talos": "v1.13.2", "kubernetes": "v1.36.1", "cni": "none"}
-    assert found.settings == {"allow_scheduling": True}
-    assert found.one(c.Overlay)
-    assert found.left_out == ("talconfig.yaml:31: worker.schematic",)
+    assert spec.versions == {"talos": "v1.13.2", "kubernetes": "v1.36.1", "cni": "none"}
+    assert spec.settings == {"allow_scheduling": True}
+    assert spec.one(c.Overlay)
+    assert spec.left_out == ("talconfig.yaml:31: worker.schematic",)
 
 
 def test_a_value_that_another_tool_fills_in_is_open(tmp_path: Path) -> None:
-    found = talhelper(tmp_path)
+    spec = talhelper(tmp_path)
 
-    assert "talos" not in found.versions
-    assert "talconfig.yaml:2: talosVersion is filled in by another tool" in found.left_out
+    assert "talos" not in spec.versions
+    assert "talconfig.yaml:2: talosVersion is filled in by another tool" in spec.left_out
 
 
 def test_the_group_of_a_node_gives_it_a_firewall(tmp_path: Path) -> None:
-    wall = talhelper(tmp_path).one(c.Firewall)
+    firewall = talhelper(tmp_path).one(c.Firewall)
 
-    assert wall
-    assert wall.get("machines") == ("hall-1", "hall-2")
-    assert wall.get("rules") == (c.FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",), "kubespan"),)
+    assert firewall
+    assert firewall.get("machines") == ("hall-1", "hall-2")
+    assert firewall.get("rules") == (c.FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",), "kubespan"),)
 
 
 def test_patches_where_older_talhelper_had_them_are_read(tmp_path: Path) -> None:
@@ -144,16 +144,16 @@ controlPlane:
 """
     file = tmp_path / "talconfig.yaml"
     file.write_text(text)
-    found = Talconfig().read(text, str(file), {})
+    spec = Talconfig().read(text, str(file), {})
 
-    assert found.settings == {"allow_scheduling": True}
-    assert [part.said for part in found.of(c.Overlay)] == [{"mtu": 1300}]
-    assert found.left_out == ()
+    assert spec.settings == {"allow_scheduling": True}
+    assert [part.said for part in spec.of(c.Overlay)] == [{"mtu": 1300}]
+    assert spec.left_out == ()
 
 
 def test_a_template_of_very_many_nodes_meets_the_limit_of_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("MESHLAB_LIMITS", "time=0.000001s")  # few nodes stand for many
+    monkeypatch.setenv("MESHLAB_LIMITS", "time=0.000001s")  # a tiny limit avoids the need for a large file
     with pytest.raises(InputError, match="takes longer than"):
         talhelper(tmp_path, "clusterName: reef\nnodes:\n  - hostname: coral\n    ipAddress: 10.7.0.11\n")

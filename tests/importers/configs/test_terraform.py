@@ -1,4 +1,4 @@
-"""Terraform's view of AWS: the same from a shown state and a state file, a plan by its references."""
+"""Import of AWS resources from Terraform plans and states."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ def read(text: str) -> Stated:
 
 
 def test_instances_are_machines_in_their_zones() -> None:
-    found = read(shown(state()))
+    spec = read(shown(state()))
 
-    first = found.of(c.Machine)[0]
+    first = spec.of(c.Machine)[0]
     assert (first.name, first.ids["instance"]) == ("master-1", "i-0")
     assert first.said == {
         "role": "control-plane",
@@ -30,9 +30,9 @@ def test_instances_are_machines_in_their_zones() -> None:
         "disks": (c.Disk("xvda", 100 * 2.0**30, "gp3", system=True, iops=3000),),
         "public_address": True,
     }
-    site = found.one(c.Site)
+    site = spec.one(c.Site)
     assert site and site.get("network") == "10.30.0.0/16"
-    assert [zone.get("subnet") for zone in found.of(c.Zone)] == [
+    assert [zone.get("subnet") for zone in spec.of(c.Zone)] == [
         "10.30.1.0/24",
         "10.30.2.0/24",
         "10.30.3.0/24",
@@ -40,19 +40,19 @@ def test_instances_are_machines_in_their_zones() -> None:
 
 
 def test_what_lets_connections_in_is_taken_with_its_machines() -> None:
-    found = read(shown(state()))
+    spec = read(shown(state()))
     masters = ("master-1", "master-2", "master-3")
 
-    balancer = found.one(c.LoadBalancer)
-    wall = found.one(c.Firewall)
-    assert balancer and wall
+    balancer = spec.one(c.LoadBalancer)
+    firewall = spec.one(c.Firewall)
+    assert balancer and firewall
     assert balancer.said == {
         "technology": "aws-nlb",
         "ports": (443,),
         "targets": masters,
         "keeps_client_address": True,
     }
-    assert wall.said == {
+    assert firewall.said == {
         "machines": masters,
         "rules": (
             c.FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",), "mesh"),
@@ -69,22 +69,22 @@ def test_what_is_beside_the_cluster_is_listed() -> None:
 
 
 def test_a_state_file_says_what_the_shown_state_says() -> None:
-    kept: dict[str, dict[str, Any]] = {}
-    for one in state():
-        base = {"mode": "managed", "type": one["type"], "name": one["name"], "instances": []}
-        instance = {"attributes": one["values"], "sensitive_attributes": []}
-        if one["address"].endswith("]"):
-            instance["index_key"] = int(one["address"][-2])
-        kept.setdefault(one["address"].partition("[")[0], base)["instances"].append(instance)
-    text = json.dumps({"version": 4, "terraform_version": "1.13.0", "resources": list(kept.values())})
+    by_address: dict[str, dict[str, Any]] = {}
+    for entry in state():
+        base = {"mode": "managed", "type": entry["type"], "name": entry["name"], "instances": []}
+        instance = {"attributes": entry["values"], "sensitive_attributes": []}
+        if entry["address"].endswith("]"):
+            instance["index_key"] = int(entry["address"][-2])
+        by_address.setdefault(entry["address"].partition("[")[0], base)["instances"].append(instance)
+    text = json.dumps({"version": 4, "terraform_version": "1.13.0", "resources": list(by_address.values())})
 
-    found = read(text)
-    again = read(shown(state()))
-    assert sorted(found.parts, key=str) == sorted(again.parts, key=str)
+    spec = read(text)
+    expected = read(shown(state()))
+    assert sorted(spec.parts, key=str) == sorted(expected.parts, key=str)
 
 
 def test_a_plan_ties_resources_by_its_configuration() -> None:
-    """Before anything is made there are no ids: `subnet_id` is known only as a reference with the same index."""
+    """A plan has no ids, so `subnet_id` is resolved by reference and index."""
     nets = [{"cidr_block": f"10.0.{i}.0/24", "availability_zone": f"us-east-1{'ab'[i]}"} for i in (0, 1)]
     planned = [
         *(resource("aws_subnet", "net", net, i) for i, net in enumerate(nets)),
@@ -104,20 +104,20 @@ def test_a_plan_ties_resources_by_its_configuration() -> None:
             "configuration": {"root_module": {"resources": configuration}},
         }
     )
-    found = read(text)
+    spec = read(text)
 
-    assert [(m.name, m.get("role"), m.get("zone"), m.named) for m in found.of(c.Machine)] == [
+    assert [(m.name, m.get("role"), m.get("zone"), m.named) for m in spec.of(c.Machine)] == [
         ("worker-0", "worker", "us-east-1a", True),
         ("worker-1", "worker", "us-east-1b", True),
         ("pool-1", None, "us-east-1a", False),
         ("pool-2", None, "us-east-1b", False),
     ]
-    group = found.one(c.MachineGroup)
+    group = spec.one(c.MachineGroup)
     assert group and group.get("technology") == "autoscaling-group"
 
 
 def test_what_a_plan_ties_through_a_local_value_is_told_as_left_out() -> None:
-    """A plan names `local.groups` and does not say what that is. One that came to nothing hides nothing."""
+    """A plan omits the value of `local.groups`. An attribute known to be empty needs no note."""
     planned = [
         resource("aws_security_group", "nodes", {"name": "nodes"}),
         *(resource("aws_instance", "worker", {}, i) for i in (0, 1)),
@@ -132,8 +132,8 @@ def test_what_a_plan_ties_through_a_local_value_is_told_as_left_out() -> None:
         "planned_values": {"root_module": {"resources": planned}},
         "configuration": {"root_module": {"resources": configuration}},
     }
-    (told,) = read(json.dumps(plan)).left_out
-    assert "aws_instance.worker: vpc_security_group_ids is local.groups," in told
+    (note,) = read(json.dumps(plan)).left_out
+    assert "aws_instance.worker: vpc_security_group_ids is local.groups," in note
 
 
 def test_what_a_module_gets_from_another_ties_resources_too() -> None:
@@ -174,13 +174,13 @@ def test_what_a_module_gets_from_another_ties_resources_too() -> None:
 
 
 def test_modules_that_are_counted_take_the_subnet_of_their_own_index() -> None:
-    """The instance in each has the index 0: so terraform-aws-modules/ec2-instance makes it."""
-    made = [
+    """Each module's instance has index 0, as in terraform-aws-modules/ec2-instance."""
+    resources = [
         resource("aws_subnet", "net", {"availability_zone": f"eu-north-1{letter}"})
         | {"address": f"aws_subnet.net[{i}]"}
         for i, letter in enumerate("abc")
     ]
-    made += [
+    resources += [
         resource("aws_instance", "this", {}) | {"address": f"module.master[{i}].aws_instance.this[0]"}
         for i in range(3)
     ]
@@ -191,7 +191,7 @@ def test_modules_that_are_counted_take_the_subnet_of_their_own_index() -> None:
     }
     plan = {
         "terraform_version": "1.11.5",
-        "planned_values": {"root_module": {"resources": made}},
+        "planned_values": {"root_module": {"resources": resources}},
         "configuration": {"root_module": {"module_calls": {"master": call}}},
     }
     zones = [machine.get("zone") for machine in read(json.dumps(plan)).of(c.Machine)]
@@ -199,18 +199,18 @@ def test_modules_that_are_counted_take_the_subnet_of_their_own_index() -> None:
 
 
 def test_a_group_that_wants_processors_is_not_taken_for_as_many_machines() -> None:
-    """`desired_capacity` counts what `desired_capacity_type` says: units, vcpu or memory-mib."""
+    """`desired_capacity_type` sets the unit of `desired_capacity`: units, vcpu or memory-mib."""
     override = {"override": [{"instance_type": "c7g.large"}, {"instance_type": "m7g.large"}]}
     policy = [{"launch_template": [override]}]
-    wants = {"desired_capacity": 64, "desired_capacity_type": "vcpu", "mixed_instances_policy": policy}
-    [machine] = read(shown([resource("aws_autoscaling_group", "pool", wants)])).of(c.Machine)
+    attributes = {"desired_capacity": 64, "desired_capacity_type": "vcpu", "mixed_instances_policy": policy}
+    [machine] = read(shown([resource("aws_autoscaling_group", "pool", attributes)])).of(c.Machine)
     assert machine.get("instance_type") == "c7g.large"
-    assert any("64 vcpu" in doubt for doubt in machine.doubts)
-    assert any("m7g.large" in doubt for doubt in machine.doubts)
+    assert any("64 vcpu" in gap for gap in machine.doubts)
+    assert any("m7g.large" in gap for gap in machine.doubts)
 
 
 def test_volumes_and_elastic_addresses_belong_to_their_instance() -> None:
-    found = read(
+    spec = read(
         shown(
             [
                 resource("aws_instance", "node", {"id": "i-1", "availability_zone": "us-east-1a"}),
@@ -224,7 +224,7 @@ def test_volumes_and_elastic_addresses_belong_to_their_instance() -> None:
             ]
         )
     )
-    machine = found.one(c.Machine)
+    machine = spec.one(c.Machine)
 
     assert machine
     assert machine.get("disks") == (c.Disk("sdf", 500 * 2.0**30, "io2", iops=9000),)

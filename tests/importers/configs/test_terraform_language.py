@@ -1,4 +1,4 @@
-"""Our reader of Terraform's language beside OpenTofu: a value is OpenTofu's, or is said not to be known."""
+"""Differential tests of the HCL evaluator: each result must match OpenTofu's or be unknown."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ FAILS = "fails"
 NOT_KNOWN = "not known"
 _TABLE = Path(__file__).parents[2] / "data/terraform-expressions.txt"
 ROWS = [
-    (written.replace("\\n", "\n") if written.startswith("<<") else written, sign == "=>", value)
-    for written, sign, value in re.findall(r"^([^#].*?)  ([=~]>) (.*)$", _TABLE.read_text(), re.MULTILINE)
+    (expression.replace("\\n", "\n") if expression.startswith("<<") else expression, sign == "=>", value)
+    for expression, sign, value in re.findall(r"^([^#].*?)  ([=~]>) (.*)$", _TABLE.read_text(), re.MULTILINE)
 ]
 
 
 def _plain(value: str) -> str:
-    """JSON in one spelling, and its numbers as exact as ours are."""
+    """Return canonical JSON with all numbers as floats."""
     return (
         value
         if value == FAILS
@@ -36,7 +36,7 @@ def _plain(value: str) -> str:
 
 
 def _float(digits: str) -> float:
-    return float(digits) + 0.0  # and no -0
+    return float(digits) + 0.0  # normalizes -0
 
 
 def ours(written: str) -> str:
@@ -48,7 +48,7 @@ def ours(written: str) -> str:
 
 def theirs(folder: Path, expressions: Sequence[str]) -> list[str]:
     tofu = Tofu(folder)
-    each = ",\n".join(f'try(jsonencode({written}\n), "{FAILS}")' for written in expressions)
+    each = ",\n".join(f'try(jsonencode({expression}\n), "{FAILS}")' for expression in expressions)
     (folder / "main.tf").write_text(f'output "all" {{\n value = [\n{each}]\n}}\n')
     tofu("apply", "-auto-approve")
     return list(json.loads(tofu("output", "-json", "all")))
@@ -56,9 +56,9 @@ def theirs(folder: Path, expressions: Sequence[str]) -> list[str]:
 
 def test_an_expression_comes_to_what_opentofu_said_of_it() -> None:
     wrong = {
-        written: (said, value)
-        for written, must, value in ROWS
-        if (said := ours(written)) != _plain(value) and (must or said != NOT_KNOWN)
+        expression: (actual, value)
+        for expression, required, value in ROWS
+        if (actual := ours(expression)) != _plain(value) and (required or actual != NOT_KNOWN)
     }
     assert len(ROWS) > 90 and not wrong
 
@@ -66,7 +66,7 @@ def test_an_expression_comes_to_what_opentofu_said_of_it() -> None:
 @pytest.mark.vendor
 @needs_tofu
 def test_opentofu_says_what_the_table_has(tmp_path: Path) -> None:
-    assert theirs(tmp_path, [written for written, _, _ in ROWS]) == [value for _, _, value in ROWS]
+    assert theirs(tmp_path, [expression for expression, _, _ in ROWS]) == [value for _, _, value in ROWS]
 
 
 _NUMBERS = ("0", "1", "2", "3", "8", "10", "-1", "-7", "0.5", "2.5", "0.1", '"2"')
@@ -88,7 +88,7 @@ _SIGNS = [sign for level in OPERATORS for sign in level]
 
 
 def drawn(draw: random.Random, kind: str, depth: int) -> str:
-    """Gives an expression, mostly of the kind that a function takes there."""
+    """Return a random expression, usually of the type given by a signature letter."""
 
     def inner(kind: str = "*") -> str:
         return drawn(draw, kind, depth - 1)
@@ -97,10 +97,10 @@ def drawn(draw: random.Random, kind: str, depth: int) -> str:
         kind = draw.choice("ttnnbLLCM0")
     if depth > 0 and draw.random() < 0.6:
         name = draw.choice(sorted(set(_FUNCTIONS) - {"nonsensitive"}))
-        takes = _FUNCTIONS[name][0]
-        takes += takes[-1] * draw.choice((0, 0, 1, 1, 2))
+        signature = _FUNCTIONS[name][0]
+        signature += signature[-1] * draw.choice((0, 0, 1, 1, 2))
         forms = (
-            *[lambda: f"{name}({', '.join(map(inner, takes))})"] * 10,
+            *[lambda: f"{name}({', '.join(map(inner, signature))})"] * 10,
             lambda: f"({inner(side := draw.choice('nnb*'))} {draw.choice(_SIGNS)} {inner(side)})",
             lambda: f"({inner('b')} {draw.choice(('&&', '||'))} !{inner('b')})",
             lambda: f"({inner('b')} ? {inner(kind)} : {inner(kind)})",
@@ -114,12 +114,14 @@ def drawn(draw: random.Random, kind: str, depth: int) -> str:
             lambda: f"{{for k, v in {inner(draw.choice('LCM'))} : v => k{draw.choice(('', '...'))}}}",
         )
         return draw.choice(forms)()
-    of = draw.choice("ttn*" if depth > -1 else "tn")
+    element_kind = draw.choice("ttn*" if depth > -1 else "tn")
     size = draw.randrange(4)
     if kind in "LC":
-        return f"{'toset' * (kind == 'C' and draw.random() < 0.4)}([{', '.join(inner(of) for _ in range(size))}])"
+        wrapper = "toset" if kind == "C" and draw.random() < 0.4 else ""
+        elements = ", ".join(inner(element_kind) for _ in range(size))
+        return f"{wrapper}([{elements}])"
     if kind == "M":
-        return f"{{{', '.join(f'{key} = {inner(of)}' for key in draw.sample('ab1', size))}}}"
+        return f"{{{', '.join(f'{key} = {inner(element_kind)}' for key in draw.sample('ab1', size))}}}"
     plain = {"t": _TEXTS, "b": ("true", "false"), "0": ("null",)}.get(kind, _NUMBERS)
     return f"({draw.choice(plain)})"
 
@@ -127,20 +129,20 @@ def drawn(draw: random.Random, kind: str, depth: int) -> str:
 @pytest.mark.vendor
 @needs_tofu
 def test_no_drawn_expression_comes_to_another_value_than_opentofus(tmp_path: Path) -> None:
-    draw = random.Random(0)
+    rng = random.Random(0)
     expressions = sorted(
-        {drawn(draw, "*", draw.choice((1, 1, 2, 3))) for _ in range(12_000)}, key=lambda e: (len(e), e)
+        {drawn(rng, "*", rng.choice((1, 1, 2, 3))) for _ in range(12_000)}, key=lambda e: (len(e), e)
     )
-    said = [
-        (written, ours(written), _plain(value))
-        for written, value in zip(expressions, theirs(tmp_path, expressions), strict=True)
+    actual = [
+        (expression, ours(expression), _plain(value))
+        for expression, value in zip(expressions, theirs(tmp_path, expressions), strict=True)
     ]
-    assert not [row for row in said if row[2] != FAILS and row[1] not in (NOT_KNOWN, row[2])]
-    values = [we for _, we, they in said if they != FAILS]
+    assert not [row for row in actual if row[2] != FAILS and row[1] not in (NOT_KNOWN, row[2])]
+    values = [meshlab_value for _, meshlab_value, tofu_value in actual if tofu_value != FAILS]
     assert values.count(NOT_KNOWN) < 0.1 * len(values), "not to know is always safe, and of no use"
-    # OpenTofu also refuses what is of a wrong type in a part that is not used; we do not look there.
-    errors = [we for _, we, they in said if they == FAILS]
-    assert sum(we not in (FAILS, NOT_KNOWN) for we in errors) < 0.01 * len(errors)
+    # OpenTofu also rejects type errors in unused subexpressions, which meshlab does not check.
+    errors = [meshlab_value for _, meshlab_value, tofu_value in actual if tofu_value == FAILS]
+    assert sum(meshlab_value not in (FAILS, NOT_KNOWN) for meshlab_value in errors) < 0.01 * len(errors)
 
 
 def _made(name: str, repeated: str, value: str) -> str:
@@ -210,8 +212,8 @@ def folder(tmp_path: Path) -> Path:
 
 
 def test_a_configuration_makes_what_opentofu_made_of_it(folder: Path) -> None:
-    found = TerraformSource().worked_out(folder).found
-    assert {one.address.partition(".")[2]: one.values["input"] for one in found} == MADE
+    resources = TerraformSource().worked_out(folder).found
+    assert {resource.address.partition(".")[2]: resource.values["input"] for resource in resources} == MADE
 
 
 @pytest.mark.vendor
@@ -221,8 +223,10 @@ def test_opentofu_makes_that_of_the_configuration(folder: Path) -> None:
     tofu = Tofu(folder)
     tofu("get")
     tofu("plan", "-out=planned")
-    found = tofu.shown("planned")["planned_values"]["root_module"]["resources"]
-    assert {one["address"].partition(".")[2]: one["values"]["input"] for one in found} == MADE
+    resources = tofu.shown("planned")["planned_values"]["root_module"]["resources"]
+    assert {
+        resource["address"].partition(".")[2]: resource["values"]["input"] for resource in resources
+    } == MADE
 
 
 def test_dynamic_blocks_go_by_their_iterator_and_unknown_ones_are_missed(tmp_path: Path) -> None:
@@ -238,6 +242,6 @@ resource "aws_instance" "a" {
     content {}
   }
 }""")
-    worked = TerraformSource().worked_out(tmp_path)
-    assert worked.found[0].values["ebs_block_device"] == [{"device_name": "sdb"}, {"device_name": "sdc"}]
-    assert list(worked.missing["var.root"]) == ["root_block_device of aws_instance.a"]
+    evaluation = TerraformSource().worked_out(tmp_path)
+    assert evaluation.found[0].values["ebs_block_device"] == [{"device_name": "sdb"}, {"device_name": "sdc"}]
+    assert list(evaluation.missing["var.root"]) == ["root_block_device of aws_instance.a"]

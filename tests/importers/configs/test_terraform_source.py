@@ -1,4 +1,4 @@
-"""Terraform's own files: what a plan would make of them, and a word for each thing that only a plan knows."""
+"""Import of ``.tf`` files, including reports of values that cannot be resolved offline."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_what_no_file_tells_is_marked_and_not_guessed(folder: Path) -> None:
     [worker] = [machine for machine in cluster.machines if machine.role == "worker"]
     assert any(gap.startswith("instance-type: not specified") for gap in worker.gaps)
     assert any("count depends on var.workers" in gap for gap in worker.gaps)
-    assert [one for one in cluster.left_out if "var.type cannot be resolved" in one]
+    assert [entry for entry in cluster.left_out if "var.type cannot be resolved" in entry]
 
 
 def test_an_instance_without_a_region_is_on_aws_and_nowhere_else(tmp_path: Path) -> None:
@@ -168,7 +168,9 @@ def test_a_file_in_json_beside_the_others_is_said_not_to_be_read(tmp_path: Path)
     (tmp_path / "main.tf").write_text('resource "aws_instance" "master" {}')
     (tmp_path / "more.tf.json").write_text("{}")
 
-    assert any("more.tf.json and its overrides" in one for one in import_design(tmp_path).topology.left_out)
+    assert any(
+        "more.tf.json and its overrides" in entry for entry in import_design(tmp_path).topology.left_out
+    )
 
 
 def test_a_classic_balancer_has_the_instances_that_are_attached_to_it(tmp_path: Path) -> None:
@@ -186,5 +188,5 @@ resource "aws_elb_attachment" "a" {
 }""")
     cluster = import_design(tmp_path).topology
 
-    assert [one.targets for one in cluster.of(c.LoadBalancer)] == [("a",)]
+    assert [entry.targets for entry in cluster.of(c.LoadBalancer)] == [("a",)]
     assert cluster.machine("a").role == "control-plane"

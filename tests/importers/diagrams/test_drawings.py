@@ -1,4 +1,4 @@
-"""Drawings as people make them: what is said is taken as said, what is not understood is named with its line."""
+"""Diagram import: machines, sites, label fields and reports of skipped elements."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ from support.imported_diagrams import gaps_of, imported, roles
     ],
 )
 def test_a_machine_is_called_as_it_is_drawn(box: str, names: dict[str, str], tmp_path: Path) -> None:
-    found = imported(tmp_path, "master-9 --> worker-9", box)
-    assert roles(found.topology) == {"master-9": "control-plane", "worker-9": "worker", **names}
+    result = imported(tmp_path, "master-9 --> worker-9", box)
+    assert roles(result.topology) == {"master-9": "control-plane", "worker-9": "worker", **names}
 
 
 def test_what_is_no_machine_is_left_out_with_its_line_and_the_rest_is_taken(tmp_path: Path) -> None:
-    found = imported(
+    result = imported(
         tmp_path,
         "people([Operators]) --> lb[HAProxy 10.5.0.2:6443] --> master-1 & master-2",
         "master-1 --> tape[(Tape library)]",
@@ -49,22 +49,22 @@ def test_what_is_no_machine_is_left_out_with_its_line_and_the_rest_is_taken(tmp_
         "  cart --> till",
         "end",
     )
-    (balancer,) = found.topology.of(LoadBalancer)
+    (balancer,) = result.topology.of(LoadBalancer)
     assert (balancer.technology, balancer.address, balancer.targets) == (
         "haproxy",
         "10.5.0.2",
         ("master-1", "master-2"),
     )
-    assert found.topology.left_out == (
+    assert result.topology.left_out == (
         "design.md:5: 'people' (Operators), with 1 arrow: people are not modelled",
         "design.md:6: 'tape' (Tape library), with 1 arrow: unrecognised box; set its type with `--as`",
         "design.md:7: 'shop' (Web shop): contains no machines (cart, till)",
     )
-    assert [question.id for question in found.questions] == ["tape"]
+    assert [question.id for question in result.questions] == ["tape"]
 
 
 def test_a_box_beside_one_that_is_taken_is_not_lost(tmp_path: Path) -> None:
-    found = imported(
+    result = imported(
         tmp_path,
         "subgraph outside[Outside]",
         "oven[Oven]",
@@ -72,14 +72,14 @@ def test_a_box_beside_one_that_is_taken_is_not_lost(tmp_path: Path) -> None:
         "end",
         "lb --> master-1",
     )
-    assert [balancer.targets for balancer in found.topology.of(LoadBalancer)] == [("master-1",)]
-    assert any("Oven" in line for line in found.topology.left_out), found.topology.left_out
+    assert [balancer.targets for balancer in result.topology.of(LoadBalancer)] == [("master-1",)]
+    assert any("Oven" in line for line in result.topology.left_out), result.topology.left_out
 
 
 def test_an_arrow_between_very_many_machines_is_cut_with_a_word(tmp_path: Path) -> None:
-    found = imported(tmp_path, "a[cp 1-3] --> b[worker-1..200]")
-    assert len(found.topology.drawn) == 400
-    assert any("600 pairs; only the first 400" in line for line in found.topology.left_out)
+    result = imported(tmp_path, "a[cp 1-3] --> b[worker-1..200]")
+    assert len(result.topology.drawn) == 400
+    assert any("600 pairs; only the first 400" in line for line in result.topology.left_out)
 
 
 def test_a_user_says_what_a_box_is(tmp_path: Path) -> None:
@@ -89,7 +89,7 @@ def test_a_user_says_what_a_box_is(tmp_path: Path) -> None:
 
 
 def test_a_frame_that_is_named_like_a_machine_is_one_and_what_is_in_it_runs_there(tmp_path: Path) -> None:
-    found = imported(
+    result = imported(
         tmp_path,
         "subgraph hall[Data centre Oslo]",
         " subgraph m[master-1]",
@@ -103,7 +103,7 @@ def test_a_frame_that_is_named_like_a_machine_is_one_and_what_is_in_it_runs_ther
         "end",
         "etcd --> t",
     )
-    cluster = found.topology
+    cluster = result.topology
     assert {m.name: m.site for m in cluster.machines} == {"master-1": "oslo", "worker-1": "oslo"}
     assert {w.role: w.machines for w in cluster.workloads} == {"vault": ("master-1",), "tron": ("worker-1",)}
     assert [(a.name, a.machines) for a in cluster.of(Application)] == [("gitea", ("worker-1",))]
@@ -111,7 +111,7 @@ def test_a_frame_that_is_named_like_a_machine_is_one_and_what_is_in_it_runs_ther
 
 
 def test_a_frame_around_everything_hides_no_site(tmp_path: Path) -> None:
-    found = imported(
+    result = imported(
         tmp_path,
         "subgraph all[Kubernetes cluster]",
         ' subgraph a["Control plane, AWS eu-north-1"]',
@@ -122,22 +122,22 @@ def test_a_frame_around_everything_hides_no_site(tmp_path: Path) -> None:
         " end",
         "end",
     )
-    assert [(s.name, s.place) for s in found.topology.sites] == [
+    assert [(s.name, s.place) for s in result.topology.sites] == [
         ("eu-north-1", "aws-region"),
         ("dc-1", "datacentre"),
     ]
-    assert {g.name for g in found.topology.of(MachineGroup)} == {"control-plane", "workers"}
+    assert {g.name for g in result.topology.of(MachineGroup)} == {"control-plane", "workers"}
 
 
 def test_another_cloud_is_another_place(tmp_path: Path) -> None:
-    found = imported(tmp_path, "subgraph x[Hetzner Cloud, fsn1]", "master-1", "end")
-    (site,) = found.topology.sites
+    result = imported(tmp_path, "subgraph x[Hetzner Cloud, fsn1]", "master-1", "end")
+    (site,) = result.topology.sites
     assert (site.name, site.place, site.provider, site.region) == ("hetzner-fsn1", "cloud", "Hetzner", "fsn1")
-    assert found.topology.machine("master-1").instance_type == ""
+    assert result.topology.machine("master-1").instance_type == ""
 
 
 def test_what_labels_state_is_taken_and_no_gap_denies_it(tmp_path: Path) -> None:
-    found = imported(
+    result = imported(
         tmp_path,
         'subgraph aws["AWS eu-west-1 10.71.0.0/16"]',
         'master-1["master-1<br/>m7i.xlarge<br/>10.71.3.20<br/>eu-west-1b"]',
@@ -147,17 +147,17 @@ def test_what_labels_state_is_taken_and_no_gap_denies_it(tmp_path: Path) -> None
         "end",
         'aws <-->|"VPN, RTT 12 ms, 200 Mbps"| hall',
     )
-    master = found.topology.machine("master-1")
-    worker = found.topology.machine("worker-1")
+    master = result.topology.machine("master-1")
+    worker = result.topology.machine("worker-1")
     assert (master.zone, master.address, master.instance_type) == ("eu-west-1b", "10.71.3.20", "m7i.xlarge")
-    assert (master.cores, master.memory) == (4, 16 * 2**30)  # as AWS's names say
+    assert (master.cores, master.memory) == (4, 16 * 2**30)  # derived from the instance type
     assert (worker.address, worker.cores, worker.memory) == ("192.168.9.30", 48, 512 * 2**30)
     assert [disk.size for disk in worker.disks] == [7.68e12, 7.68e12]
-    assert not gaps_of(found, "worker-1") & {"address", "cores", "memory", "disks"}
-    assert not gaps_of(found, "master-1") & {"address", "instance-type", "zone"}
-    way = found.topology.link_between("eu-west-1", "dc-1")
-    assert way is not None
-    assert (way.latency.quantile(0.5), way.bandwidth) == (pytest.approx(0.006), 200e6)
+    assert not gaps_of(result, "worker-1") & {"address", "cores", "memory", "disks"}
+    assert not gaps_of(result, "master-1") & {"address", "instance-type", "zone"}
+    link = result.topology.link_between("eu-west-1", "dc-1")
+    assert link is not None
+    assert (link.latency.quantile(0.5), link.bandwidth) == (pytest.approx(0.006), 200e6)
 
 
 def test_what_the_words_state_of_the_cluster_is_taken(tmp_path: Path) -> None:
@@ -165,8 +165,8 @@ def test_what_the_words_state_of_the_cluster_is_taken(tmp_path: Path) -> None:
         "Everything is in eu-west-1c. We run Talos v1.12.4 and Kubernetes v1.35.1. Calico replaces Flannel. "
         "KubeSpan is switched off. Vault is unsealed by AWS KMS. Pods get 10.99.0.0/16."
     )
-    found = imported(tmp_path, "subgraph a[AWS eu-west-1]", "master-1 & master-2", "end", words=words)
-    cluster = found.topology
+    result = imported(tmp_path, "subgraph a[AWS eu-west-1]", "master-1 & master-2", "end", words=words)
+    cluster = result.topology
     assert {machine.zone for machine in cluster.machines} == {"eu-west-1c"}
     assert (cluster.versions.talos, cluster.versions.kubernetes) == ("v1.12.4", "v1.35.1")
     assert (cluster.versions.cni, cluster.networks.pods) == ("calico", "10.99.0.0/16")
@@ -175,9 +175,9 @@ def test_what_the_words_state_of_the_cluster_is_taken(tmp_path: Path) -> None:
 
 
 def test_a_version_without_a_patch_release_is_a_gap(tmp_path: Path) -> None:
-    found = imported(tmp_path, "master-1 --> worker-1", words="We run Talos 1.11 here.")
-    assert found.topology.versions.talos == "v1.11.0"
-    (gap,) = [gap for gap in found.gaps if gap.field == "talos"]
+    result = imported(tmp_path, "master-1 --> worker-1", words="We run Talos 1.11 here.")
+    assert result.topology.versions.talos == "v1.11.0"
+    (gap,) = [gap for gap in result.gaps if gap.field == "talos"]
     assert "1.11 without a patch" in gap.text
 
 
@@ -185,18 +185,18 @@ def test_all_drawings_of_a_document_make_one_design(tmp_path: Path) -> None:
     file = tmp_path / "design.md"
     blocks = ("dev --> git", "master-1 --> worker-1", "worker-1 --> worker-2")
     file.write_text("".join(f"```mermaid\nflowchart LR\n{block}\n```\n\n" for block in blocks))
-    found = import_design(file)
-    assert list(roles(found.topology)) == ["master-1", "worker-1", "worker-2"]
-    assert found.topology.left_out == ("design.md:2: the diagram contains no machines",)
+    result = import_design(file)
+    assert list(roles(result.topology)) == ["master-1", "worker-1", "worker-2"]
+    assert result.topology.left_out == ("design.md:2: the diagram contains no machines",)
 
 
 def test_what_two_documents_say_of_a_machine_is_put_together(tmp_path: Path) -> None:
     (tmp_path / "a.mmd").write_text('flowchart LR\nmaster-1["master-1 10.1.1.20"]\n')
     (tmp_path / "b.mmd").write_text('flowchart LR\nx["master-1 10.1.1.21, 8 cores"]\n')
-    found = import_design(tmp_path / "a.mmd", tmp_path / "b.mmd")
-    master = found.topology.machine("master-1")
+    result = import_design(tmp_path / "a.mmd", tmp_path / "b.mmd")
+    master = result.topology.machine("master-1")
     assert (master.address, master.cores) == ("10.1.1.20", 8)
-    (gap,) = [gap for gap in found.gaps if gap.field == "address"]
+    (gap,) = [gap for gap in result.gaps if gap.field == "address"]
     assert gap.text == "a.mmd:2 has 10.1.1.20, b.mmd:2 has 10.1.1.21; using the first"
 
 
@@ -219,8 +219,8 @@ def test_the_command_takes_what_a_box_is_and_asks_for_the_rest(tmp_path: Path) -
 
 
 def test_what_is_assumed_of_a_place_keeps_off_what_is_assumed_of_the_pods(tmp_path: Path) -> None:
-    """Talos' own range of pods is taken here, and so is the next choice; the third holds a machine."""
-    found = imported(
+    """The first two pod CIDR candidates are in use, and the third contains a machine's address."""
+    result = imported(
         tmp_path,
         'subgraph a["Datacentre north 172.24.0.0/16"]',
         "master-1[master-1 172.24.0.5]",
@@ -230,15 +230,15 @@ def test_what_is_assumed_of_a_place_keeps_off_what_is_assumed_of_the_pods(tmp_pa
         "end",
         words="Services have 10.240.0.0/12.",
     )
-    cluster = found.topology
+    cluster = result.topology
     assert cluster.networks.pods == "10.128.0.0/14"
     assert {site.name: site.network for site in cluster.sites} == {"north": "172.24.0.0/16", "south": ""}
-    assert "network" in gaps_of(found, "south")
+    assert "network" in gaps_of(result, "south")
 
 
 def test_kubespan_is_assumed_only_where_machines_are_in_several_places(tmp_path: Path) -> None:
-    one = imported(tmp_path, "subgraph a[Data centre Oslo]", " master-1 --> worker-1", "end")
-    two = imported(
+    single_site = imported(tmp_path, "subgraph a[Data centre Oslo]", " master-1 --> worker-1", "end")
+    two_sites = imported(
         tmp_path,
         "subgraph a[Data centre Oslo]",
         " master-1",
@@ -247,17 +247,19 @@ def test_kubespan_is_assumed_only_where_machines_are_in_several_places(tmp_path:
         " worker-1",
         "end",
     )
-    assert one.topology.overlay is None
-    assert "overlay" in gaps_of(one, "kubernetes-api")
-    assert two.topology.overlay is not None
-    assert "overlay" in gaps_of(two, "kubespan")
+    assert single_site.topology.overlay is None
+    assert "overlay" in gaps_of(single_site, "kubernetes-api")
+    assert two_sites.topology.overlay is not None
+    assert "overlay" in gaps_of(two_sites, "kubespan")
 
 
 def test_nobody_looks_for_machines_at_addresses_that_were_made_up(tmp_path: Path) -> None:
-    """A real plan configures what it finds at an address: that may be another's machine."""
+    """An assumed address may belong to an unrelated machine, which a plan would reconfigure."""
     rack = Target("rack", tmp_path)
-    found = imported(tmp_path, "master-1[master-1<br/>10.9.0.1] --> worker-1").topology
+    result = imported(tmp_path, "master-1[master-1<br/>10.9.0.1] --> worker-1").topology
     with pytest.raises(CannotPlan, match="the addresses of worker-1 were assumed"):
-        plan_bringup(found, rack, "direct", looked=False)
-    said = imported(tmp_path, "master-1[master-1<br/>10.9.0.1] --> worker-1[worker-1<br/>10.9.0.2]").topology
-    assert plan_bringup(said, rack, "direct", looked=False).steps
+        plan_bringup(result, rack, "direct", looked=False)
+    addressed = imported(
+        tmp_path, "master-1[master-1<br/>10.9.0.1] --> worker-1[worker-1<br/>10.9.0.2]"
+    ).topology
+    assert plan_bringup(addressed, rack, "direct", looked=False).steps

@@ -1,4 +1,4 @@
-"""Draws flowcharts at random, of everything that mermaid's grammar has for nodes, arrows and frames."""
+"""Generate random flowcharts that cover Mermaid's node, arrow and subgraph syntax."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PLAIN = ("etcd", "4 ms", "Vault HA", "É 1", "a, b: c!", "x → y", "two\n  line
 
 
 def drawing(random: Random) -> str:
-    """Gives the text of one flowchart; mermaid refuses a few of them, for what stands too near to something else."""
+    """Return a random flowchart. Mermaid rejects a few because adjacent tokens run together."""
     lines = [f"{random.choice(('flowchart', 'graph'))} {random.choice(('TB', 'LR', 'TD', 'BT', 'RL'))}"]
     depth = 0
     for number in range(random.randint(1, 12)):
@@ -42,7 +42,7 @@ def _title(random: Random, number: int) -> str:
 
 
 def _aside(random: Random) -> str:
-    """What is no node, though a style makes one of what nothing else names."""
+    """Return a comment, direction, class, style or click statement. Styling an unknown id creates a node."""
     name = random.choice(IDS)
     asides = ("%% a --> z", "direction LR", "classDef big fill:#f9f,color:red;", f"class {name} big")
     return random.choice(
@@ -81,8 +81,7 @@ def _arrow(random: Random, name: str) -> str:
 def _chain(random: Random, number: int) -> str:
     text = _nodes(random)
     for i in range(random.choice((0, 1, 1, 2, 3))):
-        name = (
-            "" if text.endswith("}") else f"e{number}_{i}@"
-        )  # mermaid takes no name of an arrow behind `@{…}`
+        # Mermaid does not accept an edge id after `@{…}`.
+        name = "" if text.endswith("}") else f"e{number}_{i}@"
         text += _arrow(random, name) + _nodes(random)
     return text

@@ -1,7 +1,7 @@
-"""What a Mermaid drawing has, held against mermaid itself: its kept answers, and the program where Node has it.
+"""Compare the parser with Mermaid's recorded results, and with Mermaid itself if it is installed.
 
-``MESHLAB_REWRITE=1`` writes the kept answers anew, with ``MESHLAB_MERMAID`` naming a folder in which
-``npm install mermaid jsdom`` was run; read every changed line before committing it.
+To record new results, set ``MESHLAB_REWRITE=1`` and point ``MESHLAB_MERMAID`` at a folder in which ``npm
+install mermaid jsdom`` was run. Review every changed line before committing.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ DRAWN_AT_RANDOM = 250
 
 def constructs() -> dict[str, str]:
     """The drawings of constructs.md by their headings."""
-    found = diagrams((DATA / "constructs.md").read_text(encoding="utf-8"))
-    headings = [line.removeprefix("## ") for line in found.words.split("\n") if line.startswith("## ")]
-    return dict(zip(headings, (diagram.text for diagram in found.diagrams), strict=True))
+    document = diagrams((DATA / "constructs.md").read_text(encoding="utf-8"))
+    headings = [line.removeprefix("## ") for line in document.words.split("\n") if line.startswith("## ")]
+    return dict(zip(headings, (diagram.text for diagram in document.diagrams), strict=True))
 
 
 def parts(text: str) -> dict[str, list[list[Any]]]:
-    """Boxes and frames with label and parent, arrows with their ends, label, heads at either end, dots."""
+    """Return the nodes, subgraphs and edges in the format of the Mermaid script."""
     chart = read(text)
     assert chart.unread == ()
     return {
@@ -46,22 +46,22 @@ def parts(text: str) -> dict[str, list[list[Any]]]:
 
 
 def ask_mermaid(texts: list[str]) -> dict[str, Any]:
-    """Mermaid's version, and its answer to each text in the form of `parts`."""
+    """Return Mermaid's version and its result for each text."""
     folder = os.environ.get("MESHLAB_MERMAID")
     node = shutil.which("node")
     if not folder or not node:
         needs.skip("mermaid")
-    asked = subprocess.run(
+    process = subprocess.run(
         [node, ASK, folder], input=json.dumps(texts), capture_output=True, text=True, check=True
     )
-    said = json.loads(asked.stdout)
-    for answer in said["answers"]:
-        answer |= {what: sorted(answer[what]) for what in ("nodes", "subgraphs") if what in answer}
-    return said
+    output = json.loads(process.stdout)
+    for answer in output["answers"]:
+        answer |= {key: sorted(answer[key]) for key in ("nodes", "subgraphs") if key in answer}
+    return output
 
 
 def kept(version: str, answers: dict[str, Any]) -> str:
-    """The kept answers as JSON, one construct a line."""
+    """Return the results as JSON, one construct per line."""
     lines = (f"{json.dumps(n)}: {json.dumps(a, ensure_ascii=False)}" for n, a in answers.items())
     return f'{{"mermaid": "{version}", "answers": {{\n' + ",\n".join(lines) + "\n}}\n"
 
@@ -77,14 +77,14 @@ def test_mermaid_itself_reads_the_same_in_every_construct_and_in_drawings_made_a
     named = constructs()
     at_random = [drawing(Random(seed)) for seed in range(DRAWN_AT_RANDOM)]
 
-    said = ask_mermaid([*named.values(), *at_random])
+    output = ask_mermaid([*named.values(), *at_random])
 
-    answers = dict(zip(named, said["answers"], strict=False))
+    answers = dict(zip(named, output["answers"], strict=False))
     if os.environ.get("MESHLAB_REWRITE"):
-        KEPT.write_text(kept(said["version"], answers), encoding="utf-8")
+        KEPT.write_text(kept(output["version"], answers), encoding="utf-8")
     assert answers == {name: parts(text) for name, text in named.items()}
     compared = [
-        (t, a) for t, a in zip(at_random, said["answers"][len(named) :], strict=True) if "refused" not in a
+        (t, a) for t, a in zip(at_random, output["answers"][len(named) :], strict=True) if "refused" not in a
     ]
     assert len(compared) > 0.8 * DRAWN_AT_RANDOM
     for text, answer in compared:

@@ -1,4 +1,4 @@
-"""Which diagrams a Markdown document has, and what is left of its words."""
+"""Splitting Markdown into diagrams and prose."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ DRAWN = "flowchart TD\n  a --> b\n"
     ],
 )
 def test_a_fence_is_found_as_commonmark_has_it(document: str, line: int) -> None:
-    [found] = diagrams(document, "design.md").diagrams
+    [result] = diagrams(document, "design.md").diagrams
 
-    assert (found.text, found.line, found.kind) == (DRAWN, line, "flowchart")
+    assert (result.text, result.line, result.kind) == (DRAWN, line, "flowchart")
 
 
 @pytest.mark.parametrize(
@@ -41,10 +41,10 @@ def test_a_fence_is_found_as_commonmark_has_it(document: str, line: int) -> None
     ],
 )
 def test_what_is_no_mermaid_fence_stays_among_the_words(document: str) -> None:
-    found = diagrams(document, "design.md")
+    result = diagrams(document, "design.md")
 
-    assert found.diagrams == ()
-    assert found.words == document
+    assert result.diagrams == ()
+    assert result.words == document
 
 
 def test_every_diagram_has_its_kind_and_the_words_keep_their_lines() -> None:
@@ -65,14 +65,14 @@ C4Context
 ```
 last"""
 
-    found = diagrams(document, "design.md")
+    result = diagrams(document, "design.md")
 
-    assert [(d.kind, d.line) for d in found.diagrams] == [
+    assert [(d.kind, d.line) for d in result.diagrams] == [
         ("sequenceDiagram", 3),
         ("architecture-beta", 8),
         ("C4Context", 11),
     ]
-    assert [(n, line) for n, line in enumerate(found.words.split("\n"), 1) if line] == [
+    assert [(n, line) for n, line in enumerate(result.words.split("\n"), 1) if line] == [
         (1, "First"),
         (6, "between"),
         (16, "last"),
@@ -90,7 +90,7 @@ last"""
     ],
 )
 def test_a_file_that_is_a_diagram_is_one(text: str, file: str, kind: str) -> None:
-    found = diagrams(text, file)
+    result = diagrams(text, file)
 
-    assert [(d.text, d.line, d.kind) for d in found.diagrams] == [(text, 1, kind)]
-    assert found.words == ""
+    assert [(d.text, d.line, d.kind) for d in result.diagrams] == [(text, 1, kind)]
+    assert result.words == ""

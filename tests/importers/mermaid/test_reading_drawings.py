@@ -1,4 +1,4 @@
-"""What of a Mermaid drawing is read, what is named as left out, and where each stands in the file."""
+"""Error recovery, line numbers and performance of the Mermaid parsers."""
 
 from __future__ import annotations
 
@@ -143,7 +143,7 @@ def test_what_other_kinds_say_and_cannot_be_read_is_named_too(kind: str) -> None
 )
 @pytest.mark.timeout(PATIENCE_S)
 def test_time_grows_with_the_length_of_the_text_and_no_faster(piece: str) -> None:
-    """A second of the longest drawing that is taken; a way back over the text at each piece would take ten minutes."""
+    """The largest accepted diagram takes about a second. Quadratic backtracking would take ten minutes."""
     text = "flowchart TD\n" + piece * (2**18 // len(piece))
 
     try:

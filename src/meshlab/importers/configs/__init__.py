@@ -1,1 +1,4 @@
-"""Importers of what customers run: files of Omni, Talos, talhelper, Terraform and kubectl."""
+"""Importers for Omni, Talos, talhelper, Terraform and kubectl files.
+
+`talos_config` is the simplest example. `document` is the shared YAML reader.
+"""

@@ -1,4 +1,4 @@
-"""Machines that Terraform makes anywhere but in AWS: other clouds, and hypervisors in a rack.
+"""Import Terraform machines from on-premises hypervisors and from clouds other than AWS.
 
 Attributes are those of the providers' own pages (registry.terraform.io): hetznercloud/hcloud, hashicorp/google,
 hashicorp/azurerm, bpg/proxmox, Telmate/proxmox, …
@@ -32,9 +32,9 @@ _TALOS_IMAGE = re.compile(
 
 @dataclass(frozen=True)
 class _Form:
-    """Where a kind of resource has what a machine is: attributes by their names, those in blocks behind a dot.
+    """The dotted attribute paths at which a resource type stores each machine field.
 
-    `provider` is as in a node's providerID; without one the machines are in somebody's rack.
+    `provider` is the scheme of a node's providerID. It is empty for on-premises machines.
     """
 
     provider: str = ""
@@ -115,23 +115,30 @@ _FORMS = {
     ),
 }
 _RACK = {"site": DATACENTRE}, (Part(Site, DATACENTRE, {"place": "datacentre"}),)
-"""Where hypervisors are that somebody has: one place, as far as a configuration tells."""
+"""Configurations do not locate hypervisors, so all are placed in one site."""
 
 
 def elsewhere(resources: Resources, file: str) -> Stated:
-    """Gives the machines of a plan, a state or a configuration that are not in AWS."""
+    """Return the non-AWS machines of a Terraform plan, state or configuration."""
     parts: dict[tuple[Any, str], Part] = {}
     left_out = []
-    for one in resources.of(*_FORMS):
-        where = f"{file}: {one.address}"
-        name = one.text("name") or one.text("display_name") or one.text("label") or one.called
-        if one.data or one.values.get("template") is True:
+    for resource in resources.of(*_FORMS):
+        where = f"{file}: {resource.address}"
+        name = (
+            resource.text("name")
+            or resource.text("display_name")
+            or resource.text("label")
+            or resource.called
+        )
+        if resource.data or resource.values.get("template") is True:
             continue
-        if beside_the_cluster(name, one.base) and not role_by_tags(one.values):
+        if beside_the_cluster(name, resource.base) and not role_by_tags(resource.values):
             left_out.append(f"{where}: the name suggests it is not a cluster node")
             continue
-        name = name_of(one.address.replace(f"{one.type}.", "") if (Machine, name_of(name)) in parts else name)
-        for part in _machine(resources, one, _FORMS[one.type], name, where):
+        name = name_of(
+            resource.address.replace(f"{resource.type}.", "") if (Machine, name_of(name)) in parts else name
+        )
+        for part in _machine(resources, resource, _FORMS[resource.type], name, where):
             parts[part.kind, part.name] = part
     return Stated(tuple(parts.values()), left_out=tuple(left_out))
 
@@ -139,54 +146,55 @@ def elsewhere(resources: Resources, file: str) -> Stated:
 def image_version(resources: Resources) -> dict[str, str]:
     """Return the Talos version in the names of the boot images, if they agree on one."""
     paths = "iso clone image cdrom.file_id disk.file_id disks.*.*.cdrom.iso file_name url"
-    names = (text(name)[:300] for one in resources.all for name in _values(one.values, paths))
-    found = {match[1] for name in names if (match := _TALOS_IMAGE.search(name))}
-    return {"talos": f"v{found.pop()}"} if len(found) == 1 else {}
+    names = (text(name)[:300] for resource in resources.all for name in _values(resource.values, paths))
+    versions = {match[1] for name in names if (match := _TALOS_IMAGE.search(name))}
+    return {"talos": f"v{versions.pop()}"} if len(versions) == 1 else {}
 
 
 def _machine(resources: Resources, one: Resource, form: _Form, name: str, where: str) -> Iterator[Part]:
-    """The machine, and the places that it is in."""
-    said, doubts = role_by_names(name, one.base.split(".")[-1], one.path)
+    """Yield the machine's site and zone, then the machine."""
+    fields, gaps = role_by_names(name, one.base.split(".")[-1], one.path)
     if role := role_by_tags(one.values):
-        said = {"role": role}
-        doubts = ()
-    at = re.sub(r"-dc\d+$", "", str(_value(one.values, form.at) or ""))
-    zoned = form.at == "zone" and at.count("-") > 1
-    region = at.rpartition("-")[0] if zoned else at
-    site, places = place(region, at if zoned else "", where, form.provider) if form.provider else _RACK
+        fields = {"role": role}
+        gaps = ()
+    location = re.sub(r"-dc\d+$", "", str(_value(one.values, form.at) or ""))
+    zoned = form.at == "zone" and location.count("-") > 1
+    region = location.rpartition("-")[0] if zoned else location
+    site, places = place(region, location if zoned else "", where, form.provider) if form.provider else _RACK
     yield from places
-    said |= site
+    fields |= site
     if kind := _value(one.values, form.type):
-        said["instance_type"] = str(kind)
+        fields["instance_type"] = str(kind)
     if cores := number(_value(one.values, form.cores)):
         sockets = number(next(iter(_values(one.values, form.sockets)), 1)) or number(
             _value(one.values, form.sockets)
         )
         threads = 2 if form.provider == "oci" and ".A1." not in str(kind) else 1  # an OCPU is two vCPUs
-        if (
-            total := number(_value(one.values, "vcpus cpu.vcores cpu.hotplugged"))
-            or cores * sockets * threads
-        ):
-            said["cores"] = int(total)
+        explicit_vcpus = number(_value(one.values, "vcpus cpu.vcores cpu.hotplugged"))
+        total = explicit_vcpus or cores * sockets * threads
+        if total:
+            fields["cores"] = int(total)
     if memory := number(_value(one.values, form.memory)):
-        said["memory"] = memory * form.unit
+        fields["memory"] = memory * form.unit
     written = str(_value(one.values, form.address) or "").partition(",")[0].removeprefix("ip=")
-    attached = (tie.text("ip") for tie in resources.tied(one, "server_id", "hcloud_server_network"))
+    attached = (
+        attachment.text("ip") for attachment in resources.tied(one, "server_id", "hcloud_server_network")
+    )
     # With DHCP, the address is often only in the node list, for the Talos provider or a reservation.
     entry = mapping(one.values.get(EACH))
     listed = [text(value) for key, value in entry.items() if _ADDRESS_KEY.fullmatch(key)]
     if address := next(filter(None, map(address_of, (written, *attached, *listed))), ""):
-        said["address"] = address
+        fields["address"] = address
     if host := name_of(text(_value(one.values, form.host))):
-        said["host"] = host
+        fields["host"] = host
     elif not form.provider:
-        doubts += ("host: the hypervisor cannot be determined from the files; machines may share one",)
+        gaps += ("host: the hypervisor cannot be determined from the files; machines may share one",)
     disks = list(_disks(resources, one, form))
     if sized := tuple(disk for disk in disks if disk.size):
-        said["disks"] = sized
+        fields["disks"] = sized
     if len(sized) < len(disks):
-        doubts += ("disks: the size of a disk cannot be determined from the files",)
-    yield Part(Machine, name, said, where, doubts)
+        gaps += ("disks: the size of a disk cannot be determined from the files",)
+    yield Part(Machine, name, fields, where, gaps)
 
 
 def _disks(resources: Resources, one: Resource, form: _Form) -> Iterator[Disk]:
@@ -204,8 +212,8 @@ def _disks(resources: Resources, one: Resource, form: _Form) -> Iterator[Disk]:
         ]
     yield from (Disk(f"disk{i}", size, "unknown", system=i == 0) for i, size in enumerate(sizes))
     volumes = [*resources.tied(one, "server_id", "hcloud_volume")]
-    for tie in resources.tied(one, "server_id", "hcloud_volume_attachment"):
-        volumes += resources.linked(tie, "volume_id", "hcloud_volume")
+    for attachment in resources.tied(one, "server_id", "hcloud_volume_attachment"):
+        volumes += resources.linked(attachment, "volume_id", "hcloud_volume")
     if volumes:
         listed = instance_type(one.text("server_type"))
         yield Disk("sda", listed.disk if listed else 0.0, system=True)
@@ -222,13 +230,15 @@ def _bytes(size: Any) -> float:
 def _values(values: Any, paths: str) -> Iterator[Any]:
     """Yield the values at dotted paths, in which ``*`` matches any block. An unresolved value is None."""
     for path in paths.split():
-        found = [values]
+        matches = [values]
         for key in path.split("."):
-            found = [v for one in found if isinstance(one, dict) for k, v in one.items() if key in (k, "*")]
-            found = [inner for one in found for inner in (one if isinstance(one, list) else [one])]
-        yield from found
+            matches = [
+                v for item in matches if isinstance(item, dict) for k, v in item.items() if key in (k, "*")
+            ]
+            matches = [inner for item in matches for inner in (item if isinstance(item, list) else [item])]
+        yield from matches
 
 
 def _value(values: Any, paths: str) -> Any:
     """Return the first known value at one of the paths."""
-    return next((one for one in _values(values, paths) if one and not isinstance(one, dict)), None)
+    return next((value for value in _values(values, paths) if value and not isinstance(value, dict)), None)

@@ -1,8 +1,8 @@
-"""Imports templates of the Cluster API: a cluster, its control plane, its sets of workers, and what they are made of.
+"""Import Cluster API templates: the cluster, its control plane, worker sets and machine templates.
 
-Its kinds, read in siderolabs/cluster-api-control-plane-provider-talos 97b33e7 and cluster-api-bootstrap-provider-talos
-e21a01e (`api/v1alpha3`), and as siderolabs/cluster-api-templates 39fe9d5 uses them. Variables are filled in as
-clusterctl does it, from defaults in the template and from a file of the same name that ends in `.env`.
+The kinds follow siderolabs/cluster-api-control-plane-provider-talos 97b33e7,
+cluster-api-bootstrap-provider-talos e21a01e (`api/v1alpha3`) and siderolabs/cluster-api-templates 39fe9d5.
+Variables are substituted as in clusterctl, from template defaults and an `.env` file of the same name.
 """
 
 from __future__ import annotations
@@ -43,9 +43,8 @@ _CLOUDS = {
     "Linode": "linode",
     "Packet": "equinixmetal",
 }
-"""Infrastructure providers whose machines are a cloud's, by how their kinds begin; all others are racked or virtual."""
+"""Cloud providers by kind prefix. All other providers are treated as on-premises."""
 _TYPES = ("instanceType", "machineType", "vmSize", "type", "flavor", "shape")
-"""What providers call the type of a machine."""
 _MOST = 10_000
 _PASSED_OVER = (
     r"(.*\.)?(apiVersion|kind|metadata|namespace|clusterName|selector|generateType|status|\w+Ref)(\..*)?",
@@ -58,41 +57,35 @@ _ASIDE = re.compile(
 
 
 class ClusterApi:
-    """A cluster as the Cluster API is told to make it."""
+    """The importer for Cluster API templates."""
 
     name = "Cluster API templates (YAML)"
 
     def recognises(self, file: str, text: str) -> bool:
-        """By the group of its API."""
+        """Return whether the text uses a Cluster API group."""
         return bool(_API.search(text))
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
-        """Gives the machines that it makes, as far as the template says how many, of what, and where.
-
-        Raises
-        ------
-        InputError
-            No control plane and no set of workers is in it.
-        """
+        """Return the template's machines. Raise `InputError` if it has neither a control plane nor workers."""
         text = _filled(text, file)
         unknown = tuple(dict.fromkeys(variable[1] for variable in _VARIABLE.finditer(text)))
         return _Template(documents(text, file), file, unknown).stated()
 
 
 def _filled(text: str, file: str) -> str:
-    """The template with its variables filled in; what nobody gives a value stays as it is."""
+    """Substitute template variables, leaving undefined ones unchanged."""
     path = Path(file).with_suffix(".env")
     limits = YAML.raised()
     known: dict[str, str] = {}
-    room = limits.size  # a value may hold another many times, and that one a third
+    remaining_size = limits.size  # nested variables can expand exponentially
 
     def value(variable: re.Match[str]) -> str:
-        nonlocal room
-        found = known.get(variable[1], variable[0] if variable[2] is None else variable[2])
-        room -= len(found)
-        if room < 0:
+        nonlocal remaining_size
+        replacement = known.get(variable[1], variable[0] if variable[2] is None else variable[2])
+        remaining_size -= len(replacement)
+        if remaining_size < 0:
             raise beyond(file, f"exceeds {told(limits.size)} after variable substitution", "size")
-        return found
+        return replacement
 
     for line in _SET.finditer(read_text(path, YAML)) if path.is_file() else ():
         known[line[1]] = _VARIABLE.sub(value, line[3])
@@ -110,48 +103,52 @@ class _Template:
 
     def stated(self) -> Stated:
         shared = Config(whole=True)
-        for one in self._of("Cluster"):
-            shared.name = shared.name or one.text("metadata", "name")
-            for key, of in (("pods", "pods"), ("services", "services")):
+        for manifest in self._of("Cluster"):
+            shared.name = shared.name or manifest.text("metadata", "name")
+            for key, field_name in (("pods", "pods"), ("services", "services")):
                 keys = ("spec", "clusterNetwork", key, "cidrBlocks")
-                if ranges := [text for text in map(range_of, one.texts(*keys)) if text]:
-                    shared.networks[of] = ranges[0]
-                    shared.place(one, *keys, **{of: ranges})
-        nodes = [node for one in self.found for node in self._set(shared, one)]
+                if ranges := [text for text in map(range_of, manifest.texts(*keys)) if text]:
+                    shared.networks[field_name] = ranges[0]
+                    shared.place(manifest, *keys, **{field_name: ranges})
+        nodes = [node for manifest in self.found for node in self._set(shared, manifest)]
         if not nodes:
             raise InputError.single(
                 self.file, "no control plane or workers found", "import the complete template", 1
             )
-        for one in self.found:
-            left = one.left(_PASSED_OVER) if not _ASIDE.fullmatch(one.kind) else ()
+        for manifest in self.found:
+            left = manifest.left(_PASSED_OVER) if not _ASIDE.fullmatch(manifest.kind) else ()
             shared.left_out += [line for line in left if not line.endswith(_UNFILLED)]
         if self.open:
             name = Path(self.file).name
-            beside = Path(self.file).with_suffix(".env").name
-            shared.left_out.append(f"{name}: {', '.join(self.open)}: variables not set here or in {beside}")
+            env_file = Path(self.file).with_suffix(".env").name
+            shared.left_out.append(f"{name}: {', '.join(self.open)}: variables not set here or in {env_file}")
         return stated(shared, nodes, tuple(self.sites.values()))
 
     def _of(self, kind: str, name: str = "") -> Iterator[Document]:
-        for one in self.found:
-            if one.kind == kind and (not name or one.text("metadata", "name") == name):
-                yield one
+        for manifest in self.found:
+            if manifest.kind == kind and (not name or manifest.text("metadata", "name") == name):
+                yield manifest
 
     def _infrastructure(self) -> tuple[str, tuple[str, ...], str]:
-        """Where the machines are: the region, the zones of its subnets, and whose cloud it is."""
-        for one in self.found:
-            begins = re.match(r"(\w+?)(?:Managed)?(?:Cluster|MachineTemplate)$", one.kind)
-            if begins and "infrastructure" in one.text("apiVersion"):
+        """Return the region, the zones of its subnets and the provider."""
+        for manifest in self.found:
+            match = re.match(r"(\w+?)(?:Managed)?(?:Cluster|MachineTemplate)$", manifest.kind)
+            if match and "infrastructure" in manifest.text("apiVersion"):
                 region = (
-                    one.text("spec", "region") or one.text("spec", "location") or one.text("spec", "facility")
+                    manifest.text("spec", "region")
+                    or manifest.text("spec", "location")
+                    or manifest.text("spec", "facility")
                 )
                 subnets = ("spec", "network", "subnets")
-                zones = (one.text(*subnets, i, "availabilityZone") for i in range(one.count(*subnets)))
+                zones = (
+                    manifest.text(*subnets, i, "availabilityZone") for i in range(manifest.count(*subnets))
+                )
                 known = tuple(zone for zone in dict.fromkeys(zones) if region and zone.startswith(region))
-                return region, known, _CLOUDS.get(begins[1], begins[1].lower())
+                return region, known, _CLOUDS.get(match[1], match[1].lower())
         return "", (), ""
 
     def _set(self, shared: Config, one: Document) -> Iterator[Node]:
-        """The machines of a control plane, or of one set of workers."""
+        """Yield the machines of a control plane or worker set."""
         spec: tuple[str, ...]
         template: tuple[str, ...]
         if one.kind.endswith("ControlPlane"):
@@ -175,14 +172,14 @@ class _Template:
             config.place(one, *spec, "version", kubernetes=version)
         for document, keys in self._bootstraps(one, spec):
             config = self._configured(config, document, keys)
-        said = self._made_of(one, template)
+        fields = self._made_of(one, template)
         where = one.at("metadata")
         name = name_of(one.text("metadata", "name")) or role
         replicas = one.text("spec", "replicas")
         count = int(replicas) if replicas.isdecimal() else 1
-        doubts: tuple[str, ...] = ()
+        gaps: tuple[str, ...] = ()
         if one.has("spec", "replicas") and not replicas.isdecimal():
-            doubts = ("machines: the template does not set a replica count; assuming one",)
+            gaps = ("machines: the template does not set a replica count; assuming one",)
         if count > _MOST:
             raise InputError.single(
                 self.file,
@@ -192,11 +189,11 @@ class _Template:
             )
         for i in range(count):
             at = self._place(one.text(*spec, "failureDomain"), i, where)
-            why = "Cluster API generates machine names at creation"
-            yield Node(config, where, "", f"{name}-{i + 1}", why, doubts=doubts, said={**said, **at})
+            reason = "Cluster API generates machine names at creation"
+            yield Node(config, where, "", f"{name}-{i + 1}", reason, doubts=gaps, said={**fields, **at})
 
     def _bootstraps(self, one: Document, spec: tuple[str, ...]) -> Iterator[tuple[Document, Keys]]:
-        """Where the Talos configuration of a set stands: in the control plane itself, or in a template it names."""
+        """Yield the locations of a set's Talos config: inline, or in a referenced template."""
         if one.kind == "TalosControlPlane":
             yield one, ("spec", "controlPlaneConfig", "controlplane")
         reference = (*spec, "bootstrap", "configRef")
@@ -214,27 +211,27 @@ class _Template:
         return config
 
     def _made_of(self, one: Document, template: tuple[str, ...]) -> dict[str, Any]:
-        """What the infrastructure's template says of each machine."""
-        said: dict[str, Any] = {}
+        """Return the machine fields from the infrastructure template."""
+        fields: dict[str, Any] = {}
         for other in self._of(one.text(*template, "kind") or "-", one.text(*template, "name")):
             spec = ("spec", "template", "spec")
             kind = next(filter(None, (other.text(*spec, key) for key in _TYPES)), "")
             if kind and self.provider in _CLOUDS.values():
-                said["instance_type"] = kind
+                fields["instance_type"] = kind
             size = other.text(*spec, "rootVolume", "size")
             if size.isdecimal() and self.provider == "aws":
                 medium = EBS_TYPES.get(other.text(*spec, "rootVolume", "type"), "unknown")
-                said["disks"] = (c.Disk("root", int(size) * 2.0**30, medium, system=True),)
+                fields["disks"] = (c.Disk("root", int(size) * 2.0**30, medium, system=True),)
             # Proxmox and vSphere templates state sizes instead of a type.
             if cores := number(other.text(*spec, "numCores") or other.text(*spec, "numCPUs")):
-                said["cores"] = int(cores * (number(other.text(*spec, "numSockets")) or 1))
+                fields["cores"] = int(cores * (number(other.text(*spec, "numSockets")) or 1))
             if memory := number(other.text(*spec, "memoryMiB")):
-                said["memory"] = memory * 2.0**20
+                fields["memory"] = memory * 2.0**20
             if disk := number(
                 other.text(*spec, "disks", "bootVolume", "sizeGb") or other.text(*spec, "diskGiB")
             ):
-                said["disks"] = (c.Disk("root", disk * 2.0**30, "unknown", system=True),)
-        return said
+                fields["disks"] = (c.Disk("root", disk * 2.0**30, "unknown", system=True),)
+        return fields
 
     def _place(self, zone: str, number: int, where: str) -> dict[str, str]:
         zone = zone or (self.zones[number % len(self.zones)] if self.zones else "")

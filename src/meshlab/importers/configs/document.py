@@ -1,6 +1,6 @@
-"""One document of a configuration file, read key by key: what was read is known, so the rest can be listed.
+"""A YAML document that tracks which keys were read, so that unused keys can be reported.
 
-No value of a document gets into a message: a file of this kind is full of keys and tokens.
+Messages never include values, because these files contain private keys and tokens.
 """
 
 from __future__ import annotations
@@ -19,17 +19,16 @@ _PLACEHOLDER = re.compile(r"\$\{|\{\{")
 """A value that another tool puts in later: ``${domain}``, ``{{ .Domain }}``."""
 
 _ENCRYPTED = "ENC[AES256_GCM,"
-"""How a value begins that SOPS has encrypted."""
+"""The prefix of a SOPS-encrypted value."""
 
 _VARIABLE = re.compile(r"\$\{(\w+)\}")
 
 
 class Document:
-    """A map of keys with the lines that they stand on.
+    """A YAML mapping with the line number of each key.
 
-    `file` is what messages call the file. `before` counts the lines that stand above the text in its file: a patch may
-    stand as a text in another document. `named` stands before the keys in messages. `clock` ends a reading that takes
-    too long.
+    `file` is the name used in messages. `before` is the line offset of a text embedded in another document,
+    such as a patch. `named` is the prefix of key paths in messages. `clock` enforces the read timeout.
     """
 
     def __init__(
@@ -37,7 +36,7 @@ class Document:
     ) -> None:
         self.data = data if isinstance(data, Map) else Map()
         self.filled: Mapping[str, str] = {}
-        """What is known of the values that another tool fills in, by their names."""
+        """Known values of ``${name}`` placeholders."""
         self.file = file
         self.before = before
         self.named = named
@@ -48,25 +47,25 @@ class Document:
 
     @property
     def kind(self) -> str:
-        """What the document says that it is."""
+        """The document's ``kind``, or an empty string."""
         kind = self.data.get("kind")
         return kind if isinstance(kind, str) else ""
 
     def has(self, *keys: str | int) -> bool:
-        """Whether something stands at these keys."""
+        """Return whether the path has a value."""
         self._looked.add(keys)
         return self._at(keys) is not None
 
     def deletes(self, *keys: str | int) -> bool:
-        """Whether a patch takes away what stands at these keys: ``$patch: delete``."""
+        """Return whether the path holds ``$patch: delete``."""
         value = self._at(keys)
-        found = isinstance(value, Map) and value.get("$patch") == "delete"
-        if found:
+        is_deletion = isinstance(value, Map) and value.get("$patch") == "delete"
+        if is_deletion:
             self._read.add(keys)
-        return found
+        return is_deletion
 
     def text(self, *keys: str | int) -> str:
-        """Gives a word or a number as it is written; nothing where there is none."""
+        """Return a string or number as text, or an empty string if there is none."""
         value = self._taken(keys, (str, int, float))
         if isinstance(value, str) and self.filled:
             value = _VARIABLE.sub(lambda name: self.filled.get(name[1], name[0]), value)
@@ -79,18 +78,18 @@ class Document:
         return "" if value is None or isinstance(value, bool) else str(value)
 
     def flag(self, *keys: str | int) -> bool | None:
-        """Gives a yes or no; None where neither is said."""
+        """Return a boolean, or None if it is unset."""
         value: bool | None = self._taken(keys, (bool,))
         return value
 
     def texts(self, *keys: str | int) -> tuple[str, ...]:
-        """Gives the words of a list, or the one word that stands in its place."""
+        """Return a list's items as text. A scalar counts as a list of one."""
         if isinstance(self._at(keys), (str, int)):
             return tuple(filter(None, (self.text(*keys),)))
         return tuple(filter(None, (self.text(*keys, i) for i in range(self.count(*keys)))))
 
     def count(self, *keys: str | int) -> int:
-        """Gives how many items a list has."""
+        """Return the length of a list."""
         self._looked.add(keys)
         value = self._at(keys)
         if isinstance(value, List):
@@ -100,23 +99,23 @@ class Document:
         return 0
 
     def keys(self, *keys: str | int) -> tuple[str, ...]:
-        """Gives the keys of a map."""
+        """Return the keys of a mapping."""
         self._looked.add(keys)
         value = self._at(keys)
         return tuple(value) if isinstance(value, Map) else ()
 
     def value(self, *keys: str | int) -> Any:
-        """Gives what stands at these keys, all of it read."""
+        """Return the raw value and mark its whole subtree as read."""
         self._read.add(keys)
         return self._at(keys)
 
     def part(self, *keys: str | int) -> Document:
-        """Gives the map at these keys as a document of its own; what is read of it counts as read here."""
+        """Return a nested mapping as its own document, and mark it as read."""
         self._read.add(keys)
         return Document(self._at(keys), self.file, self.before, self.path(keys), self._clock)
 
     def line(self, *keys: str | int) -> int:
-        """Gives the line of the innermost of these keys that is there."""
+        """Return the line of the deepest existing key on the path."""
         holder = self.data
         line = min((place[0] for place in self.data.places.values()), default=1)
         for key in keys:
@@ -127,21 +126,21 @@ class Document:
         return line + self.before
 
     def at(self, *keys: str | int) -> str:
-        """Gives the place of a key, as messages say it: ``controlplane.yaml:12``."""
+        """Return a key's source location, such as ``controlplane.yaml:12``."""
         return f"{self.file}:{self.line(*keys)}"
 
     def path(self, keys: Keys) -> str:
-        """Gives keys as a person writes them: ``machine.network.interfaces``."""
+        """Return a dotted path, such as ``machine.network.interfaces``."""
         return ".".join(filter(None, (self.named, *(key for key in keys if isinstance(key, str)))))
 
     def left(self, passed_over: Iterable[str] = ()) -> Iterator[str]:
-        """Gives what the document has and nobody read, each with its place.
+        """Yield each unread or unusable key with its location.
 
-        `passed_over` are the paths that say nothing of a design: keys, tokens, what every file of the kind has.
+        `ignored_paths` are patterns for keys irrelevant to the design, such as credentials and boilerplate.
         """
         patterns = re.compile("|".join(passed_over) or r"(?!)")
-        for keys, why in self._odd.items():
-            yield f"{self.at(*keys)}: {self.path(keys)} {why}"
+        for keys, reason in self._odd.items():
+            yield f"{self.at(*keys)}: {self.path(keys)} {reason}"
         seen = {keys[:i] for keys in self._read | self._looked for i in range(len(keys) + 1)}
         listed: dict[str, str] = {}
         for keys in self._unread((), seen):
@@ -151,7 +150,7 @@ class Document:
         yield from listed.values()
 
     def _unread(self, keys: Keys, seen: set[Keys]) -> Iterator[Keys]:
-        """The outermost keys below these of which nothing was read."""
+        """Yield the roots of the unread subtrees below a path."""
         value = self._at(keys)
         if keys in self._read or value is None:
             return
@@ -184,7 +183,7 @@ class Document:
 
 
 def documents(text: str, file: str, before: int = 0) -> list[Document]:
-    """Gives the documents of a YAML text that are maps; empty ones are left out.
+    """Parse the non-empty documents of a YAML text.
 
     Raises
     ------
@@ -192,7 +191,7 @@ def documents(text: str, file: str, before: int = 0) -> list[Document]:
         It is not YAML, a document is no map of keys, or all of it is encrypted.
     """
     name = Path(file).name
-    found = []
+    results = []
     try:
         parsed = parse_yaml_documents(text, file)
     except InputError as error:
@@ -210,17 +209,17 @@ def documents(text: str, file: str, before: int = 0) -> list[Document]:
                 file, "the file is encrypted with SOPS", "decrypt it first: `sops decrypt FILE`", before + 1
             )
         kind = data.get("kind")
-        found.append(Document(data, name, before, kind if isinstance(kind, str) else "", clock))
-    return found
+        results.append(Document(data, name, before, kind if isinstance(kind, str) else "", clock))
+    return results
 
 
 def _encrypted(value: Any) -> Iterator[bool]:
-    """Whether each word and number of a document is encrypted, but for what SOPS itself keeps there."""
+    """Yield whether each scalar is encrypted, skipping the SOPS metadata."""
     if isinstance(value, Map):
-        for key, one in value.items():
-            yield from () if key == "sops" else _encrypted(one)
+        for key, item in value.items():
+            yield from () if key == "sops" else _encrypted(item)
     elif isinstance(value, List):
-        for one in value:
-            yield from _encrypted(one)
+        for item in value:
+            yield from _encrypted(item)
     elif value is not None and value != "":
         yield isinstance(value, str) and value.startswith(_ENCRYPTED)

@@ -124,7 +124,7 @@ class _Reader:
             free[header] = column
         self.columns: dict[str, str] = {}
         for field, headers in _FIELDS.items():
-            if header := next((one for one in headers if one in free), ""):
+            if header := next((candidate for candidate in headers if candidate in free), ""):
                 self.columns[field] = free.pop(header)
         if "role" not in self.columns and any(
             role_named(self._cell(row, "instance_type")) for row in table.rows
@@ -170,29 +170,29 @@ class _Reader:
 
     def _machines(self, row: TableRow) -> Iterator[Part]:
         where = f"{self.file}:{row.line}"
-        written = self._cell(row, "role")
-        label = self._cell(row, "name") if "name" in self.columns else written
+        role_text = self._cell(row, "role")
+        label = self._cell(row, "name") if "name" in self.columns else role_text
         name = name_of(label)
-        role = role_named(written) or role_by_names(re.sub(r"\W", " ", written))[0].get("role")
+        role = role_named(role_text) or role_by_names(re.sub(r"\W", " ", role_text))[0].get("role")
         footer = re.fullmatch(r"(?:grand |sub)?totals?:?|sum", label, re.IGNORECASE) or (
             " " in label and len(row.cells) == 1
         )
         if not label or footer:
             self.notes.append(f"{where}: the row names no machine")
             return
-        if written and not role:
-            if near := near_names(written.lower(), ("control-plane", "master", "worker")):
+        if role_text and not role:
+            if near := near_names(role_text.lower(), ("control-plane", "master", "worker")):
                 self.problems.append(
-                    self.table.problem(row, f"unknown role {written[:40]!r}", f"did you mean {near[0]!r}?")
+                    self.table.problem(row, f"unknown role {role_text[:40]!r}", f"did you mean {near[0]!r}?")
                 )
-            self.notes.append(f"{where}: {name} has the role {written[:40]!r}, not control-plane or worker")
+            self.notes.append(f"{where}: {name} has the role {role_text[:40]!r}, not control-plane or worker")
             return
         if not re.fullmatch(r"[A-Za-z0-9][\w .-]{0,62}", label, re.ASCII):
             hint = "use up to 63 ASCII letters, digits, dots and hyphens"
             self.problems.append(self.table.problem(row, f"{label[:70]!r} is not a machine name", hint))
-        said, gaps = ({"role": role}, ()) if role else role_by_names(name)
-        said |= self._fields(row)
-        listed = instance_type(said.get("instance_type", ""))
+        fields, gaps = ({"role": role}, ()) if role else role_by_names(name)
+        fields |= self._fields(row)
+        listed = instance_type(fields.get("instance_type", ""))
         provider = self._cell(row, "provider").lower() or (listed.provider if listed else "")
         scheme = next((scheme for scheme, known in PROVIDERS.items() if provider in (scheme, known)), "")
         location, places = place(self._cell(row, "site"), self._cell(row, "zone"), where, scheme)
@@ -201,15 +201,17 @@ class _Reader:
         few_enough([len(self.lines), count or 1], self.table.file)
         single = count in (None, 1) and "name" in self.columns
         if count not in (None, 1):
-            said.pop("address", None)
-        free = (one for n in range(1, 10**9) if (one := f"{name[:56]}-{n}") not in self.lines)
+            fields.pop("address", None)
+        free = (candidate for n in range(1, 10**9) if (candidate := f"{name[:56]}-{n}") not in self.lines)
         for _ in range(1 if count is None else count):
-            own = name if single else next(free)
-            if (first := self.lines.setdefault(own, row.line)) != row.line:
+            machine_name = name if single else next(free)
+            if (first := self.lines.setdefault(machine_name, row.line)) != row.line:
                 self.problems.append(
-                    self.table.problem(row, f"{own} is already listed on line {first}", "remove one row")
+                    self.table.problem(
+                        row, f"{machine_name} is already listed on line {first}", "remove one row"
+                    )
                 )
-            yield Part(Machine, own, said | location, where, gaps, named=single)
+            yield Part(Machine, machine_name, fields | location, where, gaps, named=single)
 
     def _fields(self, row: TableRow) -> dict[str, Any]:
         parsers: dict[str, Callable[[str, str], Any]] = {
@@ -221,9 +223,11 @@ class _Reader:
             "host": lambda cell, _: name_of(cell),
             "instance_type": lambda cell, _: cell,
             "labels": lambda cell, _: labels_of(
-                dict(one.partition("=")[::2] for one in re.split(r"[,; ]+", cell))
+                dict(candidate.partition("=")[::2] for candidate in re.split(r"[,; ]+", cell))
             ),
-            "taints": lambda cell, _: tuple(one for one in re.split(r"[,; ]+", cell) if parse_taint(one)),
+            "taints": lambda cell, _: tuple(
+                candidate for candidate in re.split(r"[,; ]+", cell) if parse_taint(candidate)
+            ),
         }
         fields = {field: self._parsed(row, field, parse) for field, parse in parsers.items()}
         disks: list[Disk] = []
@@ -275,11 +279,11 @@ class _Reader:
     def _disks(self, cell: str, header_unit: str) -> list[tuple[float, str]]:
         if cell.startswith("/dev/"):
             raise _NotImported("a device name gives no size")
-        found = []
+        disks = []
         for entry in filter(None, re.split(r"[+;|/&]| and |(?<=\D),|, ", cell)):
             count, value, unit = self._size(_MEDIUM.sub("", entry), header_unit)
-            found += [(value * (size_unit(unit) or 0.0), entry)] * (count if value else 0)
-        return found
+            disks += [(value * (size_unit(unit) or 0.0), entry)] * (count if value else 0)
+        return disks
 
     def _cost(self, cell: str, header_unit: str) -> float:
         value, unit = amount(cell, self.table.decimal)

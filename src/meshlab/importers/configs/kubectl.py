@@ -47,7 +47,7 @@ class Kubectl:
         return has_objects(text)
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
-        """Return what one file states; see `stated_snapshot`."""
+        """Import one file; see `import_snapshot`."""
         snapshot = snapshot_of([intact_export(text, file)])
         stated = stated_snapshot(snapshot)
         if not stated.parts and (releases := unrendered(snapshot)):
@@ -81,14 +81,14 @@ def stated_snapshot(snapshot: Snapshot, *, running: bool = False) -> Stated:
     gaps = [*nodes.doubts, *(coverage_gaps(index, groups) if running else ())]
     notes = [*snapshot.source_notes, *nodes.left_out, *index.notes, *_skipped_objects(snapshot)]
     releases = unrendered(snapshot)
-    for kind, count in Counter(one.kind for one in releases).items():
-        first = next(one for one in releases if one.kind == kind)
+    for kind, count in Counter(release.kind for release in releases).items():
+        first = next(release for release in releases if release.kind == kind)
         notes.append(f"{location_of(first)}{f' and {count - 1} more' * (count > 1)}: {_rendering_hint(kind)}")
     if releases:
         gaps.append(
             f"{WORKLOADS}: {left_out_releases(releases)} (`meshlab init --from-cluster` reads their pods)"
         )
-    elif declared := [one for kind in _UNRENDERED for one in snapshot.of(kind) if not one.live]:
+    elif declared := [release for kind in _UNRENDERED for release in snapshot.of(kind) if not release.live]:
         gaps.append(f"{ASSUMED}: {left_out_releases(declared)}, so only their running pods are counted")
     return replace(
         nodes,
@@ -139,9 +139,9 @@ def _skipped_objects(snapshot: Snapshot) -> Iterator[str]:
         if read.kind in WORKLOAD_KINDS and read.outcome in (Outcome.DENIED, Outcome.FAILED):
             yield f"{Path(read.source).name}: cannot list {read.kind} objects: {read.detail or read.outcome}"
     for record in filter(_supported, snapshot.superseded):
-        kept = snapshot.find(*record.key)
-        if kept and kept.detail == record.detail and kept.get("spec") != record.get("spec"):
-            yield f"{location_of(record)}: also defined in {Path(kept.file).name}; using the first"
+        preferred = snapshot.find(*record.key)
+        if preferred and preferred.detail == record.detail and preferred.get("spec") != record.get("spec"):
+            yield f"{location_of(record)}: also defined in {Path(preferred.file).name}; using the first"
     others: Counter[str] = Counter()
     for record in snapshot:
         if _supported(record):
@@ -162,10 +162,10 @@ def _supported(record: Record) -> bool:
 def nodes_of(spec: Mapping[str, Any]) -> set[str]:
     """Return the nodes that a PersistentVolume's affinity names."""
     terms = mappings(mapping(mapping(spec.get("nodeAffinity")).get("required")).get("nodeSelectorTerms"))
-    wanted = (one for term in terms for one in mappings(term.get("matchExpressions")))
+    expressions = (expression for term in terms for expression in mappings(term.get("matchExpressions")))
     return {
         value
-        for one in wanted
-        if one.get("key") == "kubernetes.io/hostname"
-        for value in texts(one.get("values"))
+        for expression in expressions
+        if expression.get("key") == "kubernetes.io/hostname"
+        for value in texts(expression.get("values"))
     }

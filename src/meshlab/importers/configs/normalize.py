@@ -1,4 +1,4 @@
-"""What words of a configuration mean: a name, a version, an address, a range, the harmless part of a URL."""
+"""Normalize the names, versions, addresses, CIDR ranges and URLs in configuration files."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ _LABEL = re.compile(r"[A-Za-z0-9][\w./-]{0,316}=[\w.-]{0,253}", re.ASCII)
 
 @lru_cache(8192)
 def name_of(text: str) -> str:
-    """Gives a text as a spec can name a part: letters, digits, dots and dashes, 63 at most."""
+    """Return a valid component name: up to 63 letters, digits, dots, underscores and hyphens."""
     return re.sub(r"[^A-Za-z0-9._-]+", "-", text).strip("-._")[:63]
 
 
 def version_of(text: str) -> str:
-    """Gives a version as ``v1.13.9``, the first patch release where none is named; nothing where it is no version."""
-    found = re.fullmatch(r"v?(\d{1,4}\.\d{1,4})(\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)?", text)
-    return f"v{found[1]}{found[2] or '.0'}" if found else ""
+    """Return a version such as ``v1.13.9``, or an empty string if invalid. The patch number defaults to 0."""
+    match = re.fullmatch(r"v?(\d{1,4}\.\d{1,4})(\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)?", text)
+    return f"v{match[1]}{match[2] or '.0'}" if match else ""
 
 
 def address_of(text: str) -> str:
-    """Gives the address in ``10.0.0.11/24``; nothing where there is none."""
+    """Return the address part of ``10.0.0.11/24``, or an empty string if invalid."""
     try:
         return str(ipaddress.ip_interface(text).ip)
     except ValueError:
@@ -31,7 +31,7 @@ def address_of(text: str) -> str:
 
 
 def range_of(text: str) -> str:
-    """Gives a range as it is written by the rules: ``10.0.0.0/24`` for ``10.0.0.11/24``."""
+    """Return ``10.0.0.0/24`` for ``10.0.0.11/24``, or an empty string if invalid."""
     try:
         return str(ipaddress.ip_network(text, strict=False))
     except ValueError:
@@ -39,13 +39,13 @@ def range_of(text: str) -> str:
 
 
 def range_around(text: str) -> str:
-    """Gives the range that an interface names with its address, ``10.0.0.11/24``; nothing where it names none."""
-    found = range_of(text)
-    return found if found and ipaddress.ip_network(found).num_addresses > 1 else ""
+    """Return the subnet of ``10.0.0.11/24``, or an empty string for a single host address."""
+    cidr = range_of(text)
+    return cidr if cidr and ipaddress.ip_network(cidr).num_addresses > 1 else ""
 
 
 def url_of(text: str) -> str:
-    """Gives scheme, host and port of a URL: what may stand beside them is a password or a token."""
+    """Keep only the scheme, host and port of a URL. The other parts may contain credentials."""
     try:
         url = urlsplit(text)
         port = f":{url.port}" if url.port else ""
@@ -56,7 +56,7 @@ def url_of(text: str) -> str:
 
 
 def host_of(text: str) -> str:
-    """Gives the host of a URL, as the URL of its front page."""
+    """Return ``https://HOST`` for a URL."""
     url = url_of(text)
     return f"https://{urlsplit(url).hostname}" if url else ""
 

@@ -32,21 +32,21 @@ class OmniClasses:
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
         """Return the machine fields of each class. Other provider data, which may hold secrets, is ignored."""
         if text.lstrip().startswith("{"):
-            found = [(mapping(data), file, 0) for data in parse_json_documents(text, file)]
+            resources = [(mapping(data), file, 0) for data in parse_json_documents(text, file)]
         else:
-            found = [
-                (one.data, one.at(), one.line("spec", "autoprovision", "providerdata"))
-                for one in documents(text, file)
+            resources = [
+                (document.data, document.at(), document.line("spec", "autoprovision", "providerdata"))
+                for document in documents(text, file)
             ]
         classes = []
-        for data, where, line in found:
+        for data, where, line in resources:
             metadata = mapping(data.get("metadata"))
             spec = _plain_keys(data.get("spec"))
             if metadata.get("type") != _TYPE:
                 continue
             provider = _plain_keys(spec.get("autoprovision")).get("providerdata")
             if isinstance(provider, str):
-                provider = next((one.data for one in documents(provider, file, line)), None)
+                provider = next((document.data for document in documents(provider, file, line)), None)
             fields = _selected(texts(spec.get("matchlabels"))) | _provisioned(_plain_keys(provider))
             unplaced = provider and not fields.keys() & {"host", "instance_type"}
             gaps = ("host: the provider chooses the hypervisor; machines may share one",) if unplaced else ()
@@ -60,7 +60,7 @@ def _plain_keys(value: Any) -> dict[str, Any]:
 
 def _selected(selectors: list[str]) -> dict[str, Any]:
     """Return the sizes on which all alternative selectors agree."""
-    common = set.intersection(*(set(_SIZE_LABEL.findall(one)) for one in selectors or [""]))
+    common = set.intersection(*(set(_SIZE_LABEL.findall(selector)) for selector in selectors or [""]))
     return dict(
         ("cores", int(n)) if key == "cores" else ("memory", int(n) * GIB) for key, n in sorted(common)
     )

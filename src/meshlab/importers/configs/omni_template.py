@@ -1,8 +1,8 @@
-"""Imports a cluster template of Omni, as `omnictl cluster template sync` takes it.
+"""Import an Omni cluster template, the input of `omnictl cluster template sync`.
 
-Its documents, read in siderolabs/omni b1ea5df (2026-08-18, after v1.10.4), `client/pkg/template/internal/models`: one
-Cluster, one ControlPlane, any number of Workers and Machines. Patches of the cluster come first, then those of the set,
-then the machine's own. Who is in a class, a template does not say; `meshlab export` does, in a file beside it.
+A template has one Cluster, one ControlPlane and any number of Workers and Machines; see siderolabs/omni b1ea5df
+(2026-08-18, after v1.10.4), `client/pkg/template/internal/models`. Patches apply in the order cluster, machine
+set, machine. Templates omit class membership, which `meshlab export` writes to an adjacent file.
 """
 
 from __future__ import annotations
@@ -29,20 +29,19 @@ _API = re.compile(r"^apiVersion:", re.MULTILINE)
 _PASSED_OVER = (r"\w+\.(kind|labels|annotations|name)",)
 CLASSES = "omni-classes.yaml"
 _MOST = 10_000
-"""Machines of one class that are written out."""
 
 
 class OmniTemplate:
-    """A cluster template. It knows machines by their UUID, or only how many of a class there are."""
+    """The importer for Omni templates, which list machines by UUID or by class and count."""
 
     name = "an Omni cluster template (YAML)"
 
     def recognises(self, file: str, text: str) -> bool:
-        """By the kinds of its documents, which have no ``apiVersion``."""
-        return any(_KIND.search(one) and not _API.search(one) for one in text.split("\n---"))
+        """Return whether a document has a template kind and no ``apiVersion``."""
+        return any(_KIND.search(entry) and not _API.search(entry) for entry in text.split("\n---"))
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
-        """Gives the cluster, its machines and what the patches say of them.
+        """Return the cluster and its machines, with patches applied.
 
         Raises
         ------
@@ -57,22 +56,22 @@ class _Template:
         self.file = file
         self.found = found
         self.patches = Patches(file)
-        self.machines = {one.text("name").lower(): one for one in found if one.kind == "Machine"}
+        self.machines = {entry.text("name").lower(): entry for entry in found if entry.kind == "Machine"}
         self.parts: list[Part] = []
 
     def stated(self) -> Stated:
         shared = Config(whole=True)
-        for one in self.found:
-            if one.kind == "Cluster":
-                shared = self._cluster(shared, one)
-        sets = [one for one in self.found if one.kind in ("ControlPlane", "Workers")]
-        nodes = [node for one in sets for node in self._set(shared, one)]
+        for entry in self.found:
+            if entry.kind == "Cluster":
+                shared = self._cluster(shared, entry)
+        sets = [entry for entry in self.found if entry.kind in ("ControlPlane", "Workers")]
+        nodes = [node for entry in sets for node in self._set(shared, entry)]
         if not nodes:
             hint = "add `machines` or `machineClass` to the `kind: ControlPlane` document"
             raise InputError.single(self.file, "no machines found in the template", hint, 1)
-        for one in self.found:
-            if one.kind or not one.has("spec"):  # machine classes have their own importer
-                shared.left_out += one.left(_PASSED_OVER)
+        for entry in self.found:
+            if entry.kind or not entry.has("spec"):  # machine classes have their own importer
+                shared.left_out += entry.left(_PASSED_OVER)
         if self.patches.missing:
             for config in (shared, *(node.config for node in nodes)):
                 config.whole = False
@@ -87,27 +86,27 @@ class _Template:
         encrypted = bool(document.flag("features", "diskEncryption"))
         where = document.at("features") if document.has("features") else document.at("name")
         interval = go_duration(document.text("features", "backupConfiguration", "interval"))
-        wishes = {
+        options = {
             "backup_every": max(interval or 0.0, 0.0),
             "extensions": document.texts("systemExtensions"),
             "workers_at_once": self._workers_at_once(),
         }
-        said = {"disk_encryption": encrypted} | {key: value for key, value in wishes.items() if value}
-        self.parts.append(Part(Orchestrator, "omni", said, where))
+        fields = {"disk_encryption": encrypted} | {key: value for key, value in options.items() if value}
+        self.parts.append(Part(Orchestrator, "omni", fields, where))
         if document.flag("features", "useEmbeddedDiscoveryService"):
             self.parts.append(Part(Discovery, "discovery", {"within": "omni"}, where))
         return self._patched(config, document)
 
     def _workers_at_once(self) -> int:
-        """How many go side by side, where every set of workers says the same; else 0."""
-        sets = [one for one in self.found if one.kind == "Workers"]
+        """Return the rollout parallelism if all worker sets agree on it, otherwise 0."""
+        sets = [entry for entry in self.found if entry.kind == "Workers"]
         places = [(f"{word}Strategy", "rolling", "maxParallelism") for word in ("update", "upgrade")]
-        if not all(one.has(*place) for one in sets for place in places):
+        if not all(entry.has(*place) for entry in sets for place in places):
             return 0
-        numbers = [{one.text(*place) for place in places} for one in sets]
-        for one, place in product(sets, places):
-            one.text(place[0], "type")
-        same = numbers[0] if numbers and all(one == numbers[0] for one in numbers) else set()
+        numbers = [{entry.text(*place) for place in places} for entry in sets]
+        for entry, place in product(sets, places):
+            entry.text(place[0], "type")
+        same = numbers[0] if numbers and all(entry == numbers[0] for entry in numbers) else set()
         return min((int(number) for number in same if number.isdecimal()), default=0)
 
     def _patched(self, config: Config, document: Document) -> Config:
@@ -122,7 +121,7 @@ class _Template:
         return config
 
     def _set(self, shared: Config, document: Document) -> list[Node]:
-        """The machines of one set: those it names, or as many as it takes of a class."""
+        """Return the machines of a set, whether listed or requested from a class."""
         role = "control-plane" if document.kind == "ControlPlane" else "worker"
         name = name_of(document.text("name")) or {"worker": "workers"}.get(role, role)
         config = self._patched(shared.copy(), document)
@@ -136,51 +135,58 @@ class _Template:
         return nodes
 
     def _machine(self, config: Config, uuid: str, makeshift: str, where: str) -> Node:
-        own = self.machines.get(uuid.lower())
-        if own:
-            config = self._patched(config.copy(), own)
-            if disk := own.text("install", "disk"):
-                config.disk = disk, own.at("install", "disk")
-            elif own.text("install", "diskSelector"):
-                config.disk = "a disk matched by a selector", own.at("install", "diskSelector")
-        why = f"the template identifies this machine only as {uuid}"
-        return Node(config, where, makeshift=makeshift, unnamed=why, ids={"uuid": uuid})
+        overrides = self.machines.get(uuid.lower())
+        if overrides:
+            config = self._patched(config.copy(), overrides)
+            if disk := overrides.text("install", "disk"):
+                config.disk = disk, overrides.at("install", "disk")
+            elif overrides.text("install", "diskSelector"):
+                config.disk = "a disk matched by a selector", overrides.at("install", "diskSelector")
+        reason = f"the template identifies this machine only as {uuid}"
+        return Node(config, where, makeshift=makeshift, unnamed=reason, ids={"uuid": uuid})
 
     def _labelled(self, config: Config, group: str) -> list[Node]:
-        """The machines that the file beside the template labels for a class, each with its patches."""
+        """Return the machines that the adjacent classes file assigns to a class, with patches applied."""
         path = self.patches.folder / CLASSES
-        found = documents(read_text(path, YAML), CLASSES) if path.is_file() else []
+        entries = documents(read_text(path, YAML), CLASSES) if path.is_file() else []
         patches: dict[str, list[Document]] = {}
-        for one in found:
-            patches.setdefault(one.text("metadata", "labels", "omni.sidero.dev/machine"), []).append(one)
-        disks = {one.text("metadata", "id"): one for one in found if one.text("spec", "disk")}
+        for entry in entries:
+            patches.setdefault(entry.text("metadata", "labels", "omni.sidero.dev/machine"), []).append(entry)
+        disks = {entry.text("metadata", "id"): entry for entry in entries if entry.text("spec", "disk")}
         nodes = []
-        for one in found:
-            uuid = one.text("metadata", "id")
-            name = name_of(one.text("metadata", "labels", "meshlab/machine"))
-            if uuid and name and one.text("metadata", "labels", "meshlab/class") == group:
-                own = config.copy()
+        for entry in entries:
+            uuid = entry.text("metadata", "id")
+            name = name_of(entry.text("metadata", "labels", "meshlab/machine"))
+            if uuid and name and entry.text("metadata", "labels", "meshlab/class") == group:
+                node_config = config.copy()
                 for patch in patches.get(uuid, ()):
-                    own = self.patches.text(
-                        own, patch.text("spec", "data"), CLASSES, patch.line("spec", "data")
+                    node_config = self.patches.text(
+                        node_config, patch.text("spec", "data"), CLASSES, patch.line("spec", "data")
                     )
                 if uuid in disks:  # a MachineInstallDiskConfig, from Omni 1.11
-                    own.disk = disks[uuid].text("spec", "disk"), disks[uuid].at("spec", "disk")
-                nodes.append(Node(own, one.at("metadata", "id"), makeshift=name, ids={"uuid": uuid}))
+                    node_config.disk = disks[uuid].text("spec", "disk"), disks[uuid].at("spec", "disk")
+                nodes.append(
+                    Node(node_config, entry.at("metadata", "id"), makeshift=name, ids={"uuid": uuid})
+                )
         return nodes
 
     def _of_class(self, config: Config, document: Document, name: str) -> list[Node]:
         group = document.text("machineClass", "name")
         size = document.text("machineClass", "size")
         where = document.at("machineClass")
-        doubts: tuple[str, ...] = ()
+        gaps: tuple[str, ...] = ()
         if known := self._labelled(config, group):
-            own = {"technology": "machine-class", "machines": tuple(node.makeshift for node in known)}
-            self.parts.append(Part(MachineGroup, name_of(group.removeprefix(f"{config.name}-")), own, where))
+            group_fields = {
+                "technology": "machine-class",
+                "machines": tuple(node.makeshift for node in known),
+            }
+            self.parts.append(
+                Part(MachineGroup, name_of(group.removeprefix(f"{config.name}-")), group_fields, where)
+            )
             return known
         count = int(size) if size.isdecimal() else 1
         if not size.isdecimal():
-            doubts = (f"machines: the template uses all machines of class {group}; assuming one",)
+            gaps = (f"machines: the template uses all machines of class {group}; assuming one",)
         if count > _MOST:
             raise InputError.single(
                 self.file,
@@ -188,12 +194,12 @@ class _Template:
                 "",
                 document.line("machineClass"),
             )
-        why = f"the template requests {size or 'machines'} of class {group} without naming them"
-        nodes = [Node(config, where, makeshift=f"{name}-{i + 1}", unnamed=why) for i in range(count)]
-        said: dict[str, Any] = {
+        reason = f"the template requests {size or 'machines'} of class {group} without naming them"
+        nodes = [Node(config, where, makeshift=f"{name}-{i + 1}", unnamed=reason) for i in range(count)]
+        fields: dict[str, Any] = {
             "technology": "machine-class",
             "machines": tuple(node.makeshift for node in nodes),
         }
         if nodes:
-            self.parts.append(Part(MachineGroup, name_of(group) or f"{name}-class", said, where, doubts))
+            self.parts.append(Part(MachineGroup, name_of(group) or f"{name}-class", fields, where, gaps))
         return nodes

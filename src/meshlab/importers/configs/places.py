@@ -1,4 +1,4 @@
-"""Where a machine is, by what clouds and Kubernetes call the place.
+"""Determine a machine's site and zone from cloud and Kubernetes topology names.
 
 Labels: kubernetes.io, "Well-Known Labels, Annotations and Taints" (topology.kubernetes.io/region and /zone).
 Providers: the scheme of a node's providerID, which each cloud's controller manager writes.
@@ -41,31 +41,31 @@ PLATFORMS = {
     "oracle": "oci",
     "akamai": "linode",
 }
-"""What Talos calls a platform where that is not the providerID's scheme; ``metal`` and the like are no cloud."""
+"""Talos cloud platform names that differ from the providerID scheme."""
 
 
 def place_by_labels(
     labels: Mapping[str, str], where: str, provider: str = ""
 ) -> tuple[dict[str, str], tuple[Part, ...]]:
-    """Gives `site` and `zone` of a machine, and the parts that these are; nothing where no label tells.
-
-    `provider` is the scheme of the node's providerID; without one a region is AWS's where it is called like one.
-    """
+    """Resolve a machine's site and zone from its topology labels; see `resolve_placement`."""
     region = labels.get(REGION, "")
     zone = labels.get(ZONE, "")
     return place(region, zone, where, provider)
 
 
 def place(region: str, zone: str, where: str, provider: str = "") -> tuple[dict[str, str], tuple[Part, ...]]:
-    """Gives the same for a region and a zone."""
+    """Return a machine's `site` and `zone` fields and the matching components. Both are empty if unknown.
+
+    `provider` is the scheme of the node's providerID. Without it, an AWS-style region name implies AWS.
+    """
     if not region and _AWS_REGION.match(zone):
         region = zone.rstrip("abcdefgh")
     name = name_of(region)
-    said: dict[str, Any]
+    fields: dict[str, Any]
     if not name and provider in PROVIDERS:
         name = PROVIDERS[provider]
-        doubt = f"region: the files specify only the provider, {name}"
-        cloud = Part(Site, name, {"place": "cloud", "provider": name}, where, (doubt,))
+        gap = f"region: the files specify only the provider, {name}"
+        cloud = Part(Site, name, {"place": "cloud", "provider": name}, where, (gap,))
         if not zone:
             return {"site": name}, (cloud,)
         zone = name_of(f"{name}-{zone}")
@@ -73,18 +73,18 @@ def place(region: str, zone: str, where: str, provider: str = "") -> tuple[dict[
     if not name and not name_of(zone):
         return {}, ()
     name = name or DATACENTRE
-    doubts: tuple[str, ...] = ()
+    gaps: tuple[str, ...] = ()
     if provider == "aws" or (not provider and _AWS_REGION.fullmatch(region)):
-        said = {"place": "aws-region", "region": region}
+        fields = {"place": "aws-region", "region": region}
         if not provider:
-            doubts = (f"place: the file specifies region {region}; assuming AWS",)
+            gaps = (f"place: the file specifies region {region}; assuming AWS",)
     elif provider in PROVIDERS:
-        said = {"place": "cloud", "provider": PROVIDERS[provider], "region": region}
-        name = f"{said['provider']}-{name}"
+        fields = {"place": "cloud", "provider": PROVIDERS[provider], "region": region}
+        name = f"{fields['provider']}-{name}"
     else:
-        said = {"place": "datacentre"}
-    site = Part(Site, name, said, where, doubts)
+        fields = {"place": "datacentre"}
+    site = Part(Site, name, fields, where, gaps)
     if not zone:
         return {"site": name}, (site,)
-    zone = name_of(zone if said["place"] == "aws-region" else f"{name}-{zone}")
+    zone = name_of(zone if fields["place"] == "aws-region" else f"{name}-{zone}")
     return {"site": name, "zone": zone}, (site, Part(Zone, zone, {"site": name}, where))

@@ -1,7 +1,7 @@
-"""Imports talhelper's `talconfig.yaml`.
+"""Import talhelper's `talconfig.yaml`.
 
-Its keys, read in budimanjojo/talhelper 39b6979 (2026-08-21, for Talos v1.13.9), `pkg/config/config.go`. A node's own
-settings stand over those of its group (`controlPlane`, `worker`); patches add up: for all, for the group, for the node.
+The keys follow budimanjojo/talhelper 39b6979 (2026-08-21, for Talos v1.13.9), `pkg/config/config.go`. Node
+settings override those of the group (`controlPlane`, `worker`). Patches apply in the order global, group, node.
 """
 
 from __future__ import annotations
@@ -42,16 +42,16 @@ _PASSED_OVER = (
 
 
 class Talconfig:
-    """The nodes of a cluster as talhelper has them, with its patches."""
+    """The importer for talhelper configurations."""
 
     name = "talhelper's talconfig.yaml"
 
     def recognises(self, file: str, text: str) -> bool:
-        """By its keys ``clusterName`` and ``nodes``, and the hostnames below these."""
+        """Return whether the text has the keys ``clusterName``, ``nodes`` and ``hostname``."""
         return all(key.search(text) for key in _KEYS)
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
-        """Gives the machines, what the cluster is made with, and what the patches say.
+        """Return the machines and cluster settings, with patches applied.
 
         Raises
         ------
@@ -75,34 +75,35 @@ class Talconfig:
 
 
 def _environment(file: str) -> dict[str, str]:
-    """What ``${name}`` stands for: talhelper fills it in from `talenv.yaml` beside the file."""
+    """Read the values of ``${name}`` placeholders from the adjacent `talenv.yaml`."""
     for name in ("talenv.yaml", "talenv.yml"):
         path = Path(file).with_name(name)
         if path.is_file():
             try:
-                found = documents(read_text(path, YAML), str(path))
+                env_documents = documents(read_text(path, YAML), str(path))
             except InputError:
                 return {}  # it may be encrypted
-            return {key: one.text(key) for one in found for key in one.data}
+            return {key: document.text(key) for document in env_documents for key in document.data}
     return {}
 
 
 def _cluster(document: Document) -> Config:
-    """What holds for all nodes."""
     config = Config(name=document.text("clusterName"))
-    for key, of in (("talosVersion", "talos"), ("kubernetesVersion", "kubernetes")):
+    for key, field_name in (("talosVersion", "talos"), ("kubernetesVersion", "kubernetes")):
         if version := version_of(document.text(key)):
-            config.versions[of] = version
-            config.place(document, key, **{of: version})
+            config.versions[field_name] = version
+            config.place(document, key, **{field_name: version})
     if endpoint := url_of(document.text("endpoint")):
         config.networks["endpoint"] = endpoint
         config.place(document, "endpoint", endpoint=endpoint)
-    for key, of in (("clusterPodNets", "pods"), ("clusterSvcNets", "services")):
+    for key, field_name in (("clusterPodNets", "pods"), ("clusterSvcNets", "services")):
         ranges = [text for text in map(range_of, document.texts(key)) if text]
         if ranges:
-            config.networks[of] = ranges[0]
-            config.place(document, key, **{of: ranges})
-            config.left_out += [f"{document.at(key)}: {of}: the second range, {text}" for text in ranges[1:]]
+            config.networks[field_name] = ranges[0]
+            config.place(document, key, **{field_name: ranges})
+            config.left_out += [
+                f"{document.at(key)}: {field_name}: the second range, {text}" for text in ranges[1:]
+            ]
     cni(config, document, "cniConfig")
     for key in ("allowSchedulingOnMasters", "allowSchedulingOnControlPlanes"):
         if document.flag(key):
@@ -113,7 +114,7 @@ def _cluster(document: Document) -> Config:
 
 
 def _patched(config: Config, document: Document, patches: Patches, *keys: str | int) -> Config:
-    """The configuration with the patches that stand at these keys: texts, or files as ``@./name.yaml``."""
+    """Apply the patches at a path. Each is inline, or a file reference such as ``@./name.yaml``."""
     for i in range(document.count(*keys, "patches")):
         at = (*keys, "patches", i)
         value = document.value(*at)
@@ -129,11 +130,11 @@ def _patched(config: Config, document: Document, patches: Patches, *keys: str | 
 
 def _node(shared: Config, document: Document, patches: Patches, i: int) -> Node:
     keys = ("nodes", i)
-    first = bool(document.flag(*keys, "controlPlane"))
-    group = "controlPlane" if first else "worker"
+    is_control_plane = bool(document.flag(*keys, "controlPlane"))
+    group = "controlPlane" if is_control_plane else "worker"
     config = shared.copy()
     config.left_out = []
-    config.role = "control-plane" if first else "worker"
+    config.role = "control-plane" if is_control_plane else "worker"
     config.whole = True
     for address in document.text(*keys, "ipAddress").split(","):
         if known := address_of(address.strip()):
@@ -147,28 +148,28 @@ def _node(shared: Config, document: Document, patches: Patches, i: int) -> Node:
     if not document.flag(*keys, "overridePatches"):
         config = _patched(config, document, patches, group)
     config = _patched(config, document, patches, *keys)
-    why = "the file does not set a hostname"
-    return Node(config, document.at(*keys), document.text(*keys, "hostname"), f"node-{i + 1}", why)
+    reason = "the file does not set a hostname"
+    return Node(config, document.at(*keys), document.text(*keys, "hostname"), f"node-{i + 1}", reason)
 
 
 def _settings(config: Config, document: Document, node: tuple[str | int, ...], group: str) -> None:
-    """What a node or its group says; of each key the node's own value counts, whole."""
+    """Apply node and group settings. A node's value replaces the group's without merging."""
 
-    def at(key: str) -> tuple[str | int, ...]:
+    def resolve_path(key: str) -> tuple[str | int, ...]:
         return (*node, key) if document.has(*node, key) else (group, key)
 
-    interfaces = at("networkInterfaces")
-    labels = at("nodeLabels")
-    wall = at("ingressFirewall")
+    interfaces = resolve_path("networkInterfaces")
+    labels = resolve_path("nodeLabels")
+    firewall = resolve_path("ingressFirewall")
     for i in range(document.count(*interfaces)):
         interface(config, document, *interfaces, i)
     node_labels(config, document, *labels)
-    node_taints(config, document, *at("nodeTaints"))
-    for volumes in (at("volumes"), at("userVolumes")):
+    node_taints(config, document, *resolve_path("nodeTaints"))
+    for volumes in (resolve_path("volumes"), resolve_path("userVolumes")):
         for i in range(document.count(*volumes)):
             volume(config, document.part(*volumes, i))
-    if document.has(*wall):
-        config.blocks = document.text(*wall, "defaultAction") != "accept"
-        for i in range(document.count(*wall, "rules")):
-            rules = tuple(firewall_rules(document, *wall, "rules", i))
-            config.rules[document.text(*wall, "rules", i, "name")] = rules
+    if document.has(*firewall):
+        config.blocks = document.text(*firewall, "defaultAction") != "accept"
+        for i in range(document.count(*firewall, "rules")):
+            rules = tuple(firewall_rules(document, *firewall, "rules", i))
+            config.rules[document.text(*firewall, "rules", i, "name")] = rules

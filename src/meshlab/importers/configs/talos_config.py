@@ -1,4 +1,4 @@
-"""Imports a machine's Talos configuration, and patches of one: `controlplane.yaml`, `worker.yaml`, `mesh.yaml`."""
+"""Import Talos machine configs and patches, such as `controlplane.yaml` and `worker.yaml`."""
 
 from __future__ import annotations
 
@@ -16,35 +16,42 @@ _SECTIONS = re.compile(r"^(?:machine|cluster):(?:\s*#.*|\s*\{.*)?$", re.MULTILIN
 
 
 class TalosConfig:
-    """A machine's configuration, as `talosctl gen config` and `talhelper genconfig` write it, or a patch.
+    """The importer for patches and the output of `talosctl gen config` or `talhelper genconfig`.
 
-    Also what `talosctl get machineconfig -o yaml` prints of one machine or several.
-
-    A patch without a hostname, address or role says something of the whole cluster only.
+    It also reads `talosctl get machineconfig -o yaml` for one or more machines. A patch without a hostname,
+    address or role contributes only cluster-wide settings.
     """
 
     name = "a Talos machine configuration or patch (YAML)"
 
     def recognises(self, file: str, text: str) -> bool:
-        """By ``version: v1alpha1``, a section ``machine`` or ``cluster`` at the left edge, or talosctl's name of it."""
+        """Look for ``version: v1alpha1``, a top-level ``machine`` or ``cluster`` key, or the resource type."""
         return bool(_ROOT.search(text) or _SECTIONS.search(text) or _LIVE.search(text))
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
-        """Gives the machine, and what its configuration says of the cluster; keys and tokens are not read."""
-        found = documents(text, file)
-        live = {one.text("node"): one for one in reversed(found) if one.has("spec") and one.has("metadata")}
+        """Return the machines and cluster settings. Keys and tokens are not read."""
+        parsed = documents(text, file)
+        live = {
+            document.text("node"): document
+            for document in reversed(parsed)
+            if document.has("spec") and document.has("metadata")
+        }
         if live and _LIVE.search(text):
             return stated(
-                Config(), [_node(_printed(one, file), one.at("spec")) for one in reversed(live.values())]
+                Config(),
+                [
+                    _node(_printed(document, file), document.at("spec"))
+                    for document in reversed(live.values())
+                ],
             )
-        config = Config().with_documents(found)
+        config = Config().with_documents(parsed)
         if not (config.role or config.hostname or config.addresses):
             return stated(config, ())
-        return stated(Config(), [_node(found, found[0].at("machine"))])
+        return stated(Config(), [_node(parsed, parsed[0].at("machine"))])
 
 
 def _printed(document: Document, file: str) -> list[Document]:
-    """The configuration within what `talosctl get machineconfig -o yaml` prints of a machine: a text, or a map."""
+    """Extract the config from a MachineConfig resource, whose spec is a string or a mapping."""
     spec = document.value("spec")
     if isinstance(spec, str):
         return documents(spec, file, document.line("spec"))
@@ -55,6 +62,6 @@ def _node(found: list[Document], where: str) -> Node:
     config = Config().with_documents(found)
     if config.whole:
         config = config.settled()
-    several = () if config.hostname else ("machines: several nodes may share this file; assuming one",)
-    makeshift = f"{config.role or 'machine'}-1"
-    return Node(config, where, makeshift=makeshift, unnamed="the file sets no hostname", doubts=several)
+    gaps = () if config.hostname else ("machines: several nodes may share this file; assuming one",)
+    fallback_name = f"{config.role or 'machine'}-1"
+    return Node(config, where, makeshift=fallback_name, unnamed="the file sets no hostname", doubts=gaps)

@@ -1,8 +1,8 @@
-"""Imports topf's `topf.yaml`, with the patches in the folders beside it.
+"""Import topf's `topf.yaml` and its patch folders.
 
-Its keys and the order of patches, read in postfinance/topf 2a60138 (2026-08-05), `pkg/config`: for all nodes, for a
-role, for one node, each folder's files by name. In a template (`.yaml.tpl`) fields are filled in; what stands in
-conditions or loops is left out, and said: `topf render` writes it whole.
+The keys and patch order follow postfinance/topf 2a60138 (2026-08-05), `pkg/config`: all nodes, role, node, with
+each folder sorted by name. Fields in templates (`.yaml.tpl`) are substituted. Conditions and loops are skipped
+and reported; `topf render` expands them.
 """
 
 from __future__ import annotations
@@ -26,14 +26,13 @@ _KEYS = tuple(
 _PATCH = re.compile(r".+\.ya?ml(?:\.tpl)?")
 _FIELD = re.compile(r"\{\{-?\s*\.(\w+(?:\.\w+)*)\s*-?\}\}")
 _ASIDE = re.compile(r"\{\{-?\s*(?:/\*.{0,4000}?\*/|\$\w+\s*:?=[^{}]*)\s*-?\}\}", re.DOTALL)
-"""Comments and variables of a template."""
 _BLOCK = re.compile(
     r"\{\{-?\s*(?:if|range|with)\b(?:(?!\{\{-?\s*(?:if|range|with)\b).)*?\{\{-?\s*end\s*-?\}\}", re.DOTALL
 )
-"""A condition or loop with none within it."""
+"""An innermost condition or loop."""
 _ROLES = ("control-plane", "worker")
 _HOST = re.compile(r"[a-z0-9][a-z0-9.-]*", re.IGNORECASE)
-"""What names a folder of patches: a path would lead anywhere on this disk."""
+"""Host names that are safe to use as folder names, which prevents path traversal."""
 _PASSED_OVER = (
     r"schematicId|factory|platform|secureboot|secretsPath|secretsProvider|data(\..*)?",
     r"nodes\.(data|schematicId|factory|platform|secureboot|talosVersion)(\..*)?",
@@ -41,16 +40,16 @@ _PASSED_OVER = (
 
 
 class Topf:
-    """The nodes of a cluster as topf has them."""
+    """The importer for topf configurations."""
 
     name = "topf's topf.yaml"
 
     def recognises(self, file: str, text: str) -> bool:
-        """By its keys ``clusterEndpoint`` and ``nodes``, and the hosts below these."""
+        """Return whether the text has the keys ``clusterEndpoint``, ``nodes`` and ``host``."""
         return all(key.search(text) for key in _KEYS)
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
-        """Gives the machines, what the cluster is made with, and what the patches say.
+        """Return the machines and cluster settings, with patches applied.
 
         Raises
         ------
@@ -60,10 +59,10 @@ class Topf:
         document = documents(text, file)[0]
         patches = Patches(file)
         shared = Config(name=document.text("clusterName"))
-        for key, of in (("talosVersion", "talos"), ("kubernetesVersion", "kubernetes")):
+        for key, field_name in (("talosVersion", "talos"), ("kubernetesVersion", "kubernetes")):
             if version := version_of(document.text(key)):
-                shared.versions[of] = version
-                shared.place(document, key, **{of: version})
+                shared.versions[field_name] = version
+                shared.place(document, key, **{field_name: version})
         if endpoint := url_of(document.text("clusterEndpoint")):
             shared.networks["endpoint"] = endpoint
             shared.place(document, "clusterEndpoint", endpoint=endpoint)
@@ -90,9 +89,13 @@ def _node(shared: Config, document: Document, patches: Patches, folder: Path, i:
     config.role = "worker" if role == "worker" else "control-plane"
     if address := address_of(document.text("nodes", i, "ip")):
         config.addresses[address] = document.at("nodes", i, "ip")
-    parts = ["all"] + [role] * (role in _ROLES) + [f"node/{host}"] * bool(_HOST.fullmatch(host))
-    for part in parts:
-        for path in patches.below(folder / part, _PATCH):
+    subfolders = ["all"]
+    if role in _ROLES:
+        subfolders.append(role)
+    if _HOST.fullmatch(host):
+        subfolders.append(f"node/{host}")
+    for subfolder in subfolders:
+        for path in patches.below(folder / subfolder, _PATCH):
             name = str(path.relative_to(folder))
             try:
                 text = read_text(path, YAML)
@@ -100,16 +103,16 @@ def _node(shared: Config, document: Document, patches: Patches, folder: Path, i:
                 config = patches.unread(config, name, "a patch that cannot be read")
                 continue
             if path.suffix == ".tpl":
-                text, whole = _filled(text, document, i)
-                if not whole:
-                    why = "template conditions and loops; expand them with `topf render`"
-                    config = patches.unread(config, name, why)
+                text, complete = _filled(text, document, i)
+                if not complete:
+                    reason = "template conditions and loops; expand them with `topf render`"
+                    config = patches.unread(config, name, reason)
             config = patches.text(config, text, name, 0)
     return Node(config, document.at("nodes", i), host, f"node-{i + 1}", "the file does not set `host`")
 
 
 def _filled(text: str, document: Document, node: int) -> tuple[str, bool]:
-    """A template with its fields filled in, line for line, and whether it has no more to it."""
+    """Substitute fields, preserving line numbers. Also return whether the template was rendered completely."""
 
     def value(field: re.Match[str]) -> str:
         first, *rest = field[1].split(".")
@@ -120,14 +123,14 @@ def _filled(text: str, document: Document, node: int) -> tuple[str, bool]:
         )
         return document.text(*keys) or field[0]
 
-    def lines(cut: re.Match[str]) -> str:
+    def blank_out(cut: re.Match[str]) -> str:
         return "\n" * cut[0].count("\n")
 
-    text = _ASIDE.sub(lines, text)
-    whole = True
+    text = _ASIDE.sub(blank_out, text)
+    complete = True
     for _ in range(YAML.depth):
-        text, blocks = _BLOCK.subn(lines, text)
+        text, blocks = _BLOCK.subn(blank_out, text)
         if not blocks:
             break
-        whole = False
-    return _FIELD.sub(value, text), whole
+        complete = False
+    return _FIELD.sub(value, text), complete

@@ -1,4 +1,4 @@
-"""From what documents say to a whole topology: what is said as it is, the rest assumed and named in `gaps`."""
+"""Complete a partial spec to a topology, recording every assumed value in `gaps`. Start at `complete`."""
 
 from __future__ import annotations
 
@@ -27,56 +27,56 @@ _AS_SAID = (c.Application, c.LoadBalancer, c.MachineGroup, c.Firewall)
 
 
 def complete(stated: Stated, name: str, origin: str) -> Topology:
-    """Gives the topology that documents describe, its gaps filled from the reference cluster.
+    """Build a topology, filling unspecified values from the reference cluster.
 
     Raises
     ------
     InputError
-        Two parts of the design have one name.
+        Two components have the same name.
     """
     from meshlab.model.spec import reference
 
-    like = reference()
+    reference_cluster = reference()
     stated = _without_strangers(without_host_zones(with_classes(stated)))
     stated = _with_schedulable_nodes(stated)
     ranges = networks(stated)
-    where = places(stated, ranges, like)
-    stated = _without_needless_mesh(stated, len(where.sites))
-    made = machines(stated, where, like)
-    masters = tuple(machine.name for machine in made if machine.role == "control-plane")
+    layout = places(stated, ranges, reference_cluster)
+    stated = _without_needless_mesh(stated, len(layout.sites))
+    all_machines = machines(stated, layout, reference_cluster)
+    control_planes = tuple(machine.name for machine in all_machines if machine.role == "control-plane")
     components: list[c.Component] = [
-        *where.components,
-        *hosts(made, like),
-        *made,
-        *links(stated, where, like),
-        *mesh(stated, like),
-        *groups_of_voters(stated, masters, like),
-        *services(stated, masters, like),
-        *workloads(stated, masters, like),
+        *layout.components,
+        *hosts(all_machines, reference_cluster),
+        *all_machines,
+        *links(stated, layout, reference_cluster),
+        *mesh(stated, reference_cluster),
+        *groups_of_voters(stated, control_planes, reference_cluster),
+        *services(stated, control_planes, reference_cluster),
+        *workloads(stated, control_planes, reference_cluster),
     ]
     components += _beside(stated, {component.name for component in components})
-    headless = () if masters else ("voters: the design has no control-plane nodes; none were added",)
-    _tell(components, (*headless, *stated.doubts, *unsaid(stated, ranges)))
-    known = Counter(component.name for component in components)
-    for called, count in known.items():
+    voter_gaps = () if control_planes else ("voters: the design has no control-plane nodes; none were added",)
+    _tell(components, (*voter_gaps, *stated.doubts, *unsaid(stated, ranges)))
+    name_counts = Counter(component.name for component in components)
+    for duplicate, count in name_counts.items():
         if count > 1:
             raise InputError.single(
-                origin, f"{count} components would have the same name {called!r}", "rename all but one"
+                origin, f"{count} components would have the same name {duplicate!r}", "rename all but one"
             )
     return Topology(
         name=name,
         components=tuple(components),
-        drawn=tuple(edge for edge in stated.drawn if {edge.source, edge.target} <= set(known)),
+        drawn=tuple(edge for edge in stated.drawn if {edge.source, edge.target} <= set(name_counts)),
         versions=replace(c.Versions(), **stated.versions),
         networks=ranges,
         settings=replace(c.ControlPlane(), **stated.settings),
-        left_out=(*stated.left_out, *where.left_out),
+        left_out=(*stated.left_out, *layout.left_out),
         origin=origin,
     )
 
 
 def _with_schedulable_nodes(stated: Stated) -> Stated:
-    """Assume that a cluster without workers runs pods on its control plane, if no source could tell."""
+    """Assume that a cluster without workers runs pods on its control plane, unless a source could show otherwise."""
     if "allow_scheduling" in stated.settings or stated.machine_configs or stated.sketch:
         return stated
     if any(part.get("role") != "control-plane" for part in stated.of(c.Machine)):
@@ -88,48 +88,55 @@ def _with_schedulable_nodes(stated: Stated) -> Stated:
 
 
 def _without_needless_mesh(stated: Stated, sites: int) -> Stated:
-    """The same without an overlay where no document has one and all machines are in one place: Talos has it off."""
+    """Disable KubeSpan, as Talos does by default, for a single site with no specified overlay."""
     if sites > 1 or c.Overlay in stated.absent or stated.of(c.Overlay) or stated.of(c.Discovery):
         return stated
-    why = "overlay: not specified; assuming KubeSpan is disabled, the Talos default"
+    gap = "overlay: not specified; assuming KubeSpan is disabled, the Talos default"
     absent = stated.absent | {c.Overlay, c.Discovery}
-    return replace(stated, absent=absent, doubts=(*stated.doubts, why))
+    return replace(stated, absent=absent, doubts=(*stated.doubts, gap))
 
 
 def _without_strangers(stated: Stated) -> Stated:
-    """The same without machines that parts speak of and no document has: pods on a node that is not in the files."""
+    """Remove references to machines that no document defines."""
     known = {part.name for part in stated.of(c.Machine)}
     parts = []
     left_out = list(stated.left_out)
     for part in stated.parts:
         key = {c.LoadBalancer: "targets", c.RaftGroup: "voters"}.get(part.kind, "machines")
-        there = tuple(name for name in part.get(key, ()) if name in known)
-        strange = sorted(set(part.get(key, ())) - known)
-        if strange:
+        present = tuple(name for name in part.get(key, ()) if name in known)
+        undefined = sorted(set(part.get(key, ())) - known)
+        if undefined:
             left_out.append(
-                f"{part.where}: {part.name} on {', '.join(strange[:5])}: no imported file defines these machines"
+                f"{part.where}: {part.name} on {', '.join(undefined[:5])}: no imported file defines these machines"
             )
             if "controller" in part.ids:
-                parts.append(on_known_machines(part, {name: name for name in there}))
+                parts.append(on_known_machines(part, {name: name for name in present}))
                 continue
-            if not there:
+            if not present:
                 continue
-            part = replace(part, said={**part.said, key: there})
+            part = replace(part, said={**part.said, key: present})
         parts.append(part)
     return replace(stated, parts=tuple(parts), left_out=tuple(left_out))
 
 
 def _beside(stated: Stated, taken: set[str]) -> list[c.Component]:
-    """What needs no filling; where its name is another part's, its kind is added: ``etcd-application``."""
-    made = []
+    """Build the components that need no defaults. A conflicting name gets a kind suffix: ``etcd-application``."""
+    components = []
     for part in (part for kind in _AS_SAID for part in stated.of(kind)):
         name = f"{part.name[:49]}-{part.kind.kind}" if part.name in taken else part.name
         taken.add(name)
-        made.append(part.kind(name=name, gaps=part.doubts, **part.said))
-    return made
+        components.append(part.kind(name=name, gaps=part.doubts, **part.said))
+    return components
 
 
 def _tell(components: list[c.Component], gaps: tuple[str, ...]) -> None:
-    """Puts gaps of the whole cluster where a reader looks for them: at its API, else at its first part."""
-    at = next((i for i, one in enumerate(components) if isinstance(one, c.Service) and one.role == "api"), 0)
-    components[at] = replace(components[at], gaps=(*components[at].gaps, *gaps))
+    """Attach cluster-wide gaps to the API service, or to the first component if there is none."""
+    index = next(
+        (
+            i
+            for i, component in enumerate(components)
+            if isinstance(component, c.Service) and component.role == "api"
+        ),
+        0,
+    )
+    components[index] = replace(components[index], gaps=(*components[index].gaps, *gaps))

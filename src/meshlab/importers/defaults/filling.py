@@ -1,4 +1,4 @@
-"""A component made of what is said of it and, for the rest, of one like it; each thing assumed is a gap."""
+"""Build a component from its specified fields and a template, recording each assumption as a gap."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NO_RATES = f"fails: the design gives no failure rates; {AS_THERE}"
 
 
 class Missing(NamedTuple):
-    """A field that a design may leave open: what is assumed then, and the gap that says so."""
+    """The value to assume for an unspecified field, and the gap that reports it."""
 
     field: str
     value: Any
@@ -24,25 +24,27 @@ class Missing(NamedTuple):
 
 
 def filled(like: C, part: Part, missing: Iterable[Missing] = (), gaps: Iterable[str] = (), **known: Any) -> C:
-    """Gives a component of the template's class, called as the part.
+    """Return a copy of the template with the name and fields of a partial component.
 
     Parameters
     ----------
-    like
-        What everything comes from that is neither said, known nor listed as missing.
+    template
+        The source of all remaining fields.
     part
-        What is said; a field that is said has no gap.
-    missing
-        What to assume for fields that are not said. Without a value (None) the template's stays; without a gap the
-        value follows from what is said elsewhere.
+        The specified fields.
+    defaults
+        Values for unspecified fields. None keeps the template's value. An empty gap marks a derived value.
     gaps
-        Further gaps.
+        Additional gaps.
     known
-        Fields that follow from other parts of the design.
+        Fields derived from other components.
     """
-    open_ = [one for one in missing if one.field not in part.said]
-    assumed = {one.field: one.value for one in open_ if one.value is not None}
-    told = (*(f"{one.field.replace('_', '-')}: {one.gap}" for one in open_ if one.gap), *part.doubts, *gaps)
+    unspecified = [default for default in missing if default.field not in part.said]
+    assumed = {default.field: default.value for default in unspecified if default.value is not None}
+    assumptions = [
+        f"{default.field.replace('_', '-')}: {default.gap}" for default in unspecified if default.gap
+    ]
+    all_gaps = (*assumptions, *part.doubts, *gaps)
     return replace(
-        like, **{**assumed, **part.said, **known, "name": part.name, "gaps": tuple(dict.fromkeys(told))}
+        like, **{**assumed, **part.said, **known, "name": part.name, "gaps": tuple(dict.fromkeys(all_gaps))}
     )

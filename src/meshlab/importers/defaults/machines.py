@@ -24,14 +24,14 @@ def with_classes(stated: Stated) -> Stated:
     """Give the machines of each Omni machine class the fields of that class."""
     members = {group.name: group.get("machines", ()) for group in stated.of(MachineGroup)}
     sized = (
-        replace(one, kind=Machine, name=name, named=False)
-        for one in stated.classes
-        for name in members.get(one.name, ())
+        replace(machine_class, kind=Machine, name=name, named=False)
+        for machine_class in stated.classes
+        for name in members.get(machine_class.name, ())
     )
     unused = (
-        f"{one.where}: no imported template uses machine class {one.name}"
-        for one in stated.classes
-        if one.name not in members and one.said
+        f"{machine_class.where}: no imported template uses machine class {machine_class.name}"
+        for machine_class in stated.classes
+        if machine_class.name not in members and machine_class.said
     )
     return replace(stated, parts=united((*stated.parts, *sized)), left_out=(*stated.left_out, *unused))
 
@@ -41,9 +41,10 @@ def without_host_zones(stated: Stated) -> Stated:
     zoned = [part for part in stated.of(Machine) if part.get("zone")]
     if not zoned or any(part.get("zone") != f"{part.get('site')}-{part.get('host')}" for part in zoned):
         return stated
-    kept = (part for part in stated.parts if part.kind is not Zone)
+    remaining = (part for part in stated.parts if part.kind is not Zone)
     return replace(
-        stated, parts=tuple(replace(p, said={k: v for k, v in p.said.items() if k != "zone"}) for p in kept)
+        stated,
+        parts=tuple(replace(p, said={k: v for k, v in p.said.items() if k != "zone"}) for p in remaining),
     )
 
 
@@ -51,22 +52,26 @@ def machines(stated: Stated, places: Places, like: Topology) -> list[Machine]:
     """Return every machine with its location and size."""
     kinds = {site.name: site.place for site in places.sites}
     taken = {part.name for part in stated.parts} | {
-        one.name for one in (*places.components, *like.services, *like.raft_groups)
+        component.name for component in (*places.components, *like.services, *like.raft_groups)
     }
-    chains = (one for one in stated.of(Workload) if one.get("role") in CHAINS and "controller" not in one.ids)
-    needs_disks = {name for one in chains for name in one.get("machines", ())}
-    made = []
+    chains = (
+        component
+        for component in stated.of(Workload)
+        if component.get("role") in CHAINS and "controller" not in component.ids
+    )
+    needs_disks = {name for component in chains for name in component.get("machines", ())}
+    built = []
     for part in stated.of(Machine):
-        standing = places.machines[part.name]
-        if part.name in needs_disks and not part.get("disks") and kinds[standing.site] == "datacentre":
+        placement = places.machines[part.name]
+        if part.name in needs_disks and not part.get("disks") and kinds[placement.site] == "datacentre":
             # A plan for a drawn blockchain node must put its volume somewhere. The gap keeps verdicts unknown.
             gap = f"disks: the design gives no sizes; {AS_THERE}"
             part = replace(
                 part, said={**part.said, "disks": like.workers[-1].disks}, doubts=(*part.doubts, gap)
             )
-        machine = explicit_labels(_machine(part, standing, kinds[standing.site], like, stated.sketch))
-        made.append(replace(machine, host=f"{machine.host[:58]}-host") if machine.host in taken else machine)
-    return made
+        machine = explicit_labels(_machine(part, placement, kinds[placement.site], like, stated.sketch))
+        built.append(replace(machine, host=f"{machine.host[:58]}-host") if machine.host in taken else machine)
+    return built
 
 
 def hosts(made: list[Machine], like: Topology) -> list[Host]:
@@ -120,7 +125,7 @@ def _machine(part: Part, standing: Standing, place: str, like: Topology, sketch:
         )
     elif cloud:
         missing.append(Missing("instance_type", None, UNKNOWN))
-    if any(one.field == "disks" and one.value for one in missing):
+    if any(default.field == "disks" and default.value for default in missing):
         part = replace(
             part,
             doubts=tuple(gap for gap in part.doubts if part.get("disks") or not gap.startswith("disks:")),
@@ -136,8 +141,8 @@ def _sizes(part: Part) -> list[Missing]:
     if listed is None:
         gap = f"instance type {name} is not in the catalogue; left unknown" if name else UNKNOWN
         return [Missing("cores", None, gap), Missing("memory", None, gap), no_disks]
-    doubtful = any(gap.startswith("instance-type:") for gap in part.doubts)
-    gap = f"inferred from instance type {name}" if doubtful else ""
+    uncertain = any(gap.startswith("instance-type:") for gap in part.doubts)
+    gap = f"inferred from instance type {name}" if uncertain else ""
     included = Missing("disks", (Disk("sda", listed.disk, system=True),), "")
     return [
         Missing("cores", listed.cores, gap),

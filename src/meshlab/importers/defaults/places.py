@@ -1,4 +1,4 @@
-"""Where things are: sites, their zones, and each machine's place and address."""
+"""Build sites and zones, and assign each machine a location and an address."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _NO_RANGES = "the design gives no address ranges; {} is assumed"
 
 @dataclass(frozen=True)
 class Standing:
-    """Where one machine is; `gaps` say what of it was assumed."""
+    """A machine's site, zone and address, with a gap for each assumed value."""
 
     site: str
     zone: str = ""
@@ -31,7 +31,7 @@ class Standing:
 
 @dataclass
 class Places:
-    """The sites and zones of a design, each machine's standing, and what was said and cannot be."""
+    """The sites, zones and machine locations of a design, and the rejected addresses."""
 
     components: list[Component] = field(default_factory=list)
     machines: dict[str, Standing] = field(default_factory=dict)
@@ -43,13 +43,13 @@ class Places:
         return [part for part in self.components if isinstance(part, Site)]
 
     def within(self, site: str) -> list[str]:
-        """Gives what links are attached to in a site: its zones with machines, or itself."""
+        """Return a site's zones that have machines, or the site itself."""
         used = {standing.zone for standing in self.machines.values() if standing.site == site}
         return sorted(used - {""}) or [site]
 
 
 def places(stated: Stated, cluster: Networks, like: Topology) -> Places:
-    """Gives where everything is, as said, and as assumed, apart from the cluster's ranges, where nothing is said."""
+    """Place all machines. Assumed CIDRs avoid the pod and service ranges."""
     return _Placing(stated, cluster, like).run()
 
 
@@ -89,11 +89,11 @@ class _Placing:
         return sites or {DATACENTRE: _nowhere(DATACENTRE)}
 
     def _in_order(self) -> list[Part]:
-        """Clouds first, as the reference has them."""
+        """Return cloud sites first, as in the reference cluster."""
         return sorted(self.sites.values(), key=lambda part: part.get("place", "datacentre") == "datacentre")
 
     def _site_of(self, part: Part) -> str:
-        """The site that is said, else the one whose range has the address, else the only one or the first."""
+        """Choose a machine's site by its site field, zone or address, falling back to the first site."""
         if part.get("site"):
             return str(part.get("site"))
         if part.get("zone") in self.site_of_zone:
@@ -111,16 +111,16 @@ class _Placing:
         return name
 
     def _elsewhere(self) -> str:
-        """A data centre for machines whose address lies in no range of a site that is known."""
+        """Return the data centre for machines whose address is outside every known site."""
         if not self.outside:
             name = next(name for n in count(1) if (name := f"dc-{n}") not in self.sites)
-            doubt = "site: not specified for machines outside the known subnets; assuming they share a site"
-            self.sites[name] = Part(Site, name, doubts=(doubt,))
+            gap = "site: not specified for machines outside the known subnets; assuming they share a site"
+            self.sites[name] = Part(Site, name, doubts=(gap,))
             self.outside.add(name)
         return next(iter(self.outside))
 
     def _addresses(self) -> dict[str, str]:
-        """The addresses that are said and can be: each is one machine's."""
+        """Return the specified addresses by machine name, rejecting duplicates."""
         owners: dict[str, str] = {}
         for part in self.machines:
             address = part.get("address", "")
@@ -132,11 +132,11 @@ class _Placing:
         return {name: address for address, name in owners.items()}
 
     def _site(self, site: Part, number: int) -> None:
-        here = [part.name for part in self.machines if self.site_of[part.name] == site.name]
+        machine_names = [part.name for part in self.machines if self.site_of[part.name] == site.name]
         place = site.get("place", "datacentre")
-        zones = self._zones(site, here)
-        network, network_gap = self._network(site, here, number)
-        like = next(s for s in self.like.sites if (s.place == "datacentre") == (place == "datacentre"))
+        zones = self._zones(site, machine_names)
+        network, network_gap = self._network(site, machine_names, number)
+        reference = next(s for s in self.like.sites if (s.place == "datacentre") == (place == "datacentre"))
         rates = NO_RATES if place != "cloud" else f"{NO_RATES} (rates of an AWS region)"
         missing = [
             Missing("network", network, network_gap),
@@ -147,9 +147,9 @@ class _Placing:
         )
         region = site.get("region", "")
         network = site.get("network", network)
-        walled = {name for part in self.stated.of(Firewall) for name in part.get("machines", ())}
-        gaps = (rates,) if here and walled.issuperset(here) else (rates, firewall)
-        self.found.components.append(filled(like, site, missing, gaps, region=region, network=network))
+        firewalled = {name for part in self.stated.of(Firewall) for name in part.get("machines", ())}
+        gaps = (rates,) if machine_names and firewalled.issuperset(machine_names) else (rates, firewall)
+        self.found.components.append(filled(reference, site, missing, gaps, region=region, network=network))
         subnets = self._subnets(zones, network)
         for zone in zones:
             part = next((z for z in self.stated.of(Zone) if z.name == zone), Part(Zone, zone))
@@ -158,10 +158,10 @@ class _Placing:
             self.found.components.append(
                 filled(self.like.zones[0], part, [Missing("subnet", subnet, gap)], (NO_RATES,), **known)
             )
-        self._stand(site, here, network, {zone: subnet for zone, (subnet, _) in subnets.items()})
+        self._stand(site, machine_names, network, {zone: subnet for zone, (subnet, _) in subnets.items()})
 
     def _zones(self, site: Part, here: list[str]) -> list[str]:
-        """The zones of a site; in AWS every machine is in one, and where any has one all have."""
+        """Return a site's zones. Every machine gets one if the site is in AWS or has any zone."""
         known = [part.name for part in self.stated.of(Zone) if part.get("site") == site.name]
         known += [self.zone_of[name] for name in here if self.zone_of[name]]
         region = site.get("region") or site.name
@@ -178,7 +178,7 @@ class _Placing:
         return sorted({*known, *(self.zone_of[name] for name in here)})
 
     def _network(self, site: Part, here: list[str], number: int) -> tuple[str, str]:
-        """A range for a site that the design gives none for: around its machines' addresses, else a free one."""
+        """Return a site's CIDR and its gap. An unspecified CIDR covers the machines' addresses, or is a free one."""
         if site.get("network"):
             return str(site.get("network")), ""
         known = [self.addresses[name] for name in here if name in self.addresses]
@@ -186,61 +186,66 @@ class _Placing:
             z.get("subnet") for z in self.stated.of(Zone) if z.get("site") == site.name and z.get("subnet")
         ]
         ends = [str(ipaddress.ip_network(text)[i]) for text in subnets for i in (0, -1)]
-        own = (one for one in self.stated.ranges if known and all(_holds(one, address) for address in known))
-        own_range = next(own, "")
-        if own_range and ranges.apart(ipaddress.ip_network(own_range), self.taken_ranges):
-            self.taken_ranges.append(own_range)
-            return own_range, ""
+        interface_ranges = (
+            cidr for cidr in self.stated.ranges if known and all(_holds(cidr, address) for address in known)
+        )
+        interface_range = next(interface_ranges, "")
+        if interface_range and ranges.apart(ipaddress.ip_network(interface_range), self.taken_ranges):
+            self.taken_ranges.append(interface_range)
+            return interface_range, ""
         if known or ends:
             network = ranges.around((*known, *ends))
             if network is None or not ranges.apart(network, self.taken_ranges):
                 return "", "the design gives no address range; no CIDR covers only this site's machines"
             text = str(network)
-            why = f"the design gives no address ranges; {network} covers the listed addresses"
+            reason = f"the design gives no address ranges; {network} covers the listed addresses"
         else:
             first = 40 if site.get("place", "datacentre") == "datacentre" else 20
             numbers = (*range(first + number, first + 20), *range(100, 200))
             text = ranges.free((f"10.{n}.0.0/16" for n in numbers), self.taken_ranges)
-            why = _NO_RANGES.format(text)
+            reason = _NO_RANGES.format(text)
         self.taken_ranges.append(text)
-        return text, why
+        return text, reason
 
     def _subnets(self, zones: list[str], network: str) -> dict[str, tuple[str, str]]:
-        """A subnet for each zone: as said, else around its addresses, else one after another of the site's range."""
-        said = {z.name: str(z.get("subnet")) for z in self.stated.of(Zone) if z.get("subnet")}
-        used = [said[zone] for zone in zones if zone in said]
-        found: dict[str, tuple[str, str]] = {}
+        """Return each zone's subnet and gap: as specified, covering its addresses, or the next free subnet."""
+        specified = {z.name: str(z.get("subnet")) for z in self.stated.of(Zone) if z.get("subnet")}
+        used = [specified[zone] for zone in zones if zone in specified]
+        subnets: dict[str, tuple[str, str]] = {}
         fresh = _parts_of(network) if network else iter(())
         for zone in zones:
-            if zone in said:
-                found[zone] = said[zone], ""
+            if zone in specified:
+                subnets[zone] = specified[zone], ""
                 continue
             known = [a for name, a in self.addresses.items() if self.zone_of[name] == zone]
-            around = ranges.around(known) if known else None
-            subnet = str(around) if around else "" if known else ranges.free(fresh, used)
+            covering = ranges.around(known) if known else None
+            if covering:
+                subnet = str(covering)
+            else:
+                subnet = "" if known else ranges.free(fresh, used)
             inside = not network or not subnet or _holds(network, subnet)
             if subnet and not (inside and ranges.apart(ipaddress.ip_network(subnet), used)):
                 subnet = ""
             used.append(subnet)
-            why = _NO_RANGES.format(subnet) if subnet else "not specified for this zone"
-            found[zone] = subnet, why
-        return found
+            reason = _NO_RANGES.format(subnet) if subnet else "not specified for this zone"
+            subnets[zone] = subnet, reason
+        return subnets
 
     def _stand(self, site: Part, here: list[str], network: str, subnets: dict[str, str]) -> None:
         taken = set(self.addresses.values())
         fresh: dict[str, Iterator[str]] = {}
         for name in here:
             zone = self.zone_of[name]
-            room = subnets.get(zone) or network
+            cidr = subnets.get(zone) or network
             address = self.addresses.get(name, "")
-            if address and room and not _can_have(site, room, address):
+            if address and cidr and not _can_have(site, cidr, address):
                 part = next(part for part in self.machines if part.name == name)
                 self.found.left_out.append(
-                    f"{part.where}: address {address} of {name}: not a usable host address in {room}"
+                    f"{part.where}: address {address} of {name}: not a usable host address in {cidr}"
                 )
                 address = ""
-            if not address and room:
-                address = next(fresh.setdefault(room, ranges.hosts(room, taken)), "")
+            if not address and cidr:
+                address = next(fresh.setdefault(cidr, ranges.hosts(cidr, taken)), "")
                 taken.add(address)
                 gap = f"address: not specified; assuming {address}"
                 self.gaps[name].append(gap)
@@ -254,27 +259,29 @@ def _nowhere(name: str) -> Part:
 
 
 def _holds(network: str, part: str) -> bool:
-    whole = ipaddress.ip_network(network)
+    outer = ipaddress.ip_network(network)
     inner = ipaddress.ip_network(part)
-    return whole.version == inner.version and inner.subnet_of(whole)  # type: ignore[arg-type]
+    return outer.version == inner.version and inner.subnet_of(outer)  # type: ignore[arg-type]
 
 
 def _can_have(site: Part, network: str, address: str) -> bool:
-    """Whether a machine may have an address there: the ends of a range are nobody's, AWS keeps four."""
+    """Return whether a host may use an address. The first and last are reserved, and in AWS the first four."""
     if not _holds(network, address):
         return False
-    whole = ipaddress.ip_network(network)
-    number = int(ipaddress.ip_address(address)) - int(whole.network_address)
+    outer = ipaddress.ip_network(network)
+    number = int(ipaddress.ip_address(address)) - int(outer.network_address)
     first = 4 if site.get("place") == "aws-region" else 1
-    return whole.num_addresses < 4 or first <= number < whole.num_addresses - 1
+    return outer.num_addresses < 4 or first <= number < outer.num_addresses - 1
 
 
 def _parts_of(network: str) -> Iterator[str]:
-    """The subnets that a range is commonly cut into: /24 (/64), or quarters of a small one; the first is kept free."""
-    whole = ipaddress.ip_network(network)
-    own = 24 if whole.version == 4 else 64
-    prefix = own if whole.prefixlen <= own - 2 else min(whole.prefixlen + 2, whole.max_prefixlen)
-    parts = whole.subnets(new_prefix=prefix)
-    if prefix == own:
+    """Split a range into /24 (/64) subnets, skipping the first. A small range is split into quarters."""
+    outer = ipaddress.ip_network(network)
+    usual_prefix = 24 if outer.version == 4 else 64
+    prefix = (
+        usual_prefix if outer.prefixlen <= usual_prefix - 2 else min(outer.prefixlen + 2, outer.max_prefixlen)
+    )
+    parts = outer.subnets(new_prefix=prefix)
+    if prefix == usual_prefix:
         next(parts)
     return (str(part) for part in parts)

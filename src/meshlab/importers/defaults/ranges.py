@@ -1,4 +1,4 @@
-"""Address ranges that a design leaves open: wide enough for the addresses it names, apart from all others."""
+"""Choose CIDR ranges and host addresses that a design does not specify."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 _OWN = {4: 24, 6: 64}
 _WIDEST = {4: 16, 6: 48}
 _FIRST = 11
-"""Machines that have no address yet get one from here on: a router and AWS keep what is before."""
+"""Lower addresses are left for routers and AWS."""
 
 
 def around(addresses: Iterable[str]) -> Network | None:
-    """Gives the smallest range (a /24 or wider) that holds these addresses; None where they are far apart."""
+    """Return the smallest range from /24 to /16 (IPv6: /64 to /48) that contains the addresses, or None."""
     known: list[Address] = [ipaddress.ip_address(text) for text in addresses]
     if not known or len({address.version for address in known}) > 1:
         return None
@@ -36,15 +36,15 @@ def apart(network: Network, others: Iterable[str]) -> bool:
 
 
 def free(candidates: Iterable[str], others: Iterable[str]) -> str:
-    """Gives the first candidate that overlaps none of the others; nothing where all do."""
+    """Return the first candidate that overlaps none of the others, or an empty string."""
     taken = tuple(others)
     return next((text for text in candidates if apart(ipaddress.ip_network(text), taken)), "")
 
 
 def hosts(network: str, taken: set[str]) -> Iterator[str]:
-    """Gives the addresses of a range that a machine may have, one after another, without those taken."""
-    whole = ipaddress.ip_network(network)
-    for number in range(_FIRST, whole.num_addresses - 1):
-        address = str(whole[number])
+    """Yield the unused host addresses of a range."""
+    subnet = ipaddress.ip_network(network)
+    for number in range(_FIRST, subnet.num_addresses - 1):
+        address = str(subnet[number])
         if address not in taken:
             yield address

@@ -1,4 +1,4 @@
-"""What all machines share and what runs on them: mesh, Omni, raft groups, services, workloads, groups."""
+"""Build the overlay, Omni, Raft groups, services and workloads of an imported design."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from meshlab.model.topology import Topology
 
 
 def mesh(stated: Stated, like: Topology) -> list[c.Component]:
-    """Gives the overlay, the discovery service and Omni, as far as the design has them."""
-    made: list[c.Component] = []
+    """Return the overlay, discovery service and Omni, if the design has them."""
+    components: list[c.Component] = []
     if c.Overlay not in stated.absent:
-        made += [_overlay(stated), _discovery(stated, like)]
+        components += [_overlay(stated), _discovery(stated, like)]
     omni = stated.one(c.Orchestrator)
     if omni and like.orchestrator:
-        unsaid = "not specified; assuming Omni does not hold disk encryption keys"
+        gap = "not specified; assuming Omni does not hold disk encryption keys"
         missing = [
             Missing("endpoint", "", "not specified"),
-            Missing("disk_encryption", False, unsaid),
+            Missing("disk_encryption", False, gap),
         ]
-        made.append(filled(like.orchestrator, omni, missing, (NO_RATES,)))
-    return made
+        components.append(filled(like.orchestrator, omni, missing, (NO_RATES,)))
+    return components
 
 
 def _overlay(stated: Stated) -> c.Overlay:
@@ -49,20 +49,20 @@ def _discovery(stated: Stated, like: Topology) -> c.Discovery:
 
 
 def groups_of_voters(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[c.Component]:
-    """Gives etcd, which votes on the control plane where nothing else is said, and Vault where there is one."""
-    made: list[c.Component] = []
-    times = "the design gives no Raft timeouts; {} are assumed"
+    """Return the etcd group, and Vault's if present. The voters default to the control-plane nodes."""
+    components: list[c.Component] = []
+    timeouts_gap = "the design gives no Raft timeouts; {} are assumed"
     etcd = _called(stated, c.RaftGroup, "etcd")
     voters = etcd.get("voters") or masters
     if voters:
-        gap = Missing("heartbeat", None, times.format("etcd's defaults, 100 ms and 1 s,"))
-        made.append(filled(like.raft_group("etcd"), etcd, [gap], voters=voters))
+        gap = Missing("heartbeat", None, timeouts_gap.format("etcd's defaults, 100 ms and 1 s,"))
+        components.append(filled(like.raft_group("etcd"), etcd, [gap], voters=voters))
     vault = _vault_machines(stated, masters)
     if vault:
-        gap = Missing("heartbeat", None, times.format("Vault's defaults"))
+        gap = Missing("heartbeat", None, timeouts_gap.format("Vault's defaults"))
         part = _called(stated, c.RaftGroup, "vault")
-        made.append(filled(like.raft_group("vault"), part, [gap], voters=part.get("voters") or vault))
-    return made
+        components.append(filled(like.raft_group("vault"), part, [gap], voters=part.get("voters") or vault))
+    return components
 
 
 def _called(stated: Stated, kind: type[c.Component], name: str) -> Part:
@@ -79,27 +79,29 @@ def _vault_machines(stated: Stated, masters: tuple[str, ...]) -> tuple[str, ...]
 
 
 def services(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[c.Component]:
-    """Gives what clients use: the API and its controllers, the mesh, the management."""
-    made: list[c.Component] = []
+    """Return the API, controller, mesh and management services."""
+    components: list[c.Component] = []
     if masters:
         roles = ("api", "controller")
-        made += [
+        components += [
             filled(service, Part(c.Service, service.name), members=masters)
             for service in like.services
             if service.role in roles
         ]
     if c.Overlay not in stated.absent:
         overlay = stated.one(c.Overlay)
-        made.append(c.Service(name="mesh", role="mesh", members=(overlay.name if overlay else "kubespan",)))
+        components.append(
+            c.Service(name="mesh", role="mesh", members=(overlay.name if overlay else "kubespan",))
+        )
     omni = stated.one(c.Orchestrator)
     if omni:
-        made.append(c.Service(name="management", role="management", members=(omni.name,)))
-    return made
+        components.append(c.Service(name="management", role="management", members=(omni.name,)))
+    return components
 
 
 def workloads(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[c.Component]:
-    """Gives Vault and the chain nodes."""
-    made: list[c.Component] = []
+    """Return Vault and the blockchain nodes."""
+    components: list[c.Component] = []
     sizes = [
         Missing("storage", None, f"the design gives no size; {AS_THERE}"),
         Missing("image", None, f"not specified; {AS_THERE}"),
@@ -107,14 +109,14 @@ def workloads(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[
     vault = _vault(stated)
     machines = _vault_machines(stated, masters)
     if vault and machines:
-        unsaid = "not specified; assuming Shamir key shares, the Vault default"
+        gap = "not specified; assuming Shamir key shares, the Vault default"
         probes = "probes: the design does not specify probes, disruption budgets or anti-affinity for Vault"
-        missing = [Missing("seal", "shamir", unsaid), *sizes]
+        missing = [Missing("seal", "shamir", gap), *sizes]
         missing += [
             Missing(name, 0.0, "") for name in ("audit_storage", "snapshot_storage", "snapshot_every")
         ]
         template = _template(like.workload("vault-server"), vault)
-        made.append(
+        components.append(
             filled(
                 template,
                 vault,
@@ -128,10 +130,10 @@ def workloads(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[
         for part in (p for p in stated.of(c.Workload) if p.get("role") == chain and p.get("machines")):
             cores = Missing("cores", None, f"the design gives no cores or memory; {AS_THERE}")
             replicas = len(part.get("machines"))
-            made.append(
+            components.append(
                 filled(_template(like.workload(chain), part), part, [*sizes, cores], replicas=replicas)
             )
-    return made
+    return components
 
 
 def _template(example: c.Workload, part: Part) -> c.Workload:
@@ -145,15 +147,15 @@ def on_known_machines(part: Part, names: Mapping[str, str]) -> Part:
     """Map a workload's nodes to machine names. Pods on other nodes are left to the scheduler."""
     nodes = part.get("machines", ())
     machines = tuple(names[node] for node in nodes if node in names)
-    said = {**part.said, "machines": machines}
+    fields = {**part.said, "machines": machines}
     lost = len(nodes) - len(machines)
     if not lost:
-        return replace(part, said=said)
+        return replace(part, said=fields)
     if part.get("controller") in ("static", "daemonset"):
-        said["replicas"] = len(machines) or int(part.get("controller") == "daemonset")
+        fields["replicas"] = len(machines) or int(part.get("controller") == "daemonset")
     elif machines:
-        said["unscheduled"] = part.get("unscheduled", 0) + lost
+        fields["unscheduled"] = part.get("unscheduled", 0) + lost
     for key in ("role", "audit_storage", "snapshot_storage", "snapshot_every"):  # a profile needs every node
-        said.pop(key, None)
+        fields.pop(key, None)
     gap = "machines: some pods run on nodes that are not in the spec"
-    return replace(part, kind=c.Application, said=said, doubts=(*part.doubts, gap))
+    return replace(part, kind=c.Application, said=fields, doubts=(*part.doubts, gap))

@@ -1,1 +1,4 @@
-"""Designs that were drawn for people: what boxes, frames, labels and the words around them mean."""
+"""Interpret diagrams and the prose around them as a cluster design. Start at `importer`.
+
+A frame is a subgraph. A box is a node or a subgraph.
+"""

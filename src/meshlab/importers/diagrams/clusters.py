@@ -1,4 +1,4 @@
-"""Several clusters in one drawing: a spec has one, so the first is taken and the others are left out by name."""
+"""Detect several clusters in one diagram. A spec holds one cluster, so only the first is imported."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ _ENVIRONMENT = re.compile(
 
 
 def clusters(tree: Tree, hosts: Mapping[str, Named]) -> tuple[Subgraph, ...]:
-    """Gives the frames that are a cluster each, in the order of the drawing; nothing where there is one at most.
+    """Return the frames that are separate clusters, in source order. Empty unless there are at least two.
 
-    Such a frame is called a cluster or an environment and has a control plane. One that is called a cluster may also
-    have machines of which nothing tells the role; one that has only workers is a part of another.
+    A frame qualifies if it is titled as a cluster or environment and has a control plane. A frame titled
+    "cluster" also qualifies with machines of unknown role, but not with workers alone.
     """
-    found = [frame for frame in tree.chart.subgraphs if _is_one(frame, tree, hosts)]
-    outer = {around.id for frame in found for around in tree.around(frame)}
-    apart = sorted((frame for frame in found if frame.id not in outer), key=lambda frame: frame.line)
-    return tuple(apart) if len(apart) > 1 else ()
+    candidates = [frame for frame in tree.chart.subgraphs if _is_one(frame, tree, hosts)]
+    outer = {ancestor.id for frame in candidates for ancestor in tree.around(frame)}
+    innermost = sorted((frame for frame in candidates if frame.id not in outer), key=lambda frame: frame.line)
+    return tuple(innermost) if len(innermost) > 1 else ()
 
 
 def _is_one(frame: Subgraph, tree: Tree, hosts: Mapping[str, Named]) -> bool:
-    if role_of(frame.label) or {frame.id, *(around.id for around in tree.around(frame))} & hosts.keys():
+    if role_of(frame.label) or {frame.id, *(ancestor.id for ancestor in tree.around(frame))} & hosts.keys():
         return False
     roles = set()
     for box in tree.within(frame):
         if box.id in hosts:
-            around = [found for one in tree.around(box) if (found := role_of(one.label))]
-            roles.add(hosts[box.id].role or next(iter(around), ""))
+            inherited_roles = [role for ancestor in tree.around(box) if (role := role_of(ancestor.label))]
+            roles.add(hosts[box.id].role or next(iter(inherited_roles), ""))
     if "control-plane" in roles:
         return bool(CLUSTER.search(frame.label) or _ENVIRONMENT.fullmatch(frame.label))
     return "" in roles and bool(_OWN.search(frame.label)) and not SOFTWARE.search(frame.label)

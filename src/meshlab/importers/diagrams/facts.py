@@ -1,4 +1,4 @@
-"""What a label says of a machine or a way: addresses, ranges, sizes, instance type, latency, bandwidth."""
+"""Extract addresses, CIDRs, sizes, instance types, latency and bandwidth from diagram labels."""
 
 from __future__ import annotations
 
@@ -50,54 +50,54 @@ _TIMES = {"K": 1e3, "M": 1e6, "G": 1e9, "T": 1e12}
 
 
 def machine_facts(text: str) -> dict[str, Any]:
-    """Gives the fields of `Machine` that a text states, in the model's units."""
-    found: dict[str, Any] = {}
+    """Return the `Machine` fields in a text, in model units."""
+    fields: dict[str, Any] = {}
     private = [a for a in addresses(text) if not ipaddress.ip_address(a).is_global]
     public = [a for a in addresses(text) if a not in private]
     known = [*private, *public]
     if known:
-        found["address"] = known[0]
+        fields["address"] = known[0]
     if known[1:]:
-        found["other_addresses"] = tuple(known[1:])
+        fields["other_addresses"] = tuple(known[1:])
     if private and public:
-        found["public_address"] = True
+        fields["public_address"] = True
     if instance := _INSTANCE.search(text):
-        found["instance_type"] = instance[0]
+        fields["instance_type"] = instance[0]
     cores = _CORES.search(text)
     if cores:
-        found["cores"] = int(cores[1])
+        fields["cores"] = int(cores[1])
     memory = _MEMORY.search(text)
     if cores and not memory:
         memory = _BESIDE_CORES.match(text, cores.end()) or _BEFORE_CORES.search(text[: cores.start()])
     if memory:
-        found["memory"] = _bytes(next(filter(None, memory.groups())), binary=True)
+        fields["memory"] = _bytes(next(filter(None, memory.groups())), binary=True)
     disks = tuple(_disks(text))
     if disks:
-        found["disks"] = disks
+        fields["disks"] = disks
     if re.search(r"\bbehind (?:a )?(?:cg)?nat\b|\bcgnat\b", text, re.IGNORECASE):
-        found["nat"] = True
-    return found
+        fields["nat"] = True
+    return fields
 
 
 def instance_types(text: str) -> set[str]:
-    """Gives the clouds' instance types that a text names."""
+    """Return the cloud instance types mentioned in a text."""
     return {match[0] for match in _INSTANCE.finditer(text)}
 
 
 def addresses(text: str) -> list[str]:
-    """Gives the addresses of hosts in a text, each once; "10.0.0.11/24" is the host 10.0.0.11."""
-    found = []
+    """Return the distinct host addresses in a text. "10.0.0.11/24" counts as 10.0.0.11."""
+    hosts = []
     for match in _ADDRESS.finditer(text):
         address = _address(match)
         if address and not _is_range(match) and not ipaddress.ip_address(address).is_loopback:
-            found.append(address)
-    return list(dict.fromkeys(found))
+            hosts.append(address)
+    return list(dict.fromkeys(hosts))
 
 
 def short_address(text: str, around: Sequence[str]) -> str:
-    """Gives the address that a line like ".211" ends: it begins as the range that is nearest around it does."""
+    """Expand a line such as ".211" with the CIDR of the nearest enclosing frame."""
     last = re.search(r"^\s*\.(\d{1,3})\s*$", text, re.MULTILINE)
-    range_ = next((found for label in around for found in ranges(label)), "")
+    range_ = next((cidr for label in around for cidr in ranges(label)), "")
     if last is None or not range_ or int(range_.partition("/")[2]) < 24:
         return ""
     address = ipaddress.ip_address(f"{range_.partition('/')[0].rpartition('.')[0]}.{min(int(last[1]), 255)}")
@@ -105,33 +105,33 @@ def short_address(text: str, around: Sequence[str]) -> str:
 
 
 def ranges(text: str) -> list[str]:
-    """Gives the address ranges in a text: "10.61.0.0/16"."""
+    """Return the ranges in a text, such as "10.61.0.0/16"."""
     return [
         f"{match[1]}/{match[2]}" for match in _ADDRESS.finditer(text) if _address(match) and _is_range(match)
     ]
 
 
 def link_facts(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """Gives the fields of `Link` that a text states, and what of them had to be guessed at."""
-    found: dict[str, Any] = {}
-    doubts: list[str] = []
+    """Return the `Link` fields in a text, and gaps for ambiguous values."""
+    fields: dict[str, Any] = {}
+    gaps: list[str] = []
     if latency := _LATENCY.search(text):
         seconds = _number(latency[1]) / (1e3 if latency[2].lower() == "ms" else 1e6)
         if _BOTH_WAYS.search(text):
             seconds /= 2
         elif not _ONE_WAY.search(text):
-            doubts.append(f"latency: the design specifies {latency[0]}; assuming this is one-way")
+            gaps.append(f"latency: the design specifies {latency[0]}; assuming this is one-way")
         if seconds > 0:
-            found["latency"] = Distribution.lognormal(seconds, 0.2, source="drawn")
+            fields["latency"] = Distribution.lognormal(seconds, 0.2, source="drawn")
     if rate := _RATE.search(text):
-        found["bandwidth"] = _number(rate[1]) * _TIMES[rate[2].upper()]
+        fields["bandwidth"] = _number(rate[1]) * _TIMES[rate[2].upper()]
     if loss := _LOSS.search(text):
-        found["loss"] = min(_number(loss[1] or loss[2]) / 100, 0.99)
-    return {key: value for key, value in found.items() if value}, tuple(doubts)
+        fields["loss"] = min(_number(loss[1] or loss[2]) / 100, 0.99)
+    return {key: value for key, value in fields.items() if value}, tuple(gaps)
 
 
 def _disks(text: str) -> Iterator[Disk]:
-    """The disks that a text lists; the system's is the one that says so ("20 GB OS"), or the only one."""
+    """Yield the disks in a text. A sole disk, or one labelled like "20 GB OS", is the system disk."""
     listed: list[tuple[float, str]] = []
     for match in _DISK.finditer(text):
         count, size, medium = (match[1], match[2], match[3]) if match[2] else (match[5], match[6], match[4])
@@ -145,7 +145,7 @@ def _disks(text: str) -> Iterator[Disk]:
 
 
 def _bytes(text: str, *, binary: bool) -> float:
-    """A size in bytes; memory is sold in powers of two, whatever the label calls them."""
+    """Parse a size. Memory needs `binary`, because it is sold in powers of two even when labelled GB."""
     match = re.fullmatch(r"([\d.,]+)\s?([KMGTP])(i?)B?", text, re.IGNORECASE)
     assert match is not None
     base = 1024.0 if binary or match[3] else 1000.0

@@ -1,4 +1,4 @@
-"""Which boxes and frames of a drawing are machines, and how these are called."""
+"""Decide which boxes of a diagram are machines, and name them."""
 
 from __future__ import annotations
 
@@ -28,81 +28,86 @@ _CLUSTER = re.compile(r"\b(?:kubernetes|k8s|k3s|rke2?|microk8s|talos)\b", re.IGN
 _BESIDE = re.compile(
     r"nginx|haproxy|squid|\bproxy\b|jenkins|gitlab|postgres|mysql|mongo|redis|kafka|\bnat\b", re.IGNORECASE
 )
-"""Servers that people have on machines of their own, with a size, beside a cluster."""
+"""Software that often runs on dedicated machines outside the cluster."""
 _AROUND = ("hypervisor", "bastion")
-"""Machines that are none of the cluster, unless their names tell a role in it."""
+"""Machines that are not cluster nodes unless their name includes a role."""
 
 
 def hosts(tree: Tree, said_as: Mapping[str, str]) -> dict[str, Named]:
-    """Gives what machines each box or frame stands for, by its id.
+    """Return the machines that each box represents, by box id.
 
-    Boxes whose names tell first; then frames that are named like a machine and hold none (what is in them runs on
-    it), and those in a row with them that have a host's name in brackets; then boxes beside machines that have a host's
-    name or a machine's size; last a frame of "worker nodes" that shows none of them. `said_as` is what a user says that
-    boxes are, by their ids: it comes before all others.
+    The user's `kind_overrides` take precedence. The other rules apply in this order:
+
+    1. Nodes with a machine name.
+    2. Frames with a machine name and no machine inside. Their contents run on that machine.
+    3. Siblings of those frames with a hostname in parentheses.
+    4. Nodes with a machine size, or with a hostname and machines as siblings.
+    5. A "worker nodes" frame that shows no machines.
     """
     roles, pointed_at = told_by_arrows(tree)
-    found: dict[str, Named] = {}
+    machines: dict[str, Named] = {}
     for node in tree.chart.nodes:
         named = _said(node, said_as) if node.id in said_as else pointed_at.get(node.id) or _by_name(node)
         if named and node.id not in said_as and _is_within_machine(node, tree):
             continue
         if named:
-            found[node.id] = named
+            machines[node.id] = named
     for frame in sorted(tree.chart.subgraphs, key=lambda frame: -len(tree.around(frame))):
-        inside = [box for box in tree.within(frame) if box.id in found]
+        inside = [box for box in tree.within(frame) if box.id in machines]
         named = _said(frame, said_as) if frame.id in said_as else _frame_named(frame, tree)
         if named and not inside:
-            found[frame.id] = named
-    row = {frame.parent for frame in tree.chart.subgraphs if frame.id in found}
+            machines[frame.id] = named
+    row = {frame.parent for frame in tree.chart.subgraphs if frame.id in machines}
     for frame in tree.chart.subgraphs:
         host = re.search(r"\(([a-z][\w.-]*\d)\)\s*$", frame.label, re.IGNORECASE)
         if (
             host
             and frame.parent in row
-            and frame.id not in found
+            and frame.id not in machines
             and host_like(host[1])
             and tree.within(frame)
         ):
-            found[frame.id] = Named((host_like(host[1]),), "")
-    in_frames = {box.id for frame in tree.chart.subgraphs if frame.id in found for box in tree.within(frame)}
-    beside = {box.parent for box in tree.boxes if box.id in found}
+            machines[frame.id] = Named((host_like(host[1]),), "")
+    in_frames = {
+        box.id for frame in tree.chart.subgraphs if frame.id in machines for box in tree.within(frame)
+    }
+    machine_parents = {box.parent for box in tree.boxes if box.id in machines}
     for node in tree.chart.nodes:
-        if node.id in {*found, *said_as, *in_frames, *roles} or kind_of(node):
+        if node.id in {*machines, *said_as, *in_frames, *roles} or kind_of(node):
             continue
         in_cluster = any(_CLUSTER.search(frame.label) for frame in tree.around(node))
-        named = _by_look(node, node.parent in beside, in_cluster)
-        if named and any(named.names == other.names for other in found.values()):
+        named = _by_look(node, node.parent in machine_parents, in_cluster)
+        if named and any(named.names == other.names for other in machines.values()):
             named = replace(named, names=(_apart(node, named.names[0], tree),))
         if named:
-            found[node.id] = named
-    if not any(named.role == "worker" for named in found.values()):
-        found |= _without_machines(tree, {*found, *said_as})
-    return {id_: named for id_, named in found.items() if id_ not in in_frames}
+            machines[node.id] = named
+    if not any(named.role == "worker" for named in machines.values()):
+        machines |= _without_machines(tree, {*machines, *said_as})
+    return {id_: named for id_, named in machines.items() if id_ not in in_frames}
 
 
 def _is_within_machine(node: Node, tree: Tree) -> bool:
-    """Whether a box is a machine by its id alone, says that it is software, and stands in a frame that is a machine."""
+    """Return whether a node is labelled as software inside a machine's frame, even if its id suggests a machine."""
     software = machines_named(node.label) is None and SOFTWARE.search(node.label)
     return bool(software) and any(machines_named(frame.label) for frame in tree.around(node))
 
 
 def _apart(node: Node, name: str, tree: Tree) -> str:
-    """A name for a machine that is called as another one: by its id, else by the frame that it is in."""
+    """Make a duplicate machine name unique using the node's id or enclosing frame."""
     frame = next(iter(tree.around(node)), None)
     return host_like(node.id) or (f"{slug(frame.id)}-{name}" if frame else f"{name}-{node.line}")
 
 
 def _without_machines(tree: Tree, taken: set[str]) -> dict[str, Named]:
-    """Frames that are called "worker nodes" and show what runs there, but no machine."""
-    found = {}
+    """Return frames titled like "worker nodes" that show workloads but no machines."""
+    machines = {}
     for frame in tree.chart.subgraphs:
         plain = unnumbered(frame.label)
         inside = {box.id for box in tree.within(frame)}
-        around = {box.id for box in tree.around(frame)}
-        if plain and plain.role == "worker" and inside and not taken & {frame.id, *inside, *around}:
-            found[frame.id] = plain
-    return found
+        ancestors = {box.id for box in tree.around(frame)}
+        if plain and plain.role == "worker" and inside and not taken & {frame.id, *inside, *ancestors}:
+            machines[frame.id] = plain
+    return machines
 
 
 def _said(box: Box, said_as: Mapping[str, str]) -> Named | None:
@@ -124,13 +129,13 @@ def _by_name(box: Box) -> Named | None:
 
 
 def _runs_one(box: Box, named: Named | None) -> bool:
-    """Whether a box is a machine on which a load balancer runs, and none itself: its title tells a role alone."""
+    """Return whether a box is a machine that runs a load balancer, judging by the role in its title."""
     title = replace(box, id="", label=box.label.split("\n", 1)[0])
     return named is not None and bool(named.role) and kind_of(title) != "load-balancer"
 
 
 def _frame_named(frame: Subgraph, tree: Tree) -> Named | None:
-    """A frame that is named like a machine, or in which the software of one is drawn."""
+    """Match a frame that has a machine name or contains node software."""
     if kind_of(frame) == "managed":
         return None
     inside = [box.label for box in tree.within(frame) if isinstance(box, Node)]
@@ -147,7 +152,7 @@ def _frame_named(frame: Subgraph, tree: Tree) -> Named | None:
 
 
 def _is_master_or_worker(label: str) -> bool:
-    """Whether a label is the name of a host that has a role: "k3s-master"."""
+    """Return whether a label is a hostname with a role, such as "k3s-master"."""
     plain = unnumbered(label)
     return (
         plain is not None
@@ -161,8 +166,8 @@ def _by_look(node: Node, beside_machines: bool, in_cluster: bool) -> Named | Non
     if plain:
         return plain
     name = host_like(node.label)
-    told = _SIZES | {"address"} if in_cluster else _SIZES
-    if name and (beside_machines or told & machine_facts(node.label).keys()):
+    evidence_fields = _SIZES | {"address"} if in_cluster else _SIZES
+    if name and (beside_machines or evidence_fields & machine_facts(node.label).keys()):
         return Named((name,), "")
     if _BESIDE.search(node.label.split("\n", 1)[0]) or not _is_sized(node):
         return None

@@ -1,4 +1,4 @@
-"""Imports a design that was written for people: Markdown with drawings, tables or lists, or a bare drawing."""
+"""Import a design from a diagram, or from Markdown with diagrams, tables or lists."""
 
 from __future__ import annotations
 
@@ -22,27 +22,20 @@ from meshlab.model.errors import InputError
 
 
 class Drawn:
-    """Markdown with ```` ```mermaid ```` flowcharts, or a file that is one.
+    """The importer for Mermaid and PlantUML diagrams, standalone or in Markdown.
 
-    The drawings say which machines there are, where, and what runs on them; a table of machines says more of each, and
-    the words around them what they share. What neither says is assumed, from the reference cluster, and listed in the
-    gaps; what is in a drawing and is not understood is left out, and listed too.
+    Diagrams define the machines, their locations and their workloads. Tables add machine details, and prose
+    adds cluster-wide settings. Unrecognised elements are skipped and listed.
     """
 
     name = "a Mermaid or PlantUML diagram, standalone or in Markdown"
 
     def recognises(self, file: str, text: str) -> bool:
-        """Takes every text: one without a flowchart gets a message that says so."""
+        """Accept any text, as the fallback importer. `read` reports a missing diagram."""
         return True
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
-        """Gives what the drawings and the words around them state.
-
-        Raises
-        ------
-        InputError
-            There is no drawing that can be read, or no machine in any.
-        """
+        """Import the diagrams and prose. Raise `InputError` if they contain no machines."""
         document = diagrams(text, file)
         rows = listed(document.words, Path(file).name)
         printed = printed_nodes(document.words, Path(file).name)
@@ -56,27 +49,35 @@ class Drawn:
                 1,
             )
         name = Path(file).name
-        words = Words(document.words, name)
-        drawn: list[Stated] = []
+        prose = Words(document.words, name)
+        diagram_specs: list[Stated] = []
         for diagram in document.diagrams:
-            drawn.append(self._drawn(diagram, words, file, said_as))
-            if drawn[-1].parts:
-                few_enough((len(one.of(Machine)) for one in drawn), file)
-        drawn = list(with_doubles_doubted(_of_one_cluster(drawn)))
-        machines = [part for one in drawn for part in one.of(Machine)]
+            diagram_specs.append(self._drawn(diagram, prose, file, said_as))
+            if diagram_specs[-1].parts:
+                few_enough((len(spec.of(Machine)) for spec in diagram_specs), file)
+        diagram_specs = list(with_doubles_doubted(_of_one_cluster(diagram_specs)))
+        machines = [part for spec in diagram_specs for part in spec.of(Machine)]
         tables = beside(rows, machines)
-        if not any(one.parts for one in (*drawn, tables)):
-            said = "; ".join(text for one in drawn for text in one.left_out[:5])
+        if not any(spec.parts for spec in (*diagram_specs, tables)):
+            skipped = "; ".join(text for spec in diagram_specs for text in spec.left_out[:5])
             hint = "name machine boxes like cp-1 or worker-1"
             raise InputError.single(
-                file, f"no machines found in the diagram ({said})", hint, document.diagrams[0].line
+                file, f"no machines found in the diagram ({skipped})", hint, document.diagrams[0].line
             )
-        beside_it = any(VAULT.search(row.name) and not row.get("role") for row in rows)
-        spoken = replace(words.stated(vault=not beside_it), sketch=True)
-        return merge([*drawn, tables, _sized(machines, drawn, words), replace(printed, parts=()), spoken])
+        has_external_vault = any(VAULT.search(row.name) and not row.get("role") for row in rows)
+        prose_spec = replace(prose.stated(vault=not has_external_vault), sketch=True)
+        return merge(
+            [
+                *diagram_specs,
+                tables,
+                _sized(machines, diagram_specs, prose),
+                replace(printed, parts=()),
+                prose_spec,
+            ]
+        )
 
     def _drawn(self, diagram: Diagram, words: Words, file: str, said_as: Mapping[str, str]) -> Stated:
-        """What one drawing states; what of it cannot be read, or is of another kind, is left out by name."""
+        """Import one diagram, listing any unreadable or unsupported content as skipped."""
         name = Path(file).name
         try:
             reader = plantuml.read if diagram.kind == plantuml.KIND else read
@@ -90,34 +91,38 @@ class Drawn:
 
 
 def _of_one_cluster(drawn: list[Stated]) -> list[Stated]:
-    """The drawings without machines of those whose control plane is another than that of the one that says most."""
+    """Skip diagrams whose control plane differs from that of the most detailed diagram."""
 
-    def masters(one: Stated) -> list[Part]:
+    def find_control_planes(one: Stated) -> list[Part]:
         return [part for part in one.of(Machine) if part.get("role") == "control-plane" and part.named]
 
-    def says(one: Stated) -> tuple[int, int]:
+    def detail_score(one: Stated) -> tuple[int, int]:
         return sum("address" in part.said for part in one.of(Machine)), len(one.of(Machine))
 
-    first = max((one for one in drawn if masters(one)), key=says, default=Stated())
-    kept = []
-    for one in drawn:
-        own = masters(one)
-        if own and not any(same_machine(part, other) for part in own for other in masters(first)):
-            called = ", ".join(part.name for part in own[:3])
-            why = "it shows a different cluster, or the imported cluster with different machine names"
-            one = Stated(left_out=(*one.left_out, f"{own[0].where}: the diagram with {called}: {why}"))
-        kept.append(one)
-    return kept
+    first = max((spec for spec in drawn if find_control_planes(spec)), key=detail_score, default=Stated())
+    selected = []
+    for spec in drawn:
+        control_planes = find_control_planes(spec)
+        if control_planes and not any(
+            same_machine(part, other) for part in control_planes for other in find_control_planes(first)
+        ):
+            names = ", ".join(part.name for part in control_planes[:3])
+            reason = "it shows a different cluster, or the imported cluster with different machine names"
+            spec = Stated(
+                left_out=(*spec.left_out, f"{control_planes[0].where}: the diagram with {names}: {reason}")
+            )
+        selected.append(spec)
+    return selected
 
 
 def _sized(machines: Sequence[Part], drawn: Sequence[Stated], words: Words) -> Stated:
-    """The instance types that the words name for machines on AWS whose boxes name none."""
-    there = {site.name for one in drawn for site in one.of(Site) if site.get("place") == "aws-region"}
+    """Take instance types from the prose for AWS machines whose labels have none."""
+    aws_sites = {site.name for spec in drawn for site in spec.of(Site) if site.get("place") == "aws-region"}
     types = words.instance_types()
     return Stated(
         tuple(
             Part(Machine, part.name, {"instance_type": types[part.get("role")]}, words.file)
             for part in machines
-            if part.get("site") in there and part.get("role") in types and not part.get("instance_type")
+            if part.get("site") in aws_sites and part.get("role") in types and not part.get("instance_type")
         )
     )

@@ -1,4 +1,4 @@
-"""What a box is that is no machine, by its words; and what a user may say that a box is (`--as lb=load-balancer`)."""
+"""Classify boxes that are not machines, and list the kinds a user can assign (`--as lb=load-balancer`)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,6 @@ AS = {
     "service": "a service that is not modelled",
     "nothing": "left out",
 }
-"""What a box can be said to be."""
 OVERLAY = re.compile(r"kubespan|wireguard|\boverlay\b", re.IGNORECASE)
 _KINDS: tuple[tuple[str, re.Pattern[str]], ...] = (
     ("omni", re.compile(r"\bomni\b", re.IGNORECASE)),
@@ -68,11 +67,10 @@ ABOUT = {
     "service": "excluded with `--as`",
     "nothing": "excluded with `--as`",
 }
-"""Why a box is left out that is known for what it is."""
 NODE_SOFTWARE = re.compile(
     r"(?<![\w-])(?:k3s|microk8s|rke2?|k0s|kubeadm|kubelet|talos)(?![\w-])", re.IGNORECASE
 )
-"""What is drawn in a machine to say that it is one of the cluster."""
+"""Software that identifies its enclosing frame as a cluster node."""
 _BALANCERS: tuple[tuple[Any, re.Pattern[str]], ...] = (
     ("vip", re.compile(r"\bvip\b|virtual ip|kube-?vip|keepalived|metallb", re.IGNORECASE)),
     ("haproxy", re.compile(r"haproxy", re.IGNORECASE)),
@@ -83,38 +81,38 @@ CHAINS = {name: re.compile(profiles.PROFILES[name].mentions, re.IGNORECASE) for 
 CLUSTER = re.compile(
     r"\b(?:cluster|kubernetes|k8s|k3s|eks|aks|gke|rke2?|microk8s|openshift|okd)\b", re.IGNORECASE
 )
-"""What a frame is called that is one cluster, or a box that stands for it."""
+"""Titles of boxes that represent a whole cluster."""
 VAULT = re.compile(r"\bvault\b|openbao", re.IGNORECASE)
 ETCD = re.compile(r"\betcd\b", re.IGNORECASE)
 ETCD_HOST = re.compile(r"\s*etcd[-_ ]?(?:node|server|host|vm)?[-_ ]?\d+\b", re.IGNORECASE)
-"""How a machine is called that has nothing but etcd."""
+"""Names of dedicated etcd hosts."""
 OF_EVERY_NODE = re.compile(
     r"kube-?(?:api-?server|scheduler|controller|proxy|let)|kubelet|api[- ]?server|scheduler|controller[- ]manager|"
     r"kubernetes api|containerd|\bcri-?o\b|docker(?! ?hub)|talos|k3s|microk8s|rke2?\b|"
     r"\bcni\b|cilium|flannel|calico|core-?dns|\bapid\b|trustd|kubeprism",
     re.IGNORECASE,
 )
-"""What runs on machines of every cluster: nothing to say of a design."""
+"""Standard cluster software, which needs no entry in the spec."""
 
 
 def etcd_apart(hosts: Sequence[str], where: str) -> str:
-    """Gives the doubt about a design that has etcd on machines of its own."""
+    """Return the gap for a design with dedicated etcd hosts."""
     return f"voters: {where} has separate etcd hosts ({', '.join(hosts[:5])}); assuming etcd runs on the control plane"
 
 
 def kind_of(box: Node | Subgraph) -> str:
-    """Gives what a box that is no machine is by its words; nothing where they do not tell."""
+    """Return the kind of a non-machine box, or an empty string if it is unrecognised."""
     title = f"{box.label.split(chr(10))[0]} {box.id}"
     texts = {"people": title, "hypervisor": title}
-    whole = f"{box.label} {box.id}"
-    return next((kind for kind, pattern in _KINDS if pattern.search(texts.get(kind, whole))), "")
+    full_text = f"{box.label} {box.id}"
+    return next((kind for kind, pattern in _KINDS if pattern.search(texts.get(kind, full_text))), "")
 
 
 def balancer_of(label: str) -> Any:
-    """Gives the technology of a load balancer, as `LoadBalancer` has it."""
+    """Return the `LoadBalancer` technology that a label suggests."""
     return next((technology for technology, pattern in _BALANCERS if pattern.search(label)), "other")
 
 
 def chains_in(text: str) -> tuple[str, ...]:
-    """Gives the chains whose nodes a text speaks of."""
+    """Return the blockchains mentioned in a text."""
     return tuple(chain for chain, pattern in CHAINS.items() if pattern.search(text))

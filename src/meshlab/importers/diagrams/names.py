@@ -1,4 +1,4 @@
-"""Which machines a box or frame is called after: master-1, k3s-control-01, Worker Node 2, worker-1..8, 3x worker."""
+"""Parse machine names and roles from labels: master-1, k3s-control-01, Worker Node 2, worker-1..8, 3x worker."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ Role = Literal["control-plane", "worker", ""]
 
 
 def slug(text: str) -> str:
-    """Gives a text as a name: what is no letter or digit becomes one hyphen."""
+    """Lowercase a text and replace each run of non-alphanumeric characters with a hyphen."""
     return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")
 
 
@@ -44,35 +44,34 @@ _COUNT = re.compile(
 _BROKEN = re.compile(
     r"(?:planes?|nodes?|servers?|vms?|hosts?|machines?)\b(?:[-_ #]{0,2}\d{1,4})?\s*$", re.IGNORECASE
 )
-"""A second line that only ends what the first one begins: "Worker", "Nodes"."""
+"""The second line of a wrapped title, such as "Nodes" after "Worker"."""
 _PART = re.compile(
     r"\s+(?:local )?(?:nvme|ssd|hdd|disks?|storage|volumes?|osds?|gpus?|nics?)s?\s*", re.IGNORECASE
 )
-"""What stands behind a machine's name where a part of it is meant."""
+"""A suffix that refers to a machine's disk or device instead of the machine."""
 BOTH_ROLES = re.compile(
     r"\b(?:control[- ]?plane|master|server)\s*(?:[+/&,]|and)\s*(?:worker|agent)\b"
     r"|\b(?:worker|agent)\s*(?:[+/&,]|and)\s*(?:control[- ]?plane|master|server)\b(?! ?nodes)",
     re.IGNORECASE,
 )
-"""How a master is described that takes ordinary pods too."""
+"""Descriptions of a control-plane node that also runs ordinary pods."""
 _SERVER = re.compile(r"\b(?:k3s|rke2)[-_ ]servers?\b(?![-_ ]?\d)|^\W*servers?\W*$", re.IGNORECASE)
-"""What k3s and RKE2 call a control plane; their workers are agents."""
+"""k3s and RKE2 call control-plane nodes "servers" and workers "agents"."""
 _NO_MACHINE = re.compile(r"\w control$|^(?:(?:host|local|dev\w*) machine|local ?host)$", re.IGNORECASE)
-"""Titles that sound like a machine of the cluster: "Access Control", the "Host machine" that somebody types on."""
+"""Titles that only resemble cluster nodes, such as "Access Control" and "Host machine"."""
 _PROGRAM = re.compile(r"\w[-_ ](?:managers?|agents?|servers?)$|^virtual[-_ ]nodes?$", re.IGNORECASE)
-"""Titles that programs have far more often than machines: "Cert Manager", "Cilium Agent", "Git Server"."""
+"""Titles that usually denote software: "Cert Manager", "Cilium Agent", "Git Server"."""
 _OF_A_CLUSTER = re.compile(
     r"(?<![a-z])(?:k[038]s|rke2?|kubernetes|talos|swarm|master|worker|control|edge|gpu|metal|physical|dedicated)(?![a-z])",
     re.IGNORECASE,
 )
-"""What makes a machine of such a title: "k3s agent"."""
+"""Words that make such a title a machine after all, as in "k3s agent"."""
 _ROLE_LINE = re.compile(
     rf"(?:k[38]s )?(?:(?:{_CONTROL}|{_WORKER}){_NOUN}*(?:\s*(?:[+/&,]|and)\s*|\s*$)){{1,2}}", re.IGNORECASE
 )
-"""A line that says a machine's roles and no more: "Control Plane + Worker"."""
+"""A line that contains only roles, such as "Control Plane + Worker"."""
 _MOST = 1000
 _TITLE = 3
-"""A machine's title has few words before its role."""
 SOFTWARE = re.compile(
     r"etcd|vault|openbao|kube(?!rnetes)-?\w+|scheduler|controller(?!s?[-_ ]?\d)|"
     r"postgres|mysql|maria|mongo|redis|kafka|rabbit|nats|minio|ceph|longhorn|"
@@ -85,10 +84,10 @@ SOFTWARE = re.compile(
 
 @dataclass(frozen=True)
 class Named:
-    """The machines that a text names, as drawn; `role` is empty where the name does not tell it.
+    """The machines that a label denotes. `role` is empty if the name implies none.
 
-    `counted` where the text gives a number of machines and no names: these are made up. `several` where it speaks of
-    more than one and says neither how many nor which: one is named.
+    `counted` means that the names were generated from a count. `several` means that the label is a plural
+    without a count, for which one name is generated.
     """
 
     names: tuple[str, ...]
@@ -98,7 +97,7 @@ class Named:
 
 
 def machines_named(text: str) -> Named | None:
-    """Gives the machines that the title of a label, or an id, is the name of."""
+    """Parse a numbered name, range, list or count from a label's title or an id."""
     line = _plain(title(text))
     spread = _BRACKETS.search(line)
     if spread:
@@ -114,7 +113,7 @@ def machines_named(text: str) -> Named | None:
     stem = match["stem"]
     before = line[: match.start()]
     if " " in f"{stem}{match['gap']}" and len(before.split()) <= _TITLE:
-        stem = f"{before}{stem}"  # "Edge Node 1" is a title, "rack master-1" a host in its place
+        stem = f"{before}{stem}"  # keep "Edge" in "Edge Node 1", but not "rack" in "rack master-1"
     stem = _host(stem) + ("-" if match["gap"] or " " in match["stem"] else "")
     first = match["number"].lower()
     after = line[match.end() :]
@@ -138,11 +137,11 @@ def machines_named(text: str) -> Named | None:
 
 
 def unnumbered(text: str) -> Named | None:
-    """Gives the machine that a text is the name of although it has no number: "Master node", "gateway-vm"."""
+    """Parse a machine name without a number, such as "Master node" or "gateway-vm"."""
     line = _plain(title(text)).strip(" .:-")
-    one, _, other = line.partition("/")
-    if other and role_of(one) == role_of(other) != "":
-        line = one.strip()  # "Control Plane / Master Node": one thing under both its names
+    first, _, other = line.partition("/")
+    if other and role_of(first) == role_of(other) != "":
+        line = first.strip()  # synonyms, as in "Control Plane / Master Node"
     match = _UNNUMBERED.fullmatch(line)
     if match is None or _is_software(line) or _NO_MACHINE.search(line):
         return None
@@ -152,7 +151,7 @@ def unnumbered(text: str) -> Named | None:
 
 
 def with_role(text: str) -> Named | None:
-    """Gives the machine whose role stands behind its name: "Raspberry Pi (Worker)", or alone in a line below it."""
+    """Parse a name followed by a role, in parentheses ("Raspberry Pi (Worker)") or on its own line."""
     line, *others = (_plain(line) for line in text.split("\n"))
     match = _IN_BRACKETS.search(line)
     if match and (name := _host(line[: match.start()])):
@@ -164,20 +163,22 @@ def with_role(text: str) -> Named | None:
 
 
 def title(text: str) -> str:
-    """Gives the first line of a label; where that was broken off, with what ends it: "Worker", "Nodes"."""
+    """Return a label's first line, joined with the second if the title wraps."""
     first, _, rest = text.partition("\n")
     second = rest.split("\n", 1)[0]
     return f"{first} {second.strip()}" if role_of(first) and _BROKEN.match(second.strip()) else first
 
 
 def host_like(text: str) -> str:
-    """Gives the host's name that a text is, where it is one word that ends in a number: ``infra-0``; else nothing."""
+    """Return the hostname in a one-word title that ends in a digit (``infra-0``), or an empty string."""
     line = _plain(text.split("\n", 1)[0]).strip()
-    return "" if _is_software(line) else _host(line) if re.fullmatch(r"[A-Za-z][\w.-]*\d", line) else ""
+    if _is_software(line) or not re.fullmatch(r"[A-Za-z][\w.-]*\d", line):
+        return ""
+    return _host(line)
 
 
 def role_of(text: str) -> Role:
-    """Gives the role that a name, a label or a frame's title tells of; nothing where it tells both or neither."""
+    """Return the role that a text mentions, or an empty string if it mentions both or neither."""
     control = re.search(rf"(?<![a-z])(?:{_CONTROL})(?![a-z])", text, re.IGNORECASE)
     worker = re.search(rf"(?<![a-z])(?:{_WORKER})(?![a-z])", text, re.IGNORECASE)
     if bool(control) == bool(worker):
@@ -186,7 +187,7 @@ def role_of(text: str) -> Role:
 
 
 def first_role(text: str) -> Role:
-    """Gives the role of a machine that may have both: "Control Plane + Worker" is a master that takes pods."""
+    """Return the role in a text, treating "Control Plane + Worker" as control plane."""
     if _NO_MACHINE.search(text.strip()):
         return ""
     return role_of(text) or ("control-plane" if BOTH_ROLES.search(text) or _SERVER.search(text) else "")
@@ -203,7 +204,7 @@ def _counted(match: re.Match[str]) -> Named | None:
 
 
 def _is_spread(between: str, after: str) -> bool:
-    """A single dash means "up to" only where nothing is between the numbers but it: "worker 1-8", "node-1 - node-4"."""
+    """Return whether a separator denotes a range. A dash must be followed by a number or a numbered name."""
     return between.strip() not in "-–—" or bool(re.match(r"\s*[-–—]\s*(?:\d|[a-z][\w-]*\d)", after, re.I))
 
 
@@ -212,12 +213,11 @@ def _is_software(text: str) -> bool:
 
 
 def _plain(line: str) -> str:
-    """A line without mark-up and what stands in brackets after a name."""
+    """Remove markup, IP addresses and most non-ASCII characters."""
     line = re.sub(r"<[^>]{1,40}>|[*`]{1,3}", "", line)
     line = _ADDRESS.sub(" ", line) if _ADDRESS.sub("", line).strip() else line
     return re.sub(r"[^\x00-\x7f–—…×]+", " ", line).strip()
 
 
 def _host(text: str) -> str:
-    """A name as a host can have it: lower case, dashes."""
     return re.sub(r"[^a-z0-9.]+", "-", text.strip().lower()).strip("-.")

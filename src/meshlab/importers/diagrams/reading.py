@@ -1,4 +1,4 @@
-"""What one drawing says: its machines and where they are, what runs on them, what joins them, what is left out."""
+"""Interpret one parsed diagram as machines, sites, workloads and links."""
 
 from __future__ import annotations
 
@@ -25,27 +25,19 @@ _ENDPOINT = re.compile(r"(?:https://)?([\w-]+(?:\.[\w-]+)*\.siderolabs\.(?:io|co
 _LEGEND = re.compile(r"\W*(?:legend|key)\W*", re.IGNORECASE)
 _PORT = re.compile(r"(?<!\d):(\d{2,5})\b|\bport (\d{2,5})\b")
 _OURS = re.compile(r"link \d[\d.]* ms")
-"""How an exported drawing writes a link: a number, no claim of the design."""
+"""The label that `to_mermaid` gives a link. Such an edge is not kept as an arrow to review."""
 _MOST_PAIRS = 400
 _MOST_TITLES = 5
 
 
 def read_drawing(chart: Flowchart, words: Words, file: str, said_as: Mapping[str, str]) -> Stated:
-    """Gives what a drawing states; nothing where no machine is in it.
+    """Return the partial spec of a diagram, which is empty if the diagram has no machines.
 
-    Parameters
-    ----------
-    chart
-        The drawing.
-    words
-        The prose around it, which settles what the drawing leaves open.
-    file
-        What places are named after.
-    said_as
-        What a user says that boxes are (`kinds.AS`), by their ids or labels.
+    `prose` supplies details that the diagram omits. `file` is used in source locations. `kind_overrides` maps
+    box ids or labels to the user's choice from `kinds.ASSIGNABLE_KINDS`.
     """
     named = (machines_named(box.label) or machines_named(box.id) for box in Tree(chart).boxes)
-    few_enough((len(one.names) for one in named if one), file)
+    few_enough((len(parsed.names) for parsed in named if parsed), file)
     return _Reading(chart, words, file, said_as).run()
 
 
@@ -89,28 +81,32 @@ class _Reading:
         links, drawn = self._edges()
         parts = (*self.sites.parts.values(), *self.sites.zones.values(), *self.parts, *links)
         labels = [box.label for box in self.tree.boxes if self.said_as.get(box.id) != "nothing"]
-        spoken = Words(";\n\n".join(label.replace("\n", "; ") for label in labels), self.file).stated()
+        label_spec = Words(";\n\n".join(label.replace("\n", "; ") for label in labels), self.file).stated()
         return Stated(
             united(parts),
-            spoken.versions,
-            spoken.networks,
-            spoken.settings,
+            label_spec.versions,
+            label_spec.networks,
+            label_spec.settings,
             drawn=drawn,
             left_out=tuple(self.left_out),
             questions=tuple(self.questions),
-            places=dict.fromkeys((*spoken.versions, *spoken.networks, *spoken.settings), self.file),
-            doubts=(*spoken.doubts, *self._etcd_apart()),
+            places=dict.fromkeys(
+                (*label_spec.versions, *label_spec.networks, *label_spec.settings), self.file
+            ),
+            doubts=(*label_spec.doubts, *self._etcd_apart()),
         )
 
     def _etcd_apart(self) -> Iterator[str]:
-        """A doubt where hosts with addresses of their own are called after etcd."""
-        apart = [
+        """Yield a gap if the diagram has dedicated etcd hosts with their own addresses."""
+        etcd_hosts = [
             node
             for node in self.chart.nodes
             if node.id not in self.names and kinds.ETCD_HOST.match(node.label) and addresses(node.label)
         ]
-        if apart:
-            yield kinds.etcd_apart([node.label.split("\n")[0] for node in apart], self._at(apart[0]))
+        if etcd_hosts:
+            yield kinds.etcd_apart(
+                [node.label.split("\n")[0] for node in etcd_hosts], self._at(etcd_hosts[0])
+            )
 
     # -- machines
 
@@ -136,44 +132,40 @@ class _Reading:
     def _machine(self, box: Box, named: Named, site: str, zone: str) -> None:
         inside = self.tree.within(box) if isinstance(box, Subgraph) else []
         text = "\n".join((box.label, *(other.label for other in inside)))
-        said: dict[str, Any] = {"site": site, "zone": zone, **machine_facts(box.label)}
-        if "address" not in said:
-            said["address"] = short_address(box.label, [frame.label for frame in self.tree.around(box)])
-        doubts: list[str] = []
+        fields: dict[str, Any] = {"site": site, "zone": zone, **machine_facts(box.label)}
+        if "address" not in fields:
+            fields["address"] = short_address(box.label, [frame.label for frame in self.tree.around(box)])
+        gaps: list[str] = []
         if named.counted:
-            doubts.append(
+            gaps.append(
                 f"name: the design gives only a machine count; generated the names {named.names[0]} …"
             )
         if named.several:
-            doubts.append("machines: the design mentions several without a count; assuming one")
+            gaps.append("machines: the design mentions several without a count; assuming one")
         if len(named.names) > 1:
-            said.pop("address", None)
-            doubts += _of_each(box.label, said, len(named.names))
+            fields.pop("address", None)
+            gaps += _of_each(box.label, fields, len(named.names))
         role = named.role or self._role_around(box)
-        framed = next(
-            (
-                found.role
-                for frame in self.tree.around(box)
-                if (found := unnumbered(frame.label)) and found.role
-            ),
-            role,
-        )
-        if role and framed != role:
-            doubts.append(f"role: the name suggests {role}, the enclosing group {framed}; using the group's")
-            role = framed
+        frame_names = (unnumbered(frame.label) for frame in self.tree.around(box))
+        frame_role = next((parsed.role for parsed in frame_names if parsed and parsed.role), role)
+        if role and frame_role != role:
+            gaps.append(
+                f"role: the name suggests {role}, the enclosing group {frame_role}; using the group's"
+            )
+            role = frame_role
         if role:
-            said["role"] = role
-        said = {key: value for key, value in said.items() if value != ""}
+            fields["role"] = role
+        fields = {key: value for key, value in fields.items() if value != ""}
         where = self._at(box)
         known = not named.counted and not named.several
-        self.parts += [Part(c.Machine, name, said, where, tuple(doubts), named=known) for name in named.names]
+        self.parts += [Part(c.Machine, name, fields, where, tuple(gaps), named=known) for name in named.names]
         self._runs(text, named.names, where)
         for other in (o for o in inside if isinstance(o, Node)):
             self.names[other.id] = named.names
             self._application(other, named.names)
 
     def _role_around(self, box: Box) -> str:
-        """The role of a machine whose name does not tell it: by its label, else the nearest frame that does."""
+        """Infer a machine's role from its label, or from the nearest frame that mentions one."""
         for text in (box.label, *(f"{frame.label} {frame.id}" for frame in self.tree.around(box))):
             if role := first_role(text):
                 return role
@@ -183,17 +175,17 @@ class _Reading:
         if kinds.ETCD.search(text):
             self.parts.append(Part(c.RaftGroup, "etcd", {"voters": machines}, where))
         if kinds.VAULT.search(text):
-            said = {"role": "vault", "machines": machines}
-            self.parts.append(Part(c.Workload, "vault-server", said, where))
+            fields = {"role": "vault", "machines": machines}
+            self.parts.append(Part(c.Workload, "vault-server", fields, where))
         for chain in kinds.chains_in(text):
-            said = {"role": chain, "machines": machines}
+            fields = {"role": chain, "machines": machines}
             drawn = f"role: {chain.capitalize()} appears in the diagram but not in the text"
-            unsaid = f"{drawn}; following the diagram"
-            doubts = () if not self.words.text.strip() or self.words.says(chain) else (unsaid,)
-            self.parts.append(Part(c.Workload, chain, said, where, doubts))
+            gap = f"{drawn}; following the diagram"
+            gaps = () if not self.words.text.strip() or self.words.says(chain) else (gap,)
+            self.parts.append(Part(c.Workload, chain, fields, where, gaps))
 
     def _application(self, box: Node, machines: tuple[str, ...]) -> None:
-        """Any other pod that is drawn in a machine."""
+        """Import any other box inside a machine as an application."""
         line = box.label.split("\n", 1)[0]
         first_two = " ".join(box.label.split("\n")[:2])
         known = (kinds.ETCD, kinds.VAULT, kinds.OF_EVERY_NODE, *kinds.CHAINS.values())
@@ -208,7 +200,7 @@ class _Reading:
     def _frame(self, frame: Subgraph) -> None:
         inside = self.tree.within(frame)
         machines = tuple(name for box in inside if box.id in self.hosts for name in self.hosts[box.id].names)
-        if frame.id in self.names or any(around.id in self.hosts for around in self.tree.around(frame)):
+        if frame.id in self.names or any(ancestor.id in self.hosts for ancestor in self.tree.around(frame)):
             return
         if self._is(frame, "overlay"):
             self._overlay(frame)
@@ -218,13 +210,13 @@ class _Reading:
             self.names[frame.id] = (self.sites.frames[frame.id],)
             if role_of(f"{frame.label} {frame.id}") or _SCALING.search(frame.label):
                 self._group(frame, machines)
-        elif len(set(machines)) < len(
-            {m for named in self.hosts.values() for m in named.names}
-        ) or self._site_above(frame):
-            self._group(frame, machines)
+        else:
+            all_machines = {name for named in self.hosts.values() for name in named.names}
+            if len(set(machines)) < len(all_machines) or self._site_above(frame):
+                self._group(frame, machines)
 
     def _empty(self, frame: Subgraph) -> None:
-        """A frame with nothing in it that was taken is left out as a whole."""
+        """Report a frame once if none of its contents were imported."""
         inside = self.tree.within(frame)
         if frame in self.clusters[1:]:
             first = self.clusters[0]
@@ -235,14 +227,14 @@ class _Reading:
             )
         elif self._untaken(frame) and not any(map(self._untaken, self.tree.around(frame))):
             titles = [box.label.split("\n")[0][:30] for box in inside if isinstance(box, Node)]
-            said = f"{', '.join(titles[:_MOST_TITLES])}{', …' * (len(titles) > _MOST_TITLES)}"
-            self._leave(frame, f"contains no machines ({said})" if titles else "empty group")
+            contents = f"{', '.join(titles[:_MOST_TITLES])}{', …' * (len(titles) > _MOST_TITLES)}"
+            self._leave(frame, f"contains no machines ({contents})" if titles else "empty group")
 
     def _site_above(self, frame: Subgraph) -> bool:
-        return any(around.id in self.sites.frames for around in self.tree.around(frame))
+        return any(ancestor.id in self.sites.frames for ancestor in self.tree.around(frame))
 
     def _group(self, frame: Subgraph, machines: tuple[str, ...]) -> None:
-        """A frame around some of the machines: called by what is in it, else by its title."""
+        """Add a machine group, named after its members' role or the frame's title."""
         roles = {part.get("role") for part in self.parts if part.kind is c.Machine and part.name in machines}
         plain = (
             {"control-plane": "control-plane", "worker": "workers"}.get(*roles) if len(roles) == 1 else None
@@ -256,8 +248,8 @@ class _Reading:
         )
         self.names[frame.id] = (name,)
         technology = "autoscaling-group" if _SCALING.search(frame.label) else "pool"
-        said = {"technology": technology, "machines": tuple(dict.fromkeys(machines))}
-        self.parts.append(Part(c.MachineGroup, name, said, self._at(frame)))
+        fields = {"technology": technology, "machines": tuple(dict.fromkeys(machines))}
+        self.parts.append(Part(c.MachineGroup, name, fields, self._at(frame)))
 
     def _known(self, node: Node) -> None:
         if node.id in self.names:
@@ -274,7 +266,7 @@ class _Reading:
                 self._balancer(node)
 
     def _unknown(self, node: Node) -> None:
-        """Says of a box that was not taken why, unless its frame is left out as a whole."""
+        """Report why a node was skipped, unless its whole frame was."""
         if node.id in self.names or any(map(self._untaken, self.tree.around(node))):
             return
         match self._kind(node):
@@ -294,7 +286,7 @@ class _Reading:
         return self.said_as.get(node.id) or kinds.kind_of(node)
 
     def _untaken(self, frame: Subgraph) -> bool:
-        """Whether a frame is left out as a whole, so that its boxes need no word each."""
+        """Return whether neither a frame nor any of its contents was imported."""
         return not any(box.id in self.names for box in (frame, *self.tree.within(frame)))
 
     def _is(self, box: Box, kind: str) -> bool:
@@ -305,53 +297,53 @@ class _Reading:
     def _overlay(self, box: Box) -> None:
         self.names[box.id] = ("kubespan",)
         prefix = Words(box.label).prefix()
-        said = {"claimed_prefix": prefix} if prefix else {}
-        self.parts.append(Part(c.Overlay, "kubespan", said, self._at(box)))
+        fields = {"claimed_prefix": prefix} if prefix else {}
+        self.parts.append(Part(c.Overlay, "kubespan", fields, self._at(box)))
 
     def _omni(self, node: Node) -> None:
         self.names[node.id] = ("omni",)
-        said: dict[str, Any] = {"hosted": "self" if re.search(r"self[- ]?host", node.label, re.I) else "saas"}
+        fields: dict[str, Any] = {
+            "hosted": "self" if re.search(r"self[- ]?host", node.label, re.I) else "saas"
+        }
         if endpoint := _ENDPOINT.search(node.label):
-            said["endpoint"] = f"https://{endpoint[1]}"
+            fields["endpoint"] = f"https://{endpoint[1]}"
         keys = self.words.omni_holds_keys()
         if keys is not None:
-            said["disk_encryption"] = keys
-        self.parts.append(Part(c.Orchestrator, "omni", said, self._at(node)))
+            fields["disk_encryption"] = keys
+        self.parts.append(Part(c.Orchestrator, "omni", fields, self._at(node)))
 
     def _balancer(self, node: Node) -> None:
-        """A load balancer before the machines that its arrows go to; a virtual address is held by its masters."""
-        masters = {part.name for part in self.parts if part.get("role") == "control-plane"}
-        ahead, behind = (
-            [
-                name
-                for edge in self.chart.edges
-                if node.id == (edge.source, edge.target)[end]
-                for name in self._machines_at((edge.target, edge.source)[end])
-            ]
-            for end in (0, 1)
-        )
-        holders = [name for name in (*ahead, *behind) if name in masters]
-        targets = ahead
+        """Add a load balancer whose targets follow its arrows. A virtual IP prefers control-plane nodes."""
+        control_planes = {part.name for part in self.parts if part.get("role") == "control-plane"}
+        outgoing: list[str] = []
+        incoming: list[str] = []
+        for edge in self.chart.edges:
+            if edge.source == node.id:
+                outgoing += self._machines_at(edge.target)
+            if edge.target == node.id:
+                incoming += self._machines_at(edge.source)
+        holders = [name for name in (*outgoing, *incoming) if name in control_planes]
+        targets = outgoing
         if kinds.balancer_of(node.label) == "vip":
-            beside = [name for frame in self.tree.around(node)[:1] for name in self._machines_at(frame.id)]
-            targets = holders or ahead or [name for name in beside if name in masters]
+            siblings = [name for frame in self.tree.around(node)[:1] for name in self._machines_at(frame.id)]
+            targets = holders or outgoing or [name for name in siblings if name in control_planes]
         if not targets:
             return
         name = slug(node.label.split("\n")[0].split("(")[0])[:40] or node.id
-        said: dict[str, Any] = {
+        fields: dict[str, Any] = {
             "technology": kinds.balancer_of(node.label),
             "targets": tuple(dict.fromkeys(targets)),
         }
         if known := addresses(node.label):
-            said["address"] = known[0]
+            fields["address"] = known[0]
         ports = tuple(int(a or b) for a, b in _PORT.findall(node.label))
-        if ports or not masters & set(targets):
-            said["ports"] = ports or (443,)
+        if ports or not control_planes & set(targets):
+            fields["ports"] = ports or (443,)
         self.names[node.id] = (name,)
-        self.parts.append(Part(c.LoadBalancer, name, said, self._at(node)))
+        self.parts.append(Part(c.LoadBalancer, name, fields, self._at(node)))
 
     def _machines_at(self, id_: str) -> tuple[str, ...]:
-        """The machines that an arrow's end stands for: a machine, or all in a frame."""
+        """Return the machines of a box, or all machines inside a frame."""
         if id_ in self.hosts:
             return self.hosts[id_].names
         frame = next((frame for frame in self.chart.subgraphs if frame.id == id_), None)
@@ -365,18 +357,18 @@ class _Reading:
         drawn: list[c.DrawnEdge] = []
         for edge in self.chart.edges:
             ends = self._places(edge)
-            said, doubts = link_facts(edge.label)
-            if said and ends:
+            fields, gaps = link_facts(edge.label)
+            if fields and ends:
                 a, b = ends
                 links.append(
-                    Part(c.Link, f"{a}--{b}", {"a": a, "b": b, **said}, f"{self.file}:{edge.line}", doubts)
+                    Part(c.Link, f"{a}--{b}", {"a": a, "b": b, **fields}, f"{self.file}:{edge.line}", gaps)
                 )
-            if not (said and ends and _OURS.fullmatch(edge.label)):
+            if not (fields and ends and _OURS.fullmatch(edge.label)):
                 drawn += self._drawn(edge)
         return links, tuple(dict.fromkeys(drawn))
 
     def _drawn(self, edge: Edge) -> Iterator[c.DrawnEdge]:
-        """An arrow between what the drawing's boxes became: one for each pair, unless they are one thing."""
+        """Yield an arrow for each pair of distinct components that an edge connects."""
         pairs = list(product(self.names.get(edge.source, ()), self.names.get(edge.target, ())))
         if len(pairs) > _MOST_PAIRS:
             self.left_out.append(
@@ -388,7 +380,7 @@ class _Reading:
                 yield c.DrawnEdge(source, target, " ".join(edge.label.split()), edge.both)
 
     def _places(self, edge: Edge) -> tuple[str, str] | None:
-        """The two places that an arrow joins, where these are two."""
+        """Return the sites or zones that an edge connects, if they differ."""
         machines = {part.name: part for part in self.parts if part.kind is c.Machine}
         places = []
         for end in (edge.source, edge.target):
@@ -398,32 +390,32 @@ class _Reading:
         known = {*self.sites.parts, *self.sites.zones}
         return (places[0], places[1]) if len(set(places) & known) == 2 else None
 
-    # -- what is left out
+    # -- skipped elements
 
     def _at(self, box: Box) -> str:
         return f"{self.file}:{box.line}"
 
     def _leave(self, box: Box, why: str) -> None:
         first = box.label.split("\n")[0][:60]
-        called = repr(box.id[:60]) if first == box.id else f"{box.id[:60]!r} ({first})"
+        description = repr(box.id[:60]) if first == box.id else f"{box.id[:60]!r} ({first})"
         arrows = sum(box.id in (edge.source, edge.target) for edge in self.chart.edges)
-        with_them = (
+        arrow_note = (
             f", with {arrows} arrow{'s' if arrows > 1 else ''}" if arrows and box.id not in self.names else ""
         )
-        self.left_out.append(f"{self._at(box)}: {called}{with_them}: {why}")
+        self.left_out.append(f"{self._at(box)}: {description}{arrow_note}: {why}")
 
 
 def _of_each(label: str, said: dict[str, Any], machines: int) -> Iterator[str]:
-    """What a label of several machines says of their sizes: of each, or of all together, which says nothing of one."""
-    together = re.search(r"\btotal\b|\btogether\b|\bcombined\b|\bin all\b", label, re.IGNORECASE)
+    """Remove sizes labelled as totals of several machines, and yield a gap for each ambiguous size."""
+    is_total = re.search(r"\btotal\b|\btogether\b|\bcombined\b|\bin all\b", label, re.IGNORECASE)
     for key in [key for key in ("cores", "memory") if key in said]:
-        if together:
+        if is_total:
             del said[key]
         elif not re.search(r"\beach\b|\bper\b|\ba node\b", label, re.IGNORECASE):
             yield f"{key}: the design gives one value for {machines} machines; assuming it is per machine"
 
 
 def _said(box: Box, said_as: Mapping[str, str]) -> list[str]:
-    """What a user says that a box is, by its id or the first line of its label."""
+    """Look up the user's kind for a box by its id or the first line of its label."""
     keys = (box.id, box.label.split("\n")[0].strip())
     return [said_as[key] for key in keys if key in said_as][:1]

@@ -1,4 +1,4 @@
-"""Boxes that are no machines and say what others are: "master node" and "worker node", with arrows to hosts."""
+"""Detect boxes such as "master node" that only assign a role to the hosts they point to."""
 
 from __future__ import annotations
 
@@ -11,29 +11,29 @@ from meshlab.importers.mermaid import Node
 
 
 def told_by_arrows(tree: Tree) -> tuple[frozenset[str], Mapping[str, Named]]:
-    """Gives the ids of the boxes that only name a role, and the hosts that they point to, by their ids.
+    """Return the ids of the role boxes, and the hosts they point to by id.
 
-    Nothing where not both roles are drawn so: a lone "master node" with arrows to hosts is a machine itself.
+    Both roles must be drawn this way. A lone "master node" with arrows to hosts is itself a machine.
     """
     nodes = {node.id: node for node in tree.chart.nodes}
     roles: dict[str, Role] = {}
-    found: dict[str, Named] = {}
+    hosts: dict[str, Named] = {}
     for node in tree.chart.nodes:
         plain = unnumbered(node.label)
         if plain is None or not plain.role:
             continue
-        ends = [
+        targets = [
             nodes[edge.target] for edge in tree.chart.edges if edge.source == node.id and edge.target in nodes
         ]
-        for end in ends:
-            if name := _host(end):
+        for target in targets:
+            if name := _host(target):
                 roles[node.id] = plain.role
-                found[end.id] = Named((name,), plain.role)
-    return (frozenset(roles), found) if len(set(roles.values())) == 2 else (frozenset(), {})
+                hosts[target.id] = Named((name,), plain.role)
+    return (frozenset(roles), hosts) if len(set(roles.values())) == 2 else (frozenset(), {})
 
 
 def _host(node: Node) -> str:
-    """The name of a box that is a host by its look: one word with an address, or with a number at its end."""
+    """Return the hostname of a one-word box that has an address or ends in a digit."""
     if machines_named(node.label) or unnumbered(node.label):
         return ""
     word = node.label.split("\n", 1)[0].strip()

@@ -1,4 +1,4 @@
-"""The boxes of a drawing as a tree of frames."""
+"""The nesting of a diagram's nodes and subgraphs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Box = Node | Subgraph
 
 @dataclass(frozen=True)
 class Tree:
-    """The boxes of a drawing with the frames around them."""
+    """Ancestor and descendant lookups for a flowchart."""
 
     chart: Flowchart
 
@@ -22,16 +22,16 @@ class Tree:
         return (*self.chart.nodes, *self.chart.subgraphs)
 
     def around(self, box: Box) -> list[Subgraph]:
-        """Gives the frames around a box, innermost first."""
-        found: list[Subgraph] = []
+        """Return the frames that enclose a box, innermost first."""
+        frames: list[Subgraph] = []
         parent = box.parent
-        while parent in self._frames and self._frames[parent] not in found:
-            found.append(self._frames[parent])
+        while parent in self._frames and self._frames[parent] not in frames:
+            frames.append(self._frames[parent])
             parent = self._frames[parent].parent
-        return found
+        return frames
 
     def within(self, frame: Subgraph) -> list[Box]:
-        """Gives the boxes and frames in a frame, at any depth."""
+        """Return the boxes inside a frame, at any depth."""
         return self._inside.get(frame.id, [])
 
     @cached_property
@@ -40,8 +40,8 @@ class Tree:
 
     @cached_property
     def _inside(self) -> dict[str, list[Box]]:
-        found: dict[str, list[Box]] = {}
+        by_frame: dict[str, list[Box]] = {}
         for box in self.boxes:
             for frame in self.around(box):
-                found.setdefault(frame.id, []).append(box)
-        return found
+                by_frame.setdefault(frame.id, []).append(box)
+        return by_frame

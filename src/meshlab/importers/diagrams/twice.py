@@ -1,4 +1,4 @@
-"""Machines that may be drawn twice: a box that is called "GPU Node" does not say which one it is."""
+"""Flag machines with generic names, such as "GPU Node", that may have been drawn twice."""
 
 from __future__ import annotations
 
@@ -11,33 +11,34 @@ from meshlab.model.components import Machine
 
 
 def with_doubles_doubted(drawings: Sequence[Stated]) -> Iterator[Stated]:
-    """Gives the drawings with a doubt at each machine without a name of its own that may be an earlier one.
+    """Add a gap to each unnumbered machine that may duplicate another.
 
-    Such a one is in an earlier drawing, and not in this one; or in this one, called alike and at the other end of an
-    arrow, as where the network below and the overlay above both show it.
+    The other machine either appears only in an earlier diagram, or has a similar name and is joined by an
+    arrow. The latter is common when a diagram shows both the physical network and the overlay.
     """
     earlier: dict[str, Part] = {}
     for drawing in drawings:
         machines = drawing.of(Machine)
-        again = same_machines(tuple(earlier.values()), machines)
-        shown = {first.name for first, _ in again}
-        known = {second.name for _, second in again}
+        matches = same_machines(tuple(earlier.values()), machines)
+        shown = {first.name for first, _ in matches}
+        known = {second.name for _, second in matches}
         absent = [part for part in earlier.values() if part.name not in shown]
         new = [part for part in machines if part.name not in known]
         namesakes = _namesakes(drawing)
-        doubted = {
-            part.name: _doubted(part, other)
-            for part in new
-            if unnumbered(part.name)
-            and (other := namesakes.get(part.name) or next((one for one in absent if fits(one, part)), None))
-        }
-        parts = (doubted.get(part.name, part) if part.kind is Machine else part for part in drawing.parts)
+        flagged: dict[str, Part] = {}
+        for part in new:
+            if not unnumbered(part.name):
+                continue
+            compatible = (candidate for candidate in absent if fits(candidate, part))
+            if other := namesakes.get(part.name) or next(compatible, None):
+                flagged[part.name] = _doubted(part, other)
+        parts = (flagged.get(part.name, part) if part.kind is Machine else part for part in drawing.parts)
         yield replace(drawing, parts=tuple(parts))
         earlier |= {part.name: part for part in new}
 
 
 def _namesakes(drawing: Stated) -> dict[str, Part]:
-    """For each name, the machine at the other end of an arrow whose name it ends with."""
+    """Map each machine name to a connected machine whose name is its suffix."""
     machines = {part.name: part for part in drawing.of(Machine)}
     return {
         name: machines[other]
@@ -48,7 +49,7 @@ def _namesakes(drawing: Stated) -> dict[str, Part]:
 
 
 def _doubted(part: Part, other: Part) -> Part:
-    doubt = (
+    gap = (
         f"machines: possible duplicate of {other.where}; assuming a separate machine (exclude it with `--as`)"
     )
-    return replace(part, doubts=(*part.doubts, doubt))
+    return replace(part, doubts=(*part.doubts, gap))

@@ -1,4 +1,4 @@
-"""Which place a text speaks of: a region of AWS, another cloud, a data centre; a zone of it."""
+"""Recognise AWS regions, other clouds, data centres and zones in free text."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _PROVIDERS: dict[str, tuple[str, str]] = {
     "Exoscale": (r"exoscale", r"[a-z]{2}-[a-z]{3}-\d"),
     "OpenStack": (r"openstack", r"region\w+"),
 }
-"""How each provider is called in drawings, and how its regions are (empty: not told by their form)."""
+"""Patterns for each provider's name and regions. The latter is empty if regions have no recognisable format."""
 _CLOUD = re.compile(r"\b(?:public |private )?cloud\b|\bvpc\b|\bvps\b", re.IGNORECASE)
 _DATACENTRE = re.compile(
     r"bare[- ]?metal|data[ -]?cent(?:re|er)s?|\bdc\b|\bdc-?\d+\b|on[- ]?prem\w*|\bcolo\w*|\bracks?\b|"
@@ -56,7 +56,7 @@ _ZONE = re.compile(r"\b(?:az|(?:availability[- ]?)?zone)[-_ ]?([a-f]|\d)\b", re.
 
 @dataclass(frozen=True)
 class Where:
-    """What a text says of a place; empty where it says nothing. `zone` is its letter or number, or its whole name."""
+    """The location details in a text. Unknown fields are empty. `zone` is a letter, number or full name."""
 
     place: Literal["aws-region", "cloud", "datacentre", ""] = ""
     region: str = ""
@@ -66,20 +66,24 @@ class Where:
 
     @property
     def exact(self) -> bool:
-        """Whether it tells this place from others of its kind."""
+        """Whether the hint identifies a specific site."""
         return bool(self.region or self.name)
 
 
 def where(text: str) -> Where:
-    """Gives the place that a frame's title, a label or a sentence speaks of."""
+    """Parse the location mentioned in a title, label or sentence."""
     letter = _ZONE.search(text)
     zone = letter[1].lower() if letter else ""
-    for provider, (called, regions) in _PROVIDERS.items():
-        if re.search(called, text, re.IGNORECASE):
+    for provider, (name_pattern, regions) in _PROVIDERS.items():
+        if re.search(name_pattern, text, re.IGNORECASE):
             region = re.search(rf"(?<![\w-])(?:{regions})(?![\w])", text) if regions else None
             return Where("cloud", region[0] if region else "", provider, "", zone)
     if region := _AWS_REGION.search(text):
-        letters = {letter for there, letter in aws_places(text) if there == region[1] and letter}
+        letters = {
+            letter
+            for mentioned_region, letter in aws_places(text)
+            if mentioned_region == region[1] and letter
+        }
         return Where("aws-region", region[1], "", "", letters.pop() if len(letters) == 1 else as_letter(zone))
     if _AWS.search(text):
         return Where("aws-region", zone=as_letter(zone))
@@ -91,12 +95,12 @@ def where(text: str) -> Where:
 
 
 def aws_places(text: str) -> set[tuple[str, str]]:
-    """Gives every region of AWS that a text names, each with the letter of the zone or without."""
+    """Return each AWS region in a text, paired with its zone letter or an empty string."""
     return {(match[1], match[2] or "") for match in _AWS_REGION.finditer(text)}
 
 
 def _own_name(text: str) -> str:
-    """What a data centre is called: "dc-2", "lyon" of "Data centre Lyon"; nothing where it has no name."""
+    """Return a name such as "dc-2", or "lyon" for "Data centre Lyon". Empty if there is none."""
     line = text.split("\n", 1)[0]
     if numbered := re.search(r"\bdc-?\d+\b|\b[a-z][a-z0-9.]*-\d+\b", line):
         return numbered[0].lower()
@@ -105,7 +109,7 @@ def _own_name(text: str) -> str:
 
 
 def as_letter(zone: str) -> str:
-    """AWS names zones by letters; drawings number them too."""
-    return (
-        "abcdef"[int(zone) - 1] if zone.isdigit() and 1 <= int(zone) <= 6 else "" if zone.isdigit() else zone
-    )
+    """Convert a zone number to an AWS zone letter."""
+    if not zone.isdigit():
+        return zone
+    return "abcdef"[int(zone) - 1] if 1 <= int(zone) <= 6 else ""

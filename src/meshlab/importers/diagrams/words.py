@@ -1,4 +1,4 @@
-"""What the prose around a drawing states of the whole cluster: versions, CNI, ranges, seal, what is switched off."""
+"""Extract versions, the CNI, CIDRs, the Vault seal and disabled features from a document's prose."""
 
 from __future__ import annotations
 
@@ -19,14 +19,13 @@ _CNI = {
 }
 _NOT = r"\b(?:no|not|never|without|instead of|rather than|replac(?:es?|ing)|disabl(?:es?|ed|ing)|drop(?:s|ped)?)\b"
 _GONE = r"\b(?:not|never|off|disabled|unused|removed|replaced|dropped|gone)\b"
-"""What denies a thing: before it, and after it."""
 _VERSION = r"\s*(?:linux|os)?\s*(?:version|release)?\s*[-:=(|]?\s*v?(\d+\.\d+(?:\.\d+(?:-[a-z]+\.\d+)?)?)(?![\w.]*\d)"
 _SENTENCE = re.compile(r"(?<=[.;!?])\s+|\n\s*\n|\n\s*[-*#|]|\s+[-–—]\s+")
 _RANGE = r"\d+(?:\.\d+){3}/\d+"
 _BOTH_ROLES = re.compile(
     rf"(?:^|[;|])[^;|]{{0,30}}?(?:{BOTH_ROLES.pattern})\W{{0,5}}(?:[;|]|$)", re.IGNORECASE
 )
-"""A line of a label or a cell of a table, unlike a sentence that speaks of masters and workers."""
+"""Matches a label line or table cell, but not a sentence about masters and workers."""
 _ROLES = {"control-plane": r"\b(?:control[- ]?planes?|masters?)\b", "worker": r"\bworkers?\b"}
 _KMS = re.compile(r"\b(?:aws[- ]?kms|awskms|amazon kms)\b", re.IGNORECASE)
 
@@ -43,48 +42,49 @@ class Words:
         ]
 
     def says(self, pattern: str) -> bool:
-        """Whether some sentence has this and does not deny it."""
+        """Return whether any sentence mentions the pattern without negating it."""
         return any(not _denied(sentence, pattern) for sentence in self._with(pattern))
 
     def denies(self, pattern: str) -> bool:
-        """Whether this is spoken of only to say that it is not there."""
-        spoken = list(self._with(pattern))
-        return bool(spoken) and all(_denied(sentence, pattern) for sentence in spoken)
+        """Return whether the pattern is mentioned, and always negated."""
+        mentions = list(self._with(pattern))
+        return bool(mentions) and all(_denied(sentence, pattern) for sentence in mentions)
 
     def _with(self, pattern: str) -> Iterator[str]:
         return (sentence for sentence in self.sentences if re.search(pattern, sentence, re.IGNORECASE))
 
     def prefix(self) -> int:
-        """Gives the prefix length claimed for the overlay: 24 in "a single, private /24 overlay"."""
+        """Return the overlay's claimed prefix length: 24 in "a single, private /24 overlay"."""
         match = re.search(r"/(\d{1,3})\s+(?:overlay|mesh|network|subnet)", self.text)
         return int(match[1]) if match and int(match[1]) <= 128 else 0
 
     def omni_holds_keys(self) -> bool | None:
-        """Whether disks are encrypted with keys held by Omni; None where nothing is said of their encryption."""
-        found = [
-            s
-            for s in self._with(r"\bdis[ck]s?\b|\bvolumes?\b|\bluks")
-            if re.search(r"encrypt", s, re.IGNORECASE)
+        """Return whether Omni holds the disk encryption keys, or None if encryption is not mentioned."""
+        mentions = [
+            sentence
+            for sentence in self._with(r"\bdis[ck]s?\b|\bvolumes?\b|\bluks")
+            if re.search(r"encrypt", sentence, re.IGNORECASE)
         ]
-        return (
-            any(re.search(r"\bomni\b", s, re.I) and not _denied(s, r"\bomni\b") for s in found)
-            if found
-            else None
+        if not mentions:
+            return None
+        return any(
+            re.search(r"\bomni\b", sentence, re.I) and not _denied(sentence, r"\bomni\b")
+            for sentence in mentions
         )
 
     def instance_types(self) -> dict[str, str]:
-        """Gives the instance type of each role, where sentences that speak of one role name one type."""
-        found: dict[str, set[str]] = {}
+        """Return each role's instance type, if the sentences about that role name exactly one."""
+        types_by_role: dict[str, set[str]] = {}
         for sentence in self.sentences:
             roles = [role for role, name in _ROLES.items() if re.search(name, sentence, re.IGNORECASE)]
             if len(roles) == 1:
-                found.setdefault(roles[0], set()).update(instance_types(sentence))
-        return {role: types.pop() for role, types in found.items() if len(types) == 1}
+                types_by_role.setdefault(roles[0], set()).update(instance_types(sentence))
+        return {role: types.pop() for role, types in types_by_role.items() if len(types) == 1}
 
     def stated(self, *, vault: bool = True) -> Stated:
-        """Gives all that the words state by themselves; nothing of a Vault that is known to stand elsewhere."""
-        doubts: list[str] = []
-        versions = dict(self._versions(doubts))
+        """Return the settings in the prose. Pass ``vault=False`` if Vault runs outside the cluster."""
+        gaps: list[str] = []
+        versions = dict(self._versions(gaps))
         cni = {_CNI[name] for name in _CNI if self.says(rf"\b{name}\b")}
         if len(cni) == 1:
             versions["cni"] = cni.pop()
@@ -97,15 +97,15 @@ class Words:
             networks,
             {"allow_scheduling": True} if _BOTH_ROLES.search(self.text) else {},
             absent=frozenset(absent),
-            doubts=tuple(doubts),
+            doubts=tuple(gaps),
         )
 
     def _versions(self, doubts: list[str]) -> Iterator[tuple[str, str]]:
         for key, name in (("talos", "talos"), ("kubernetes", "(?:kubernetes|k8s)")):
-            found = dict.fromkeys(re.findall(rf"\b{name}{_VERSION}", self.text, re.IGNORECASE))
-            if len(found) != 1:
+            versions = dict.fromkeys(re.findall(rf"\b{name}{_VERSION}", self.text, re.IGNORECASE))
+            if len(versions) != 1:
                 continue
-            (version,) = found
+            (version,) = versions
             if version.count(".") == 1:
                 doubts.append(
                     f"{key}: {self.file} specifies {version} without a patch version; assuming {version}.0"
@@ -117,9 +117,9 @@ class Words:
         for key, name in (("pods", r"\bpods?\b"), ("services", r"\bservices?\b")):
             after = rf"{name}[^.;\n\d]{{0,30}}({_RANGE})"
             near = rf"{after}|({_RANGE})\s+(?:for|as|is)[^.;\d]{{0,15}}{name}"
-            found = re.search(near, self.text, re.IGNORECASE)
-            if found and ranges(found[1] or found[2]):
-                yield key, found[1] or found[2]
+            match = re.search(near, self.text, re.IGNORECASE)
+            if match and ranges(match[1] or match[2]):
+                yield key, match[1] or match[2]
         endpoint = re.search(r"https://[\w.-]+:6443(?![\w/])", self.text)
         if endpoint:
             yield "endpoint", endpoint[0]
@@ -141,35 +141,35 @@ class Words:
     def _overlay(self) -> Part | None:
         if not self.says(r"\bkubespan\b|\bwireguard\b"):
             return None
-        said: dict[str, Any] = {}
+        fields: dict[str, Any] = {}
         if self.prefix():
-            said["claimed_prefix"] = self.prefix()
+            fields["claimed_prefix"] = self.prefix()
         for sentence in self._with(r"\bmtu\b"):
             value = self._mtu(sentence)
             if value >= 1280 and re.search(r"kubespan|wireguard|overlay|tunnel", sentence, re.IGNORECASE):
-                said["mtu"] = value
-        return Part(c.Overlay, "kubespan", said, self.file)
+                fields["mtu"] = value
+        return Part(c.Overlay, "kubespan", fields, self.file)
 
     def _vault(self) -> Part | None:
         if not self.says(r"\b(?:vault|openbao)\b"):
             return None
-        said: dict[str, Any] = {"role": "vault"}
+        fields: dict[str, Any] = {"role": "vault"}
         sealing = [s for s in self._with(r"seal") if re.search(r"\bvault|openbao|unseal", s, re.IGNORECASE)]
         if any(_KMS.search(sentence) and not _denied(sentence, _KMS.pattern) for sentence in sealing):
-            said["seal"] = "awskms"
+            fields["seal"] = "awskms"
         elif any(
             re.search(r"shamir|unseal keys|key shares|by hand|manual", s, re.IGNORECASE) for s in sealing
         ):
-            said["seal"] = "shamir"
-        return Part(c.Workload, "vault-server", said, self.file)
+            fields["seal"] = "shamir"
+        return Part(c.Workload, "vault-server", fields, self.file)
 
 
 def _denied(sentence: str, pattern: str) -> bool:
-    """Whether a sentence says that something is not there: "no X", "X is off", "Y instead of X"."""
-    found = re.search(pattern, sentence, re.IGNORECASE)
-    if found is None:
+    """Return whether a sentence negates the pattern: "no X", "X is off", "Y instead of X"."""
+    match = re.search(pattern, sentence, re.IGNORECASE)
+    if match is None:
         return False
-    before = sentence[max(0, found.start() - 40) : found.start()]
-    after = sentence[found.end() : found.end() + 40]
-    close = re.search(rf"{_NOT}(?:\W+\w+){{0,2}}\W*$", before, re.IGNORECASE)
-    return bool(close or re.match(rf"(?:\W+\w+){{0,3}}?\W+{_GONE}", after, re.IGNORECASE))
+    before = sentence[max(0, match.start() - 40) : match.start()]
+    after = sentence[match.end() : match.end() + 40]
+    negation = re.search(rf"{_NOT}(?:\W+\w+){{0,2}}\W*$", before, re.IGNORECASE)
+    return bool(negation or re.match(rf"(?:\W+\w+){{0,3}}?\W+{_GONE}", after, re.IGNORECASE))

@@ -1,4 +1,4 @@
-"""Mermaid drawings as values, and back: boxes, frames and arrows; no meaning is taken from them."""
+"""Parse and write Mermaid diagrams without interpreting them. Start at `read` and `Flowchart`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads an architecture diagram: groups are frames, services and junctions boxes."""
+"""Parse Mermaid architecture diagrams. Groups become subgraphs; services and junctions become nodes."""
 
 from __future__ import annotations
 
@@ -22,23 +22,17 @@ _NOT_DRAWN = re.compile(r"(?:title|accTitle|accDescr|align)\b.*")
 
 
 def read(source: Source, file: str) -> Flowchart:
-    """Gives the drawing of an architecture diagram; what cannot be read of it is in `unread`, each with its line.
-
-    Raises
-    ------
-    InputError
-        It has statements, and none can be read.
-    """
+    """Parse the diagram, listing invalid statements in `unread`. Raise `InputError` if all are invalid."""
     nodes: dict[str, Node] = {}
     groups: dict[str, Subgraph] = {}
     edges = []
     unread = []
     begin = source.text.find("\n", source.begin)
-    at = begin if begin >= 0 else len(source.text)
-    for text in source.text[at:].split("\n"):
-        line = source.line(at)
+    offset = begin if begin >= 0 else len(source.text)
+    for text in source.text[offset:].split("\n"):
+        line = source.line(offset)
         statement = text.strip()
-        at += len(text) + 1
+        offset += len(text) + 1
         if part := _PART.fullmatch(statement):
             label = seen(part["label"] or ("" if part["what"] == "junction" else part["id"]))
             if part["what"] == "group":
@@ -54,7 +48,7 @@ def read(source: Source, file: str) -> Flowchart:
 
 
 def _edge(edge: re.Match[str], nodes: dict[str, Node], line: int) -> Edge:
-    """An edge of `a{group}` begins at the frame around a; one with a head at its begin alone points that way."""
+    """Build an edge. `a{group}` means the group of `a`, and an edge with only a left arrowhead is reversed."""
     a, b = (
         nodes[edge[end]].parent or edge[end] if edge[f"{end}_group"] and edge[end] in nodes else edge[end]
         for end in ("a", "b")

@@ -1,4 +1,4 @@
-"""Reads a block diagram: blocks with others in them are frames, all others boxes; widths and spaces say nothing."""
+"""Parse Mermaid block diagrams. Composite blocks become subgraphs; widths and spacers are ignored."""
 
 from __future__ import annotations
 
@@ -18,17 +18,11 @@ _NOT_DRAWN = re.compile(
 _FRAME = re.compile(r"block(?::(?=[^\s\d])|(?::\d++)?(?![^\s]))")
 _END = re.compile(r"end(?![^\s])")
 _POINTER = re.compile(r'<\["[^"]*+"\]>[ \t]*+\([^)\n]*+\)')
-"""A thick arrow that stands in the place of a block."""
+"""A block arrow, which takes the place of a block."""
 
 
 def read(source: Source, file: str) -> Flowchart:
-    """Gives the drawing of a block diagram; what cannot be read of it is in `unread`, each with its line.
-
-    Raises
-    ------
-    InputError
-        It has statements, and none can be read.
-    """
+    """Parse the diagram, listing invalid statements in `unread`. Raise `InputError` if all are invalid."""
     return _Reading(source, file).run()
 
 
@@ -45,9 +39,9 @@ class _Reading:
 
     def run(self) -> Flowchart:
         begin = re.compile(r"block(?:-beta)?").match(self.text, self.source.begin)
-        at = begin.end() if begin else len(self.text)
-        while (at := self._skip(at)) < len(self.text):
-            at = self._statement(at)
+        offset = begin.end() if begin else len(self.text)
+        while (offset := self._skip(offset)) < len(self.text):
+            offset = self._statement(offset)
         nodes = tuple(node for id_, node in self.nodes.items() if id_ not in self.frames)
         frames = tuple(self.frames.values())
         return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).whole(self.file)
@@ -56,51 +50,51 @@ class _Reading:
         if _END.match(self.text, at):
             self.around = self.around[:-1]
             return at + len("end")
-        if passed := _NOT_DRAWN.match(self.text, at):
-            return passed.end()
+        if ignored := _NOT_DRAWN.match(self.text, at):
+            return ignored.end()
         if frame := _FRAME.match(self.text, at):
             return self._frame(frame.end(), at)
         id_, at = self._node(at)
-        while id_ and (found := link(self.text, at)):
-            other, end = self._node(found.end)
+        while id_ and (arrow := link(self.text, at)):
+            other, end = self._node(arrow.end)
             if not other:
                 break
-            if found.shown:
-                line = self.source.line(self._skip(found.begin))
-                self.edges.append(Edge(id_, other, found.label, found.both, found.dotted, line))
+            if arrow.shown:
+                line = self.source.line(self._skip(arrow.begin))
+                self.edges.append(Edge(id_, other, arrow.label, arrow.both, arrow.dotted, line))
             id_ = other
             at = end
         return at
 
     def _frame(self, at: int, begin: int) -> int:
-        """`block:id["label"]:2 … end`; one without an id is called by its place."""
+        """Parse `block:id["label"]:2`. A block without an id is named after its offset."""
         line = self.source.line(begin)
-        called = _ID.match(self.text, at) if self.text[at - 1] == ":" else None
-        id_, said = (called[0], called[0]) if called else (f"block-{begin}", "")
-        if called:
-            at, words = self._label(called.end())
-            said = said if words is None else words
-        self.frames.setdefault(id_, Subgraph(id_, said, self.around[-1] if self.around else "", line))
+        id_match = _ID.match(self.text, at) if self.text[at - 1] == ":" else None
+        id_, title = (id_match[0], id_match[0]) if id_match else (f"block-{begin}", "")
+        if id_match:
+            at, label_text = self._label(id_match.end())
+            title = title if label_text is None else label_text
+        self.frames.setdefault(id_, Subgraph(id_, title, self.around[-1] if self.around else "", line))
         self.around.append(id_)
         return self._behind(at)
 
     def _node(self, at: int) -> tuple[str, int]:
-        """The id of a block, which is entered where it is new, and the place behind it; no id where none is there."""
-        found = _ID.match(self.text, at)
-        if found is None:
+        """Register a block and return its id and end offset. The id is empty if there is no block."""
+        match = _ID.match(self.text, at)
+        if match is None:
             end = self.text.find("\n", at)
             end = end if end >= 0 else len(self.text)
             rest = self.text[at:end].strip()[:200]
             self.unread.append(Problem(self.file, self.source.line(at), 0, f"expected a block at {rest!r}"))
             return "", max(end, at + 1)
-        if pointer := _POINTER.match(self.text, found.end()):
+        if pointer := _POINTER.match(self.text, match.end()):
             return "", self._behind(pointer.end())
-        end, words = self._label(found.end())
+        end, label_text = self._label(match.end())
         parent = self.around[-1] if self.around else ""
-        node = Node(found[0], words or found[0], parent, self.source.line(at))
-        if found[0] not in self.nodes or (words and self.nodes[found[0]].label == found[0]):
-            self.nodes[found[0]] = node
-        return found[0], self._behind(end)
+        node = Node(match[0], label_text or match[0], parent, self.source.line(at))
+        if match[0] not in self.nodes or (label_text and self.nodes[match[0]].label == match[0]):
+            self.nodes[match[0]] = node
+        return match[0], self._behind(end)
 
     def _label(self, at: int) -> tuple[int, str | None]:
         try:

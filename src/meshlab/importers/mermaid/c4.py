@@ -1,6 +1,6 @@
-"""Reads a C4 diagram: boundaries and deployment nodes are frames, people, systems, containers and components boxes.
+"""Parse Mermaid C4 diagrams. Boundaries and deployment nodes become subgraphs; other elements become nodes.
 
-A label has the name, then the technology and the description, on lines of their own.
+A label has the name, technology and description on separate lines.
 """
 
 from __future__ import annotations
@@ -29,13 +29,7 @@ _NOT_DRAWN = re.compile(r"(?:(?:title|accTitle|accDescr|accDescription|direction
 
 
 def read(source: Source, file: str) -> Flowchart:
-    """Gives the drawing of a C4 diagram; what cannot be read of it is in `unread`, each with its line.
-
-    Raises
-    ------
-    InputError
-        It has statements, and none can be read.
-    """
+    """Parse the diagram, listing invalid statements in `unread`. Raise `InputError` if all are invalid."""
     return _Reader(source, file).read()
 
 
@@ -51,16 +45,16 @@ class _Reader:
 
     def read(self) -> Flowchart:
         text = self.source.text
-        at = self.source.begin + len(self.source.kind)
-        while at < len(text):
-            if element := _ELEMENT.match(text, at):
-                at = element.end()
+        offset = self.source.begin + len(self.source.kind)
+        while offset < len(text):
+            if element := _ELEMENT.match(text, offset):
+                offset = element.end()
                 self._element(element)
-            elif (end := _END.match(text, at)) and len(self.around) > 1:
-                at = end.end()
+            elif (end := _END.match(text, offset)) and len(self.around) > 1:
+                offset = end.end()
                 self.around.pop()
-            elif line := _LINE.match(text, at):
-                at = line.end()
+            elif line := _LINE.match(text, offset):
+                offset = line.end()
                 if not _NOT_DRAWN.fullmatch(line[1]):
                     self._leave_out(line, line[1])
         return Flowchart(
@@ -78,34 +72,34 @@ class _Reader:
         )
 
     def _element(self, element: re.Match[str]) -> None:
-        what = element["what"]
-        said = _said(element["said"])
+        macro = element["what"]
+        arguments = _said(element["said"])
         line = self.source.line(element.start("what"))
-        if (box := _BOX.fullmatch(what)) and said:
-            words = _label(said[1 : 3 if box["plain"] else 4])
-            self.nodes[said[0]] = Node(said[0], words, self.around[-1], line)
-        elif (frame := _FRAME.fullmatch(what)) and said:
-            words = _label(said[1 : 4 if frame["machine"] else 2])
-            self.frames[said[0]] = Subgraph(said[0], words, self.around[-1], line)
-        elif (relation := _RELATION.fullmatch(what)) and len(said) > 1 + bool(relation["numbered"]):
-            a, b, *words_ = said[1:] if relation["numbered"] else said
+        if (box := _BOX.fullmatch(macro)) and arguments:
+            label = _label(arguments[1 : 3 if box["plain"] else 4])
+            self.nodes[arguments[0]] = Node(arguments[0], label, self.around[-1], line)
+        elif (frame := _FRAME.fullmatch(macro)) and arguments:
+            label = _label(arguments[1 : 4 if frame["machine"] else 2])
+            self.frames[arguments[0]] = Subgraph(arguments[0], label, self.around[-1], line)
+        elif (relation := _RELATION.fullmatch(macro)) and len(arguments) > 1 + bool(relation["numbered"]):
+            a, b, *label_parts = arguments[1:] if relation["numbered"] else arguments
             ends = (b, a) if relation["back"] else (a, b)
-            self.edges.append(Edge(*ends, _label(words_[:2]), bool(relation["both"]), line=line))
-        elif not _NOT_DRAWN.fullmatch(what):
+            self.edges.append(Edge(*ends, _label(label_parts[:2]), bool(relation["both"]), line=line))
+        elif not _NOT_DRAWN.fullmatch(macro):
             self._leave_out(element, element[0])
         if element["opens"]:
-            self.around.append(said[0] if said and said[0] in self.frames else self.around[-1])
+            self.around.append(arguments[0] if arguments and arguments[0] in self.frames else self.around[-1])
 
 
 def _said(words: str) -> list[str]:
-    """What stands between the brackets, without `$tags="…"` and the like."""
-    found = []
-    at = 0
-    while at < len(words) and (word := _SAID.match(words, at)):
-        at = word.end()
-        if not word[1]:
-            found.append((word[2] or word[3] or "").strip())
-    return found
+    """Return the positional arguments, skipping named ones such as `$tags="…"`."""
+    arguments = []
+    offset = 0
+    while offset < len(words) and (match := _SAID.match(words, offset)):
+        offset = match.end()
+        if not match[1]:
+            arguments.append((match[2] or match[3] or "").strip())
+    return arguments
 
 
 def _label(words: list[str]) -> str:

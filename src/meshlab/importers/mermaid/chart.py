@@ -1,4 +1,4 @@
-"""A drawing as a value: boxes, frames and arrows, each with its line; no meaning is taken from them."""
+"""The data model of a parsed diagram: nodes, subgraphs and edges with their line numbers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from meshlab.model.errors import InputError, Problem
 
 @dataclass(frozen=True)
 class Node:
-    """A box: `label` as a person reads it, with its line breaks; `parent` is the frame around it."""
+    """A node with its displayed label, including line breaks. `parent` is the id of its subgraph."""
 
     id: str
     label: str
@@ -20,7 +20,7 @@ class Node:
 
 @dataclass(frozen=True)
 class Subgraph:
-    """A frame around nodes and other frames."""
+    """A group of nodes and other subgraphs."""
 
     id: str
     label: str
@@ -42,7 +42,7 @@ class Edge:
 
 @dataclass(frozen=True)
 class Flowchart:
-    """A drawing as it was drawn; `unread` are the statements that were left out since they cannot be read."""
+    """A parsed diagram. `unread` lists the statements that could not be parsed."""
 
     direction: str = "TD"
     nodes: tuple[Node, ...] = ()
@@ -51,25 +51,19 @@ class Flowchart:
     unread: tuple[Problem, ...] = field(default=(), compare=False)
 
     def whole(self, file: str) -> Flowchart:
-        """Gives the drawing with every arrow between things that are drawn, and no frame within itself.
-
-        Raises
-        ------
-        InputError
-            Something was left out, and nothing else is there.
-        """
+        """Drop dangling edges and nesting cycles. Raise `InputError` if the diagram contains only errors."""
         if self.unread and not self.nodes and not self.subgraphs:
             raise InputError(self.unread)
-        around = {frame.id: frame.parent for frame in self.subgraphs}
-        around = _without_circles({id_: parent for id_, parent in around.items() if parent in around})
+        parents = {frame.id: frame.parent for frame in self.subgraphs}
+        parents = _without_circles({id_: parent for id_, parent in parents.items() if parent in parents})
         drawn = {node.id for node in self.nodes} | {frame.id for frame in self.subgraphs}
-        loose = [edge for edge in self.edges if not {edge.source, edge.target} <= drawn]
+        dangling = [edge for edge in self.edges if not {edge.source, edge.target} <= drawn]
         return replace(
             self,
             nodes=tuple(replace(n, parent=n.parent if n.parent in drawn else "") for n in self.nodes),
-            subgraphs=tuple(replace(frame, parent=around.get(frame.id, "")) for frame in self.subgraphs),
+            subgraphs=tuple(replace(frame, parent=parents.get(frame.id, "")) for frame in self.subgraphs),
             edges=tuple(edge for edge in self.edges if {edge.source, edge.target} <= drawn),
-            unread=tuple(sorted([*self.unread, *_problems(loose, file)])),
+            unread=tuple(sorted([*self.unread, *_problems(dangling, file)])),
         )
 
 
@@ -84,17 +78,17 @@ def _problems(loose: Iterable[Edge], file: str) -> Iterable[Problem]:
 
 
 def _without_circles(parents: dict[str, str]) -> dict[str, str]:
-    """Frames that name one another are in one another by the letter; the link that closes the circle is dropped."""
-    kept = dict(parents)
+    """Remove each parent link that closes a cycle of subgraphs."""
+    acyclic = dict(parents)
     done = set[str]()
     for begin in parents:
         path = set[str]()
-        at = begin
-        while at in kept and at not in done:
-            path.add(at)
-            if kept[at] in path:
-                del kept[at]
+        current = begin
+        while current in acyclic and current not in done:
+            path.add(current)
+            if acyclic[current] in path:
+                del acyclic[current]
             else:
-                at = kept[at]
+                current = acyclic[current]
         done |= path
-    return kept
+    return acyclic

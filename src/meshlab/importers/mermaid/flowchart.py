@@ -1,7 +1,7 @@
-"""Reads a flowchart as mermaid 11.17 does: which boxes, frames and arrows it draws.
+"""Parse flowcharts as Mermaid 11.17 does.
 
-The grammar is that of mermaid's own lexer and parser (`flow.jison`, `flowDb.ts`); a test holds the two together. Where
-mermaid refuses the whole drawing for one statement, that statement alone is left out here, or read where it is plain.
+The grammar follows Mermaid's `flow.jison` and `flowDb.ts`, and a test compares the two parsers. Mermaid rejects
+a whole diagram for one invalid statement. This parser skips the statement, or accepts it if it is unambiguous.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ _SUBGRAPH = re.compile(rf"subgraph{_WORD_ENDS}[ \t]?+")
 _TITLE = re.compile(r'[ \t]*+"([^"]*+)"[ \t]*+(?=[;\n]|\Z)|([^\n;]*+)')
 _FRAME_ID = re.compile(r'[ \t]*+(?:"([^"\n]*+)"[ \t]*+|([^\[\n;"]*+))(?=\[)')
 _STATEMENT_ENDS = re.compile(r"(?>:::[\w,-]++)?+[ \t]*+(?>%%[^\n]*+)?+(?=[;\n]|\Z)")
-# Characters of an id as the lexer takes them: a run that begins anew (after digits, a colon, a letter beyond ASCII) may
-# also begin an arrow with a round or a crossed tail.
+# One lexer token of an id. A new token (after digits, a colon or a non-ASCII letter) may instead start an arrow
+# with a circle or cross tail.
 _RUN = r"(?:[0-9]++|(?>[A-Za-z0-9!#$%&'*+.`?\\/_]|-(?=[^\-.]))++|:(?!::)|,|[^\W\d_a-zA-Z])"
 _ID = re.compile(rf"{_RUN}(?>(?![xo](?:--|==|-\.)){_RUN})*+")
 _APART = re.compile(r"[ \t]++(?=[\[({])")
@@ -56,7 +56,7 @@ class _Frame:
 
 @dataclass(frozen=True)
 class _Named:
-    """A node as a statement names it, with a label or without."""
+    """One mention of a node, with an optional label."""
 
     id: str
     label: str | None
@@ -64,13 +64,7 @@ class _Named:
 
 
 def read(source: Source, file: str) -> Flowchart:
-    """Gives the drawing of a flowchart; what cannot be read of it is in `unread`, each with its line.
-
-    Raises
-    ------
-    InputError
-        It has statements, and none can be read.
-    """
+    """Parse the flowchart, listing invalid statements in `unread`. Raise `InputError` if all are invalid."""
     return _Reader(source, file).read()
 
 
@@ -91,33 +85,33 @@ class _Reader:
     def read(self) -> Flowchart:
         header = _HEADER.match(self.text, self.source.begin)
         assert header is not None
-        at = header.end()
+        offset = header.end()
         direction = _DIRECTIONS.get(header[1], "")
         if not direction:
             self._leave_out(header.start(), "expected a direction, as in `flowchart TD`")
             direction = "TD"
-        while (at := self._skip(at)) < len(self.text):
+        while (offset := self._skip(offset)) < len(self.text):
             if len(self.unread) == _MOST_UNREAD:
-                self._leave_out(at, "too many syntax errors; skipped the rest of the diagram")
+                self._leave_out(offset, "too many syntax errors; skipped the rest of the diagram")
                 break
             try:
-                at = self._statement(at)
-            except Unread as rest:
-                self._leave_out(rest.at, str(rest))
-                end = self.text.find("\n", rest.at)
-                at = end if end >= 0 else len(self.text)
+                offset = self._statement(offset)
+            except Unread as error:
+                self._leave_out(error.at, str(error))
+                end = self.text.find("\n", error.at)
+                offset = end if end >= 0 else len(self.text)
         while len(self.open) > 1:
             self._leave_out(self.open[-1].at, f"subgraph {self.open[-1].label!r} has no `end`", "add one")
             self._close()
         return self._chart(direction).whole(self.file)
 
     def _chart(self, direction: str) -> Flowchart:
-        around = self.parents
+        parents = self.parents
         nodes = [
-            replace(n, parent=around.get(n.id, "")) for n in self.nodes.values() if n.id not in self.frames
+            replace(n, parent=parents.get(n.id, "")) for n in self.nodes.values() if n.id not in self.frames
         ]
         frames = sorted(self.frames.items(), key=lambda item: item[1].at)
-        subgraphs = [Subgraph(n, f.label, around.get(n, ""), self.source.line(f.at)) for n, f in frames]
+        subgraphs = [Subgraph(n, f.label, parents.get(n, ""), self.source.line(f.at)) for n, f in frames]
         return Flowchart(direction, tuple(nodes), tuple(subgraphs), tuple(self.edges), tuple(self.unread))
 
     def _leave_out(self, at: int, reason: str, hint: str = "") -> None:
@@ -129,11 +123,11 @@ class _Reader:
         return between.end() if between else at
 
     def _statement(self, at: int) -> int:
-        """Takes in the statement at a place and gives the place behind it."""
-        if passed := _NOT_DRAWN.match(self.text, at):
-            return passed.end()
+        """Parse one statement and return its end offset."""
+        if ignored := _NOT_DRAWN.match(self.text, at):
+            return ignored.end()
         if style := _STYLE.match(self.text, at):
-            if style[1] not in self.edge_ids:  # what is styled is drawn, even where nothing else names it
+            if style[1] not in self.edge_ids:  # styling an unknown id creates a node
                 self._take_in([_Named(style[1], None, at)])
             return style.end()
         if end := _END.match(self.text, at):
@@ -146,7 +140,7 @@ class _Reader:
         return self._chain(at)
 
     def _subgraph(self, begin: int, at: int) -> int:
-        """Opens a frame: `subgraph id [label]`, `subgraph id`, or a label of several words, which has no id."""
+        """Parse `subgraph id [label]`, `subgraph id`, or a multi-word label without an id."""
         if named := _FRAME_ID.match(self.text, at):
             try:
                 end, title = label(self.text, named.end())
@@ -156,15 +150,15 @@ class _Reader:
             if title is not None and (closed := _STATEMENT_ENDS.match(self.text, end)):
                 self.open.append(_Frame((named[1] or named[2] or "").strip(), title, begin))
                 return closed.end()
-        found = _TITLE.match(self.text, at)
-        assert found is not None
-        words = found[1] if found[1] is not None else found[2]
-        name = words.removeprefix("`").removesuffix("`")
-        self.open.append(_Frame("" if re.search(r"\s", name) else name, seen(words), begin))
-        return found.end()
+        match = _TITLE.match(self.text, at)
+        assert match is not None
+        label_text = match[1] if match[1] is not None else match[2]
+        name = label_text.removeprefix("`").removesuffix("`")
+        self.open.append(_Frame("" if re.search(r"\s", name) else name, seen(label_text), begin))
+        return match.end()
 
     def _close(self) -> None:
-        """Ends the innermost frame. Who is in several belongs to the one that ends first."""
+        """Close the innermost subgraph. A node in several subgraphs belongs to the first one closed."""
         frame = self.open.pop()
         name = frame.id or f"subGraph{self.closed}"
         self.closed += 1
@@ -174,36 +168,44 @@ class _Reader:
         self.open[-1].members[name] = None
 
     def _chain(self, begin: int) -> int:
-        """Takes in nodes and the arrows between them, as far as they can be read."""
-        sources, at = self._group(begin)
-        arrow = link(self.text, at)
-        ends = _STATEMENT_ENDS.match(self.text, at)
+        """Parse a chain of nodes and arrows, keeping everything before a syntax error."""
+        sources, offset = self._group(begin)
+        arrow = link(self.text, offset)
+        ends = _STATEMENT_ENDS.match(self.text, offset)
         if not arrow and not ends and all(node.label is None for node in sources):
-            raise Unread("expected an arrow", begin)  # words, not a drawing
-        if arrow or sources[0].id not in self.edge_ids:  # else it is `e1@{…}`, which says how an arrow looks
+            raise Unread("expected an arrow", begin)  # the line is prose
+        if arrow or sources[0].id not in self.edge_ids:  # otherwise `e1@{…}` styles an edge
             self._take_in(sources, member=True)
         while arrow:
-            targets, at = self._group(arrow.end, arrow.begin)
+            targets, offset = self._group(arrow.end, arrow.begin)
             self._take_in(targets, member=True)
             self._connect([n.id for n in sources], [n.id for n in targets], arrow)
             sources = targets
-            arrow = link(self.text, at)
-            ends = _STATEMENT_ENDS.match(self.text, at)
+            arrow = link(self.text, offset)
+            ends = _STATEMENT_ENDS.match(self.text, offset)
         if not ends:
-            raise Unread("expected an arrow", at)
+            raise Unread("expected an arrow", offset)
         return ends.end()
 
     def _group(self, at: int, arrow: int = -1) -> tuple[list[_Named], int]:
-        """Nodes with `&` between them, behind the arrow that begins at a place."""
+        """Parse nodes joined by `&`. `arrow` is the offset of the preceding arrow, for error messages."""
         nodes = []
         while True:
             name = _ID.match(self.text, at)
             if not name:
                 raise Unread("expected a node", at if arrow < 0 else arrow)
-            apart = _APART.match(self.text, name.end())
-            end, words = label(self.text, apart.end() if apart else name.end())
-            end, said = attributes(self.text, self._class(end))
-            nodes.append(_Named(name[0], words if said is None or (words and not said) else said, at))
+            space = _APART.match(self.text, name.end())
+            end, label_text = label(self.text, space.end() if space else name.end())
+            end, attribute_label = attributes(self.text, self._class(end))
+            nodes.append(
+                _Named(
+                    name[0],
+                    label_text
+                    if attribute_label is None or (label_text and not attribute_label)
+                    else attribute_label,
+                    at,
+                )
+            )
             at = self._class(end)
             more = _AND.match(self.text, at)
             if not more:
@@ -211,24 +213,24 @@ class _Reader:
             at = more.end()
 
     def _class(self, at: int) -> int:
-        called = _CLASS.match(self.text, at)
-        return called.end() if called else at
+        match = _CLASS.match(self.text, at)
+        return match.end() if match else at
 
     def _take_in(self, found: list[_Named], member: bool = False) -> None:
-        """Of several labels of a node the last one holds."""
+        """Add or update nodes. The last label of a node wins."""
         for node in found:
             known = self.nodes.get(node.id)
             if known is None or node.label or (node.label == "" and known.label == node.id):
-                words = node.id if node.label is None else node.label
-                self.nodes[node.id] = Node(node.id, words, line=self.source.line(node.at))
+                label_text = node.id if node.label is None else node.label
+                self.nodes[node.id] = Node(node.id, label_text, line=self.source.line(node.at))
             if member:
                 self.open[-1].members[node.id] = None
 
     def _connect(self, sources: list[str], targets: list[str], arrow: Link) -> None:
         line = self.source.line(arrow.begin)
         if len(self.edges) + len(sources) * len(targets) > _MOST_EDGES:
-            many = f"the diagram has more than {_MOST_EDGES} arrows"
-            raise InputError.single(self.file, many, "simplify the diagram", line)
+            message = f"the diagram has more than {_MOST_EDGES} arrows"
+            raise InputError.single(self.file, message, "simplify the diagram", line)
         pairs = [(s, t) for s in sources for t in targets]
         self.edge_ids |= {arrow.id, *(f"L_{s}_{t}_0" for s, t in pairs)}
         if arrow.shown:

@@ -1,4 +1,4 @@
-"""A label as a person reads it in the drawing: without quotes, mark-up and icons, entities as their characters."""
+"""Convert a Mermaid label to plain text: strip quotes, markup and icons, and decode entities."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _EMPHASIS = re.compile(
 
 
 def seen(text: str, markdown: bool = False) -> str:
-    """Gives the text that is drawn for a label; `markdown` says that it is some, as one in backquotes is anyway."""
+    """Return a label's displayed text. It is treated as Markdown if `markdown` is set or it is in backticks."""
     text = text.strip()
     if len(text) > 1 and text[0] == text[-1] == '"':
         text = text[1:-1]
@@ -31,5 +31,5 @@ def seen(text: str, markdown: bool = False) -> str:
 
 
 def _character(entity: re.Match[str]) -> str:
-    """Mermaid writes `#quot;` and `#35;` for what HTML writes as `&quot;` and `&#35;`."""
+    """Convert a Mermaid entity (`#quot;`, `#35;`) to HTML (`&quot;`, `&#35;`)."""
     return f"&#{entity[1]};" if entity[1].isdecimal() else f"&{entity[1]};"

@@ -1,4 +1,4 @@
-"""Arrows between nodes: `-->`, `<-->`, `-.->`, `==>`, `~~~`, with their words in pipes or within the line."""
+"""Parse arrows (`-->`, `<-->`, `-.->`, `==>`, `~~~`) and their piped or inline labels."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshlab.importers.mermaid.shapes import LONGEST
 
 @dataclass(frozen=True)
 class Link:
-    """An arrow as written; an invisible one (`shown` is false) only moves nodes, `id` is what `@{…}` calls it."""
+    """A parsed arrow. One that is not `shown` only affects layout. `id` is the name used by `@{…}`."""
 
     begin: int
     end: int
@@ -26,8 +26,8 @@ _ID = re.compile(r'([^\s"@\[\](){}|;]{1,100}+)@(?=\s*+[xo<]?[-=.~])')
 _LINE = re.compile(r"([xo<]?)(--+[-xo>]|==+[=xo>]|-?\.+-[xo>]?)|~~~+")
 _PIPES = re.compile(r'\s*+\|(?:\s*+"([^"]*+)"\s*+|([^|"\[\](){}]*+)|([^|\n]*+))\|')
 _OPENING = re.compile(r"([xo<]?)(--|==|-\.)\s*+")
-# Words within an arrow go on to its next piece, over line ends too. Mermaid refuses the arrow's own sign in them; here
-# it may stand in them as long as the arrow ends on the same line.
+# An inline label runs to the arrow's second half, even across lines. Mermaid rejects the arrow's own symbol in
+# the label; it is accepted here if the arrow ends on the same line.
 _WORDS = {
     sign: re.compile(rf'(?:"([^"]*+)"\s*+{tail}|((?>{word})*+))({line})|([^\n]*?)({line})')
     for sign, tail, word, line in (
@@ -40,30 +40,40 @@ _HEADS = {"": "", "<": ">", "x": "x", "o": "o"}
 
 
 def link(text: str, at: int) -> Link | None:
-    """Gives the arrow that stands behind a node, on the next lines too; None where there is none."""
+    """Parse the arrow after a node, possibly on a later line. Return None if there is none."""
     begin = at = _skip(text, at)
-    called = _ID.match(text, at)
-    if called:
-        at = _skip(text, called.end())
+    id_match = _ID.match(text, at)
+    if id_match:
+        at = _skip(text, id_match.end())
     if line := _LINE.match(text, at):
         tail = line[1] or ""
-        drawn = line[2] or ""
+        stroke = line[2] or ""
         end = line.end()
-        said = _PIPES.match(text, end, end + LONGEST)
-        words = (said[1] or said[2] or said[3] or "") if said else ""
-        end = said.end() if said else end
+        label_match = _PIPES.match(text, end, end + LONGEST)
+        label = (label_match[1] or label_match[2] or label_match[3] or "") if label_match else ""
+        end = label_match.end() if label_match else end
     elif (opening := _OPENING.match(text, at)) and (
-        said := _WORDS[opening[2]].match(text, opening.end(), opening.end() + LONGEST)
+        label_match := _WORDS[opening[2]].match(text, opening.end(), opening.end() + LONGEST)
     ):
         tail = opening[1]
-        drawn = said[3] or said[5]
-        end = said.end()
-        words = said[1] if said[1] is not None else _without_tail(said[2] or said[4] or "", opening[2])
+        stroke = label_match[3] or label_match[5]
+        end = label_match.end()
+        label = (
+            label_match[1]
+            if label_match[1] is not None
+            else _without_tail(label_match[2] or label_match[4] or "", opening[2])
+        )
     else:
         return None
-    both = bool(tail) and drawn[-1] == _HEADS[tail]
+    both = bool(tail) and stroke[-1] == _HEADS[tail]
     return Link(
-        begin, _skip(text, end), seen(words), both, "." in drawn, bool(drawn), called[1] if called else ""
+        begin,
+        _skip(text, end),
+        seen(label),
+        both,
+        "." in stroke,
+        bool(stroke),
+        id_match[1] if id_match else "",
     )
 
 
@@ -74,7 +84,7 @@ def _skip(text: str, at: int) -> int:
 
 
 def _without_tail(words: str, sign: str) -> str:
-    """The second piece of an arrow may begin with a head, `x-- words x--x`, and a dotted one with a line."""
+    """Strip the start of the arrow's second half from a label: a head (`x-- label x--x`) or a dotted arrow's dash."""
     if sign == "-.":
         words = words.removesuffix("-")
     return words[:-1] if words.endswith(("x", "o", "<")) else words

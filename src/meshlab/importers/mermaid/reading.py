@@ -1,4 +1,4 @@
-"""Reads a diagram of whichever kind: every kind that says which boxes, frames and arrows there are."""
+"""Select the parser for a Mermaid diagram by its type."""
 
 from __future__ import annotations
 
@@ -21,28 +21,22 @@ READERS: dict[str, Callable[[Source, str], Flowchart]] = {
     "C4Dynamic": c4.read,
     "C4Deployment": c4.read,
 }
-"""The kinds of diagrams that are read, by their `kind`; others are only named."""
+"""The parser for each supported `kind`."""
 
 
 def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
-    """Gives the drawing that a text describes.
+    """Parse a flowchart, architecture, block or C4 diagram. Invalid statements are listed in `unread`.
 
-    Parameters
-    ----------
-    text
-        Mermaid, beginning with ``flowchart``, ``graph``, ``architecture-beta``, ``block`` or one of the C4
-        diagrams.
-    file, first_line
-        What problems are reported against, and the line of the file that the text begins on.
+    `file` and `first_line` locate the text for error messages.
 
     Raises
     ------
     InputError
-        It is another kind of diagram, or nothing in it can be read. What else cannot be read is in `unread`.
+        The diagram type is unsupported, or no statement can be parsed.
     """
     source = Source(text, first_line)
     if source.kind in READERS:
         return READERS[source.kind](source, file)
     begin = source.text[source.begin :].split("\n", 1)[0][:40]
-    said = f"expected a flowchart, but the diagram begins with {begin!r}" if begin else "no diagram found"
-    raise InputError.single(file, said, "begin it with `flowchart TD`", source.line(source.begin))
+    message = f"expected a flowchart, but the diagram begins with {begin!r}" if begin else "no diagram found"
+    raise InputError.single(file, message, "begin it with `flowchart TD`", source.line(source.begin))

@@ -1,6 +1,7 @@
-"""The label in the brackets behind a node's id: `[square]`, `((circle))`, `[/slanted\\]` and all others.
+"""Parse the label inside a node's shape brackets, such as `[square]` or `((circle))`.
 
-Mermaid refuses a whole drawing for one bracket in a label without quotes; here such a label ends on its line.
+Mermaid rejects a diagram with a bracket in an unquoted label. It is accepted here if the label ends on the same
+line.
 """
 
 from __future__ import annotations
@@ -10,11 +11,11 @@ import re
 from meshlab.importers.mermaid.labels import seen
 
 LONGEST = 4000
-"""Characters of a label at most; what is longer is a bracket or a quote that was never closed."""
+"""A longer label is assumed to have an unclosed bracket or quote."""
 
 
 class Unread(Exception):
-    """The rest of a statement cannot be read: why, and from which place on."""
+    """A statement cannot be parsed from offset `at` onwards."""
 
     def __init__(self, reason: str, at: int) -> None:
         super().__init__(reason)
@@ -52,19 +53,16 @@ _TO_ITS_END = {
 
 
 def label(text: str, at: int) -> tuple[int, str | None]:
-    """Gives the place behind a shape and the label in it; None where no shape begins.
+    """Return the offset after a shape and its label, which is None if there is no shape.
 
-    Raises
-    ------
-    Unread
-        The shape has no end.
+    Raise `MermaidSyntaxError` if the shape is not closed.
     """
     if text[at : at + 1] not in ("[", "(", "{", ">"):
         return at, None
     for shape in _SHAPES:
-        if found := shape.match(text, at, at + LONGEST):
-            return found.end(), seen((found[1] or "") + found[2])
-    on_its_line = _TO_ITS_END[text[at]].match(text, at, at + LONGEST) if text[at] != ">" else None
-    if not on_its_line:
+        if match := shape.match(text, at, at + LONGEST):
+            return match.end(), seen((match[1] or "") + match[2])
+    lenient_match = _TO_ITS_END[text[at]].match(text, at, at + LONGEST) if text[at] != ">" else None
+    if not lenient_match:
         raise Unread(f"{text[at]!r} is not closed", at)
-    return on_its_line.end(), seen(on_its_line[1])
+    return lenient_match.end(), seen(lenient_match[1])

@@ -1,4 +1,4 @@
-"""The text of a diagram without what is never drawn, and what kind of diagram it is."""
+"""Preprocess Mermaid text and detect its diagram type."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ _KEYWORD = re.compile(
 
 
 class Source:
-    """A diagram's text as mermaid reads it: front matter, directives and comments are gone, lines keep their numbers.
+    """Mermaid text without front matter, directives and comments, mapped to its original line numbers.
 
-    `kind` is ``flowchart`` for everything that is one, else the keyword that the diagram begins with, "" without one.
+    `kind` is ``flowchart`` for all flowchart variants, otherwise the opening keyword or an empty string.
     """
 
     def __init__(self, text: str, first_line: int = 1) -> None:
@@ -31,7 +31,7 @@ class Source:
         self.kind = "flowchart" if _FLOWCHART.match(self.text, self.begin) else keyword[0] if keyword else ""
 
     def line(self, at: int) -> int:
-        """The line of the file that a place of the text is on."""
+        """Return the file's line number for an offset in the text."""
         return self._lines[min(bisect_right(self._starts, at), len(self._lines)) - 1]
 
 
@@ -46,10 +46,10 @@ def _without_comments(text: str, first_line: int) -> list[tuple[int, str]]:
 
 
 def _without_directives(text: str) -> str:
-    """Without `%%{init: …}%%`, which may go over lines; its line ends stay."""
+    """Remove `%%{init: …}%%` directives, keeping their line breaks."""
     parts = []
-    at = 0
-    while (begin := text.find("%%{", at)) >= 0 and (end := text.find("}%%", begin)) >= 0:
-        parts += [text[at:begin], "\n" * text.count("\n", begin, end)]
-        at = end + 3
-    return "".join([*parts, text[at:]])
+    offset = 0
+    while (begin := text.find("%%{", offset)) >= 0 and (end := text.find("}%%", begin)) >= 0:
+        parts += [text[offset:begin], "\n" * text.count("\n", begin, end)]
+        offset = end + 3
+    return "".join([*parts, text[offset:]])

@@ -1,4 +1,4 @@
-"""Writes a drawing as a Mermaid flowchart."""
+"""Serialize a `Flowchart` as Mermaid."""
 
 from __future__ import annotations
 
@@ -6,21 +6,24 @@ from meshlab.importers.mermaid.chart import Flowchart
 
 
 def write(chart: Flowchart) -> str:
-    """Gives the Mermaid text of a flowchart; `read` gives the same back, nodes in the order of their frames."""
+    """Return Mermaid text that `read` parses to the same chart, with nodes ordered by subgraph."""
     lines = [f"flowchart {chart.direction}"]
 
-    def frame(parent: str, depth: int) -> None:
+    def write_children(parent: str, depth: int) -> None:
         pad = "    " * depth
         for node in (n for n in chart.nodes if n.parent == parent):
             lines.append(f"{pad}{node.id}[{_quoted(node.label)}]")
         for sub in (s for s in chart.subgraphs if s.parent == parent):
             lines.append(f"{pad}subgraph {sub.id}[{_quoted(sub.label)}]")
-            frame(sub.id, depth + 1)
+            write_children(sub.id, depth + 1)
             lines.append(f"{pad}end")
 
-    frame("", 1)
+    write_children("", 1)
     for edge in chart.edges:
-        arrow = ("-.-" if not edge.both else "<-.->") if edge.dotted else ("<-->" if edge.both else "-->")
+        if edge.dotted:
+            arrow = "<-.->" if edge.both else "-.-"
+        else:
+            arrow = "<-->" if edge.both else "-->"
         label = f"|{_quoted(edge.label)}|" if edge.label else ""
         lines.append(f"    {edge.source} {arrow}{label} {edge.target}")
     return "\n".join(lines) + "\n"

@@ -1,1 +1,1 @@
-"""Resources of AWS as Terraform knows them, and the machines that they make."""
+"""Convert Terraform's AWS resources to machines, firewalls and load balancers. Start at `machines`."""

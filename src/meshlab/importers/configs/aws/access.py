@@ -1,4 +1,4 @@
-"""What lets connections in to machines in AWS: security groups, and load balancers with their targets."""
+"""Import AWS security groups, and load balancers with their targets."""
 
 from __future__ import annotations
 
@@ -12,49 +12,54 @@ from meshlab.model.components import EgressRule, Firewall, FirewallRule, LoadBal
 from meshlab.model.parsing.coercion import number, text, texts
 
 Names = Callable[[Iterable[Resource]], tuple[str, ...]]
-"""Gives what the machines of some resources are called."""
+"""A function that returns the machine names of resources."""
 _ALL = (1, 65535)
 _TARGET_GROUPS = ("aws_lb_target_group", "aws_alb_target_group")
 _ATTACHMENTS = tuple(f"{kind}_attachment" for kind in _TARGET_GROUPS)
 
 
 def firewalls(resources: Resources, names: Names, file: str, left_out: list[str]) -> list[Part]:
-    """Gives the security groups of machines, and those that these let in; what has no range or group is left out."""
-    groups = {one.address: one for one in resources.of("aws_security_group") if not one.data}
-    called = {address: name_of(f"{one.text('name') or one.called}-sg") for address, one in groups.items()}
-    inside = {
+    """Return the machines' security groups and the groups they refer to. Rules without a known peer are skipped."""
+    groups = {
+        resource.address: resource for resource in resources.of("aws_security_group") if not resource.data
+    }
+    group_names = {
+        address: name_of(f"{resource.text('name') or resource.called}-sg")
+        for address, resource in groups.items()
+    }
+    members = {
         address: names(
-            one
-            for one in resources.of(*INSTANCES, "aws_autoscaling_group")
-            if group in _groups_of(resources, one)
+            resource
+            for resource in resources.of(*INSTANCES, "aws_autoscaling_group")
+            if group in _groups_of(resources, resource)
         )
         for address, group in groups.items()
     }
-    rules = {address: list(_rules(resources, one, called)) for address, one in groups.items()}
-    out = {address: _egress(resources, one, called) for address, one in groups.items()}
-    wanted = {address for address, machines in inside.items() if machines}
-    sources = {source for address in wanted for rule in rules[address] for source in rule.sources}
-    sources |= {peer for address in wanted for rule in out[address] for peer in rule.destinations}
-    found = []
+    rules = {address: list(_rules(resources, resource, group_names)) for address, resource in groups.items()}
+    egress = {address: _egress(resources, resource, group_names) for address, resource in groups.items()}
+    in_use = {address for address, machines in members.items() if machines}
+    sources = {source for address in in_use for rule in rules[address] for source in rule.sources}
+    sources |= {peer for address in in_use for rule in egress[address] for peer in rule.destinations}
+    components = []
     for address in groups:
-        if address not in wanted and called[address] not in sources:
+        if address not in in_use and group_names[address] not in sources:
             continue
-        kept = tuple(rule for rule in rules[address] if rule.sources) if address in wanted else ()
-        if address in wanted and len(kept) < len(rules[address]):
+        ingress = tuple(rule for rule in rules[address] if rule.sources) if address in in_use else ()
+        if address in in_use and len(ingress) < len(rules[address]):
             left_out.append(f"{file}: {address}: rules whose sources are not CIDRs or groups in this file")
-        said: dict[str, Any] = {"machines": inside[address], "rules": kept}
-        if address in wanted and out[address]:
-            said["egress"] = tuple(rule for rule in out[address] if rule.destinations)
-            if len(said["egress"]) < len(out[address]):
+        fields: dict[str, Any] = {"machines": members[address], "rules": ingress}
+        if address in in_use and egress[address]:
+            fields["egress"] = tuple(rule for rule in egress[address] if rule.destinations)
+            if len(fields["egress"]) < len(egress[address]):
                 left_out.append(
                     f"{file}: {address}: rules whose destinations are not CIDRs or groups in this file"
                 )
-        found.append(Part(Firewall, called[address], said, f"{file}: {address}"))
-    return found
+        components.append(Part(Firewall, group_names[address], fields, f"{file}: {address}"))
+    return components
 
 
 def _groups_of(resources: Resources, one: Resource) -> list[Resource]:
-    """The security groups of an instance, or of the template of a scaling group."""
+    """Return the security groups of a resource and its launch template."""
     holders = [one]
     for block in one.blocks("launch_template"):
         template = resources.by_id(block.get("id"))
@@ -64,7 +69,7 @@ def _groups_of(resources: Resources, one: Resource) -> list[Resource]:
 
 
 def _egress(resources: Resources, group: Resource, called: dict[str, str]) -> list[EgressRule]:
-    """What a group lets out; nothing is said of one that lets out everything."""
+    """Return a group's egress rules, or an empty list if it allows all traffic."""
     rules = list(_rules(resources, group, called, "egress"))
     everywhere = {rule.protocol for rule in rules if rule.ports == _ALL and "0.0.0.0/0" in rule.sources}
     if everywhere == {"tcp", "udp"}:
@@ -75,63 +80,70 @@ def _egress(resources: Resources, group: Resource, called: dict[str, str]) -> li
 def _rules(
     resources: Resources, group: Resource, called: dict[str, str], way: str = "ingress"
 ) -> Iterator[FirewallRule]:
-    """What a group lets in or out, by the rules in it and by those that name it."""
+    """Yield a group's inline and standalone rules for one direction."""
     for block in group.blocks(way):
-        named = (resources.by_id(one) for one in texts(block.get("security_groups")))
+        named = (resources.by_id(resource) for resource in texts(block.get("security_groups")))
         yield from _rule(block, [*named, group if block.get("self") else None], called)
-    for one in resources.tied(group, "security_group_id", "aws_security_group_rule"):
-        if one.text("type") == way:
-            others = resources.linked(one, "source_security_group_id")
-            yield from _rule(one.values, [*others, group if one.values.get("self") else None], called)
-    for one in resources.tied(group, "security_group_id", f"aws_vpc_security_group_{way}_rule"):
-        ranges = {"cidr_blocks": [one.text("cidr_ipv4")], "ipv6_cidr_blocks": [one.text("cidr_ipv6")]}
-        values = {**one.values, "protocol": one.text("ip_protocol"), **ranges}
-        yield from _rule(values, resources.linked(one, "referenced_security_group_id"), called)
+    for resource in resources.tied(group, "security_group_id", "aws_security_group_rule"):
+        if resource.text("type") == way:
+            others = resources.linked(resource, "source_security_group_id")
+            yield from _rule(
+                resource.values, [*others, group if resource.values.get("self") else None], called
+            )
+    for resource in resources.tied(group, "security_group_id", f"aws_vpc_security_group_{way}_rule"):
+        ranges = {
+            "cidr_blocks": [resource.text("cidr_ipv4")],
+            "ipv6_cidr_blocks": [resource.text("cidr_ipv6")],
+        }
+        values = {**resource.values, "protocol": resource.text("ip_protocol"), **ranges}
+        yield from _rule(values, resources.linked(resource, "referenced_security_group_id"), called)
 
 
 def _rule(block: Any, groups: Iterable[Resource | None], called: dict[str, str]) -> Iterator[FirewallRule]:
-    """One rule, for TCP and UDP where it is for all protocols; other protocols have no ports and are passed over."""
-    ranges = [range_of(one) for key in ("cidr_blocks", "ipv6_cidr_blocks") for one in texts(block.get(key))]
-    known = [called[one.address] for one in groups if one and one.address in called]
+    """Yield the TCP and UDP rules of a block. Other protocols are ignored."""
+    ranges = [range_of(item) for key in ("cidr_blocks", "ipv6_cidr_blocks") for item in texts(block.get(key))]
+    known = [called[item.address] for item in groups if item and item.address in called]
     sources = tuple(dict.fromkeys(filter(None, (*ranges, *known))))
     protocol = str(block.get("protocol")).lower()
     ports = max(1, int(number(block.get("from_port")))), int(number(block.get("to_port")))
-    every = protocol in ("-1", "all")
-    for one in ("tcp", "udp"):
-        if every or (protocol == one and ports[0] <= ports[1]):
+    all_protocols = protocol in ("-1", "all")
+    for item in ("tcp", "udp"):
+        if all_protocols or (protocol == item and ports[0] <= ports[1]):
             reason = text(block.get("description"))
-            yield FirewallRule(one, _ALL if every else ports, sources, reason)
+            yield FirewallRule(item, _ALL if all_protocols else ports, sources, reason)
 
 
 def balancers(resources: Resources, names: Names, file: str) -> list[Part]:
-    """Gives the load balancers that have machines behind them.
+    """Return the load balancers that have machines as targets.
 
-    An NLB keeps the client's address where its targets are instances, unless it is told not to (AWS, "Edit target group
-    attributes for your Network Load Balancer").
+    By default, an NLB preserves the client IP for instance targets (AWS, "Edit target group attributes for your
+    Network Load Balancer").
     """
-    found = []
-    for one in resources.of("aws_lb", "aws_alb"):
-        listeners = resources.tied(one, "load_balancer_arn", "aws_lb_listener", "aws_alb_listener")
+    components = []
+    for resource in resources.of("aws_lb", "aws_alb"):
+        listeners = resources.tied(resource, "load_balancer_arn", "aws_lb_listener", "aws_alb_listener")
         groups = list({g.address: g for listener in listeners for g in _behind(resources, listener)}.values())
         targets = names(target for group in groups for target in _targets(resources, group))
-        network = one.text("load_balancer_type") == "network"
-        said = {
+        network = resource.text("load_balancer_type") == "network"
+        fields = {
             "technology": "aws-nlb" if network else "other",
             "keeps_client_address": network and any(_keeps(group) for group in groups),
         }
-        found.append(_balancer(one, [listener.number("port") for listener in listeners], targets, said, file))
-    for one in resources.of("aws_elb"):
-        targets = names(behind_classic(resources, one))
-        ports = [number(block.get("lb_port")) for block in one.blocks("listener")]
-        found.append(_balancer(one, ports, targets, {"technology": "other"}, file))
-    return [part for part in found if part.get("targets")]
+        components.append(
+            _balancer(resource, [listener.number("port") for listener in listeners], targets, fields, file)
+        )
+    for resource in resources.of("aws_elb"):
+        targets = names(behind_classic(resources, resource))
+        ports = [number(block.get("lb_port")) for block in resource.blocks("listener")]
+        components.append(_balancer(resource, ports, targets, {"technology": "other"}, file))
+    return [part for part in components if part.get("targets")]
 
 
 def behind_classic(resources: Resources, balancer: Resource) -> Iterator[Resource]:
-    """Gives the instances of a classic load balancer: those that it names, and those that are attached to it."""
+    """Yield the listed and attached instances of a Classic Load Balancer."""
     yield from resources.linked(balancer, "instances", *INSTANCES)
-    for tie in resources.tied(balancer, "elb", "aws_elb_attachment"):
-        yield from resources.linked(tie, "instance", *INSTANCES)
+    for attachment in resources.tied(balancer, "elb", "aws_elb_attachment"):
+        yield from resources.linked(attachment, "instance", *INSTANCES)
 
 
 def _balancer(
@@ -139,9 +151,9 @@ def _balancer(
 ) -> Part:
     name = name_of(f"{one.text('name') or one.called}-lb")
     known = tuple(sorted({int(port) for port in ports if port}))
-    doubts = () if known else ("ports: the file specifies no listener ports; assuming 6443",)
+    gaps = () if known else ("ports: the file specifies no listener ports; assuming 6443",)
     said |= {"targets": tuple(dict.fromkeys(targets)), **({"ports": known} if known else {})}
-    return Part(LoadBalancer, name, said, f"{file}: {one.address}", doubts)
+    return Part(LoadBalancer, name, said, f"{file}: {one.address}", gaps)
 
 
 def _behind(resources: Resources, listener: Resource) -> Iterator[Resource]:
@@ -154,14 +166,14 @@ def _behind(resources: Resources, listener: Resource) -> Iterator[Resource]:
 
 
 def _targets(resources: Resources, group: Resource) -> Iterator[Resource]:
-    """What a target group sends to: instances, by id or address, and scaling groups."""
-    for tie in resources.tied(group, "target_group_arn", *_ATTACHMENTS):
-        yield from resources.linked(tie, "target_id")
-        address = tie.text("target_id")
+    """Yield a target group's instances, matched by id or address, and its Auto Scaling groups."""
+    for attachment in resources.tied(group, "target_group_arn", *_ATTACHMENTS):
+        yield from resources.linked(attachment, "target_id")
+        address = attachment.text("target_id")
         yield from (i for i in resources.of(*INSTANCES) if address and i.text("private_ip") == address)
     yield from resources.tied(group, "target_group_arns", "aws_autoscaling_group")
 
 
 def _keeps(group: Resource) -> bool:
-    told = str(group.values.get("preserve_client_ip")).lower()
-    return told == "true" or (told != "false" and group.text("target_type") in ("", "instance"))
+    setting = str(group.values.get("preserve_client_ip")).lower()
+    return setting == "true" or (setting != "false" and group.text("target_type") in ("", "instance"))

@@ -1,1 +1,1 @@
-"""Terraform's own notation: its blocks, and what their expressions come to."""
+"""A parser and partial evaluator for HCL, Terraform's language. Start at `configuration`."""

@@ -1,7 +1,7 @@
-"""What a configuration makes, worked out as `terraform plan` does it, as far as the files tell.
+"""Evaluate a Terraform configuration like `terraform plan`, using only its files.
 
-Nothing is made yet, so a resource has no id: ``${aws_subnet.a.id}`` stands for it wherever another one names it.
-A value that the files do not tell is left away, and listed.
+Resources have no ids yet, so references use placeholders such as ``${aws_subnet.a.id}``. Values that cannot be
+resolved are omitted and listed.
 """
 
 from __future__ import annotations
@@ -36,13 +36,11 @@ from meshlab.model.parsing import coercion
 Labels = tuple[str, str]
 """Type and name of a resource."""
 Given = Mapping[str, Callable[[], Any]]
-"""Values of variables, each worked out when it is asked for: what one module takes another may give."""
+"""Variable values. They are lazy because one module's input may be another's output."""
 Modules = Callable[[str, str, str], tuple[str, Body] | None]
-"""Gives a module's folder and what stands in it, by the folder that it is called in, its source and its names from the
-root on (``pool.nodes``); None where it is not to be had."""
+"""Maps a caller's folder, a source and a module key (``pool.nodes``) to the module's folder and body, or None."""
 
 _MOST = 10_000
-"""Resources of a configuration that are worked out."""
 _DEEPEST = 8
 _ABOUT = {"count", "for_each", "provider", "providers", "depends_on", "source", "version", "lifecycle"}
 _IDS = ("id", "arn")
@@ -62,46 +60,48 @@ _PROVIDER = re.compile(r"([\w-]+(?:\.[\w-]+)?)\s*[=:]\s*([\w-]+(?:\.[\w-]+)?)")
 
 @dataclass
 class Worked:
-    """What was worked out so far, and each thing that the files do not tell, once."""
+    """The resources evaluated so far and the values that could not be resolved."""
 
     found: list[Resource] = field(default_factory=list)
     uncounted: dict[str, str] = field(default_factory=dict)
-    """What tells how many there are and is missing, by the address of the one that is taken."""
+    """The unresolved value that determines a block's instance count, by block address."""
     missing: dict[str, dict[str, None]] = field(default_factory=dict)
-    """Where something is needed that is missing, by what that is."""
+    """The uses of each unresolved value."""
     zones: str = ""
-    """How the zones begin that are asked of AWS, and assumed: with their region, or ``zone-`` where none is named."""
+    """The prefix of assumed availability zones: the region, or ``zone-`` if it is unknown."""
     region: str = ""
     versions: dict[str, str] = field(default_factory=dict)
     """Versions from conventionally named variables and locals."""
     root: str = "."
     functions: Functions = field(default_factory=lambda: Functions(None))
     room: int = 400_000
-    """Values that may still be looked through."""
+    """The number of values that may still be visited."""
 
     def needs(self, one: Unknown, where: str) -> None:
-        """Notes that something is missing, and where."""
+        """Record a use of an unresolved value."""
         self.missing.setdefault(one.why, {})[where] = None
 
 
 def worked_out(
     body: Body, given: Mapping[str, Attribute], folder: str, modules: Modules, files: Path | None = None
 ) -> Worked:
-    """Gives the resources of a configuration whose variables have the given values."""
-    worked = Worked(root=folder, functions=Functions(files))
-    values = {name: lambda one=one: one.value({}) for name, one in given.items()}
-    root = _Module(body, values, "", folder, {}, worked, modules)
+    """Evaluate a root module with the given variable values."""
+    evaluation = Worked(root=folder, functions=Functions(files))
+    values = {name: lambda item=item: item.value({}) for name, item in given.items()}
+    root = _Module(body, values, "", folder, {}, evaluation, modules)
     root.make()
-    worked.region = root.regions.get("aws", "")
-    return worked
+    evaluation.region = root.regions.get("aws", "")
+    return evaluation
 
 
 def overlay(body: Body, other: Body) -> None:
-    """Puts what an override says into a block's body: attributes one by one, and all blocks of a kind at once."""
+    """Merge an override into a body. Attributes are replaced individually, and blocks by type."""
     kinds = {block.kind for block in _shown(other)}
-    kept = [block for block, shown in zip(body.blocks, _shown(body), strict=True) if shown.kind not in kinds]
+    retained = [
+        block for block, shown in zip(body.blocks, _shown(body), strict=True) if shown.kind not in kinds
+    ]
     body.attributes |= other.attributes
-    body.blocks = [*kept, *other.blocks]
+    body.blocks = [*retained, *other.blocks]
 
 
 class _Module:
@@ -129,7 +129,7 @@ class _Module:
             {(block.labels[0], block.labels[1]): block for block in body.of(kind) if len(block.labels) == 2}
             for kind in ("resource", "data")
         )
-        self.locals = {name: one for b in body.of("locals") for name, one in b.body.attributes.items()}
+        self.locals = {name: item for b in body.of("locals") for name, item in b.body.attributes.items()}
         self.made: dict[Labels, list[tuple[Any, Lazy]]] = {}
         self.called: dict[str, list[tuple[Any, _Module]]] = {}
         self.had: set[str] = set()
@@ -151,7 +151,7 @@ class _Module:
         self.regions = {**regions, **dict(self._regions())}
 
     def make(self) -> None:
-        """Works out every resource of this module and of those that it calls."""
+        """Evaluate every resource of this module and its child modules."""
         for labels, block in self.resources.items():
             for key, instance in self._instances(labels):
                 if len(self.worked.found) < _MOST:
@@ -170,16 +170,15 @@ class _Module:
                     kind = labels[0].removeprefix("data.")
                     self.worked.found.append(Resource(kind, address, known, data=kind != labels[0]))
         for name, software in _VERSIONS.items():
-            if version := version_of(
-                coercion.text(self.scope["local" if name in self.locals else "var"][name])
-            ):
+            namespace = "local" if name in self.locals else "var"
+            if version := version_of(coercion.text(self.scope[namespace][name])):
                 self.worked.versions.setdefault(software, version)
         for name in self.calls:
             for _, module in self._modules(name):
                 module.make()
 
     def _known(self, value: Any, where: str) -> Any:
-        """The same value without what is not known; a list of lists of lists ends where there is too much of it."""
+        """Remove and record the unknown parts of a value. Stop when the value budget is exhausted."""
         self.worked.room -= 1
         if self.worked.room < 0:
             return None
@@ -187,12 +186,14 @@ class _Module:
             self.worked.needs(value, where)
             return None
         if isinstance(value, list):
-            return [known for one in value if (known := self._known(one, where)) is not None]
+            return [known for item in value if (known := self._known(item, where)) is not None]
         if isinstance(value, dict):
-            return {key: self._known(one, where) for key, one in value.items()}
-        return str(value) if isinstance(value, str) else value if isinstance(value, (int, float)) else None
+            return {key: self._known(item, where) for key, item in value.items()}
+        if isinstance(value, str):
+            return str(value)
+        return value if isinstance(value, (int, float)) else None
 
-    # -- names that stand for something
+    # -- name resolution
 
     def _variable(self, name: str) -> Any:
         declared = self.variables[name].body.attributes if name in self.variables else {}
@@ -208,7 +209,7 @@ class _Module:
         return attribute.value(self.scope) if attribute else Unknown(called)
 
     def _answer(self, kind: str, name: str) -> Any:
-        """What a cloud is asked for: only the names of regions and zones can be told beforehand."""
+        """Return the attributes of a data source that are predictable offline, such as region and zone names."""
         if kind in _TALOS_DATA:
             return self._referred(f"data.{kind}", name)
         block = self.asked.get((kind, name))
@@ -216,8 +217,10 @@ class _Module:
         if kind == "aws_region" and region and block and not {"name", "region"} & {*block.body.attributes}:
             return _partly(f"data.{kind}.{name}", name=region, id=region, region=region)
         if kind in _NAMED_DATA and block and "name" in block.body.attributes:
-            given = block.body.attributes["name"].value(self.scope)
-            return _partly(f"data.{kind}.{name}", name=given, id=given, location={"name": given})
+            lookup_name = block.body.attributes["name"].value(self.scope)
+            return _partly(
+                f"data.{kind}.{name}", name=lookup_name, id=lookup_name, location={"name": lookup_name}
+            )
         if kind == "aws_availability_zones":
             self.worked.zones = region or "zone-"
             return _partly(f"data.{kind}.{name}", names=[self.worked.zones + letter for letter in _LETTERS])
@@ -226,24 +229,24 @@ class _Module:
     def _referred(self, kind: str, name: str) -> Any:
         if (kind, name) not in self.resources:
             return Unknown(f"{kind}.{name}")
-        made = [
-            (key, Lazy(partial(_seen, f"{kind}.{name}", one))) for key, one in self._instances((kind, name))
+        instances = [
+            (key, Lazy(partial(_seen, f"{kind}.{name}", item))) for key, item in self._instances((kind, name))
         ]
-        return self._together(self.resources[kind, name], f"{kind}.{name}", made)
+        return self._together(self.resources[kind, name], f"{kind}.{name}", instances)
 
     def _outputs(self, name: str) -> Any:
         modules = self._modules(name) if name in self.calls else []
         if name not in self.had:
             return _partly(f"module.{name}")
-        made = [(key, Lazy(module._output)) for key, module in modules]
-        return self._together(self.calls[name], f"module.{name}", made)
+        instances = [(key, Lazy(module._output)) for key, module in modules]
+        return self._together(self.calls[name], f"module.{name}", instances)
 
     def _together(self, block: Block, address: str, made: list[tuple[Any, Lazy]]) -> Any:
-        """How others see what a block makes: a list by `count`, a map by `for_each`, else the only one."""
-        if why := self.worked.uncounted.get(self.prefix + address):
-            return Unknown(why)
+        """Return a list for `count`, a map for `for_each`, and otherwise the single instance."""
+        if reason := self.worked.uncounted.get(self.prefix + address):
+            return Unknown(reason)
         if "count" in block.body.attributes:
-            return [one for _, one in made]
+            return [item for _, item in made]
         if "for_each" in block.body.attributes:
             return dict(made)
         return made[0][1] if made else Unknown(address)
@@ -255,9 +258,9 @@ class _Module:
     # -- blocks
 
     def _instances(self, labels: Labels) -> list[tuple[Any, Lazy]]:
-        """The resources that one block makes, each with its attributes by name."""
+        """Return the key and lazy attributes of each instance of a resource block."""
         if labels not in self.made:
-            self.made[labels] = []  # what asks how many of itself there are gets none
+            self.made[labels] = []  # breaks the cycle if the count refers to this resource
             block = self.resources[labels]
             address = f"{self.prefix}{'.'.join(labels)}"
             self.made[labels] = [
@@ -267,49 +270,53 @@ class _Module:
         return self.made[labels]
 
     def _modules(self, name: str) -> list[tuple[Any, _Module]]:
-        """The modules that one call makes; none where what it calls is not to be had."""
+        """Return the instances of a module call, or an empty list if its source is unavailable."""
         if name in self.called:
             return self.called[name]
         self.called[name] = []
         block = self.calls[name]
         source = coercion.text(self._value(block.body.attributes.get("source"), ""))
         names = ".".join(_CALL.findall(f"{self.prefix}module.{name}"))
-        found = self.modules(self.folder, source, names) if names.count(".") < _DEEPEST else None
-        if not found:
+        loaded = self.modules(self.folder, source, names) if names.count(".") < _DEEPEST else None
+        if not loaded:
             self.worked.needs(Unknown(f"module {name} ({source or 'no source'})"), "all that it makes")
             return []
-        folder, body = found
+        folder, body = loaded
         regions = self._handed_on(block)
         for key, scope in self._repeated(block, f"{self.prefix}module.{name}"):
-            given = {
-                word: lambda one=one, scope=scope: one.value(scope)
-                for word, one in block.body.attributes.items()
+            inputs = {
+                word: lambda item=item, scope=scope: item.value(scope)
+                for word, item in block.body.attributes.items()
                 if word not in _ABOUT
             }
             prefix = f"{self.prefix}module.{name}{_index(key)}."
-            module = _Module(body, given, prefix, folder, regions, self.worked, self.modules)
+            module = _Module(body, inputs, prefix, folder, regions, self.worked, self.modules)
             module.entry = _entry(scope)
             self.called[name].append((key, module))
         self.had.add(name)
         return self.called[name]
 
     def _repeated(self, block: Block, address: str) -> Iterator[tuple[Any, Scope]]:
-        """The index of each of those that a block makes, and what its expressions can speak of."""
+        """Return the key and scope of each instance of a block."""
         attributes = block.body.attributes
         switches = (life.body.attributes.get("enabled") for life in block.body.of("lifecycle"))
-        found: Any = [(None, {})]
+        instances: Any = [(None, {})]
         if "count" in attributes:
-            found = _counted(number(attributes["count"].value(self.scope)))
+            instances = _counted(number(attributes["count"].value(self.scope)))
         elif "for_each" in attributes:
-            found = _each(attributes["for_each"].value(self.scope))
+            instances = _each(attributes["for_each"].value(self.scope))
         elif switch := next(filter(None, switches), None):
-            found = unknown([on := truth(switch.value(self.scope))]) or found * on
-        if isinstance(found, Unknown):
-            self.worked.uncounted[address] = found.why
-            found = [
-                (None, {"count": {"index": 0}, "each": dict.fromkeys(("key", "value"), Unknown(found.why))})
+            enabled = truth(switch.value(self.scope))
+            instances = unknown([enabled]) or instances * enabled
+        if isinstance(instances, Unknown):
+            self.worked.uncounted[address] = instances.why
+            instances = [
+                (
+                    None,
+                    {"count": {"index": 0}, "each": dict.fromkeys(("key", "value"), Unknown(instances.why))},
+                )
             ]
-        return ((key, {**self.scope, **more}) for key, more in found)
+        return ((key, {**self.scope, **bindings}) for key, bindings in instances)
 
     # -- providers
 
@@ -325,7 +332,7 @@ class _Module:
         return self.regions.get(provider.written if provider else "aws", "")
 
     def _handed_on(self, block: Block) -> dict[str, str]:
-        """The regions that a called module works in: by its `providers`, else those of the module around it."""
+        """Return a child module's provider regions, from its `providers` argument or from this module."""
         named = block.body.attributes.get("providers")
         plain = {name: region for name, region in self.regions.items() if "." not in name}
         pairs = _PROVIDER.findall(named.written) if named else []
@@ -347,23 +354,23 @@ def _each(over: Any) -> Any:
 
 
 def _partly(called: str, /, **known: Any) -> Lazy:
-    """Something that has more attributes than those that are known."""
+    """Return an object whose other attributes are unknown."""
     return Lazy(lambda name: Unknown(f"{called}.{name}") if known.get(name) is None else known[name])
 
 
 def _seen(address: str, instance: Lazy, name: str) -> Any:
-    """An attribute as others see it: the provider may fill in a null, and adds to what blocks say."""
+    """Return a referenced attribute, allowing for the provider to fill in nulls and extend blocks."""
     value = instance[name]
-    if isinstance(value, list) and any(isinstance(one, (dict, Unknown)) for one in value):
-        one = value[0] if len(value) == 1 else None
+    if isinstance(value, list) and any(isinstance(item, (dict, Unknown)) for item in value):
+        item = value[0] if len(value) == 1 else None
         return (
-            [_partly(f"{address}.{name}", **one)] if isinstance(one, dict) else Unknown(f"{address}.{name}")
+            [_partly(f"{address}.{name}", **item)] if isinstance(item, dict) else Unknown(f"{address}.{name}")
         )
     return Unknown(f"{address}.{name}") if value is None else value
 
 
 def _attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
-    """An attribute of a resource, or its blocks of that name; an id stands for itself until it is known."""
+    """Evaluate a resource's attribute or nested blocks. An id evaluates to a placeholder."""
     if name in body.attributes:
         return body.attributes[name].value(scope)
     if any(block.kind == name for block in _shown(body)):
@@ -387,37 +394,40 @@ def _entry(scope: Scope) -> dict[str, str]:
 
 def _patches(value: Any) -> list[str | None]:
     """Return the text of each Talos patch, or None where it cannot be evaluated."""
-    patches = (one for one in (value if isinstance(value, list) else [value]) if one is not None)
+    patches = (item for item in (value if isinstance(value, list) else [value]) if item is not None)
     return [
-        one.text if isinstance(one, PartialText) else one if isinstance(one, str) else None for one in patches
+        item.text if isinstance(item, PartialText) else item if isinstance(item, str) else None
+        for item in patches
     ]
 
 
 def _values(body: Body, scope: Scope) -> dict[str, Any]:
-    found = {name: one.value(scope) for name, one in body.attributes.items()}
-    return found | {kind: _blocks(body, scope, kind) for kind in dict.fromkeys(b.kind for b in _shown(body))}
+    attributes = {name: item.value(scope) for name, item in body.attributes.items()}
+    return attributes | {
+        kind: _blocks(body, scope, kind) for kind in dict.fromkeys(b.kind for b in _shown(body))
+    }
 
 
 def _blocks(body: Body, scope: Scope, kind: str) -> list[Any]:
-    """The blocks of one kind in a block, those that `dynamic` makes among them."""
-    found: list[Any] = []
+    """Evaluate the nested blocks of one type, including dynamic ones."""
+    values: list[Any] = []
     for block in body.blocks:
         if block.kind == kind:
-            found.append(_values(block.body, scope))
+            values.append(_values(block.body, scope))
         elif block.kind == "dynamic" and block.labels == (kind,):
-            each, called = (block.body.attributes.get(name) for name in ("for_each", "iterator"))
+            each, iterator = (block.body.attributes.get(name) for name in ("for_each", "iterator"))
             pairs = keyed(each.value(scope) if each else [])
             if isinstance(pairs, Unknown):
-                found.append(pairs)
+                values.append(pairs)
                 continue
             for key, value in pairs:
-                within = {**scope, called.written if called else kind: {"key": key, "value": value}}
-                found += (_values(one.body, within) for one in block.body.of("content"))
-    return found
+                inner_scope = {**scope, iterator.written if iterator else kind: {"key": key, "value": value}}
+                values += (_values(item.body, inner_scope) for item in block.body.of("content"))
+    return values
 
 
 def _shown(body: Body) -> Iterator[Block]:
-    """The blocks as the resource has them: a dynamic one under the name of what it makes."""
+    """Yield the nested blocks, with each dynamic block under the type that it generates."""
     for block in body.blocks:
         yield (
             Block(block.labels[0], (), block.line, block.body)
@@ -427,4 +437,6 @@ def _shown(body: Body) -> Iterator[Block]:
 
 
 def _index(key: Any) -> str:
-    return "" if key is None else f'["{key}"]' if isinstance(key, str) else f"[{key}]"
+    if key is None:
+        return ""
+    return f'["{key}"]' if isinstance(key, str) else f"[{key}]"

@@ -1,6 +1,6 @@
-"""The functions that configurations work out names, numbers, zones and ranges with.
+"""The built-in Terraform functions used to compute names, counts, zones and CIDR ranges.
 
-As developer.hashicorp.com/terraform/language/functions has them; what is not here is not known, never guessed.
+They follow developer.hashicorp.com/terraform/language/functions. An unsupported function yields `Unknown`.
 """
 
 from __future__ import annotations
@@ -38,27 +38,29 @@ _VERB = re.compile(r"%(?:%|[sv]|(?:0?[1-9][0-9]?)?d|)")
 
 
 class _Untold(Exception):
-    """Ends a function at the first value that is not known."""
+    """Aborts a function call at its first unknown value."""
 
 
 def call(name: str, given: list[Any]) -> Any:
-    """Gives what a function comes to; one that is not known here, or is given what it cannot take, is not known."""
+    """Call a built-in function. An unsupported function or invalid argument yields `Unknown`."""
     if name in _TYPES:
         return Type(name, tuple(given))
     if name == "try":
-        chosen = next((one for one in given if not isinstance(one, Fails)), Fails("try()"))
-        # What is not known may be an error too.
+        chosen = next((element for element in given if not isinstance(element, Fails)), Fails("try()"))
+        # An unknown value may turn out to be an error.
         return missing if (missing := unknown(within(chosen))) else chosen
     if name == "can" and len(given) == 1:
         return False if failure(given) else unknown(within(given)) or True
     if missing := unknown(given):
         return missing
     try:
-        takes, work = _FUNCTIONS[name]
-        kinds = takes.ljust(len(given), takes[-1])
-        return bounded(work(*(_KINDS[kind](one) for kind, one in zip(kinds, given, strict=False))))
-    except _Untold as untold:
-        return untold.args[0]
+        signature, function = _FUNCTIONS[name]
+        kinds = signature.ljust(len(given), signature[-1])
+        return bounded(
+            function(*(_KINDS[kind](element) for kind, element in zip(kinds, given, strict=False)))
+        )
+    except _Untold as error:
+        return error.args[0]
     except (KeyError, TypeError, ValueError, IndexError, ZeroDivisionError, OverflowError):
         return Unknown(f"{name}()")
 
@@ -76,11 +78,11 @@ def _a(kind: Any, value: Any, but: Any = ()) -> Any:
 
 
 def _ascii(value: Any) -> str:
-    """Terraform counts and changes other letters by Unicode's rules as Go has them."""
-    found: str = _told(text(value))
-    if not (found.isascii() and found.replace("\n", "").replace("\t", "").isprintable()):
+    """Require ASCII, because Terraform applies Go's Unicode rules to other characters."""
+    result: str = _told(text(value))
+    if not (result.isascii() and result.replace("\n", "").replace("\t", "").isprintable()):
         raise ValueError
-    return found
+    return result
 
 
 def _word(value: Any) -> Any:
@@ -96,30 +98,30 @@ _KINDS: dict[str, Callable[[Any], Any]] = {
     "C": lambda value: _a(list, value),
     "M": lambda value: _a(dict, value),
 }
-"""What a function takes: anything, a text, a number, a whole one, a list, a list or set, a map."""
+"""Converters by signature letter: any, string, number, integer, list, list or set, map."""
 
 
 def _flat(values: list[Any]) -> list[Any]:
     def each(items: list[Any]) -> Iterator[Any]:
-        for one in items:
-            if one is None:  # it stays, unless it stands for a list
+        for element in items:
+            if element is None:  # the result depends on whether the null has a list type
                 raise ValueError
-            yield from each(one) if isinstance(one, list) else (_told(one),)
+            yield from each(element) if isinstance(element, list) else (_told(element),)
 
     _told(too_large(values))
     return list(each(values))
 
 
 def _distinct(values: list[Any]) -> list[Any]:
-    plain = [_told(one) for one in _told(alike(values))]
-    if any(one is None or isinstance(one, (list, dict, Lazy)) for one in plain):
+    plain = [_told(element) for element in _told(alike(values))]
+    if any(element is None or isinstance(element, (list, dict, Lazy)) for element in plain):
         raise TypeError
     return list(dict.fromkeys(plain))
 
 
 def _sorted(values: list[Any]) -> list[Any]:
     if len(values) > 1:
-        _told(unknown(text(one) for one in values if isinstance(one, Id)))
+        _told(unknown(text(element) for element in values if isinstance(element, Id)))
     return sorted(values)
 
 
@@ -130,7 +132,7 @@ def _set(values: list[Any]) -> Set:
 def _place(values: list[Any], wanted: Any) -> int | None:
     if wanted is None:
         raise ValueError
-    return next((i for i, one in enumerate(values) if _told(equal(one, wanted))), None)
+    return next((i for i, element in enumerate(values) if _told(equal(element, wanted))), None)
 
 
 def _format(pattern: str, *given: Any) -> str:
@@ -139,16 +141,18 @@ def _format(pattern: str, *given: Any) -> str:
     if "%" in verbs:
         raise ValueError
     plain = []
-    for verb, one in zip(verbs, given, strict=True):
+    for verb, element in zip(verbs, given, strict=True):
         # To `%v` a number has an exponent from a million on.
-        if one is None or (verb == "%v" and not isinstance(one, str) and not 0 <= _a(int, one) < 1e6):
+        if element is None or (
+            verb == "%v" and not isinstance(element, str) and not 0 <= _a(int, element) < 1e6
+        ):
             raise ValueError
-        plain.append(_KINDS["i" if verb[-1] == "d" else "t"](one))
+        plain.append(_KINDS["i" if verb[-1] == "d" else "t"](element))
     return _VERB.sub(lambda verb: verb[0].replace("v", "s"), pattern) % tuple(plain)
 
 
 def _merge(*maps: Any) -> dict[str, Any]:
-    return {key: value for one in maps if one is not None for key, value in _a(dict, one).items()}
+    return {key: value for element in maps if element is not None for key, value in _a(dict, element).items()}
 
 
 def _element(values: list[Any], place: int) -> Any:
@@ -158,18 +162,20 @@ def _element(values: list[Any], place: int) -> Any:
 
 
 def _coalesce(*given: Any) -> Any:
-    return next((one for one in _told(alike(list(given))) if one not in (None, "")), Fails("coalesce()"))
+    return next(
+        (element for element in _told(alike(list(given))) if element not in (None, "")), Fails("coalesce()")
+    )
 
 
 def _matches(pattern: str, value: str) -> list[str]:
-    """Only of patterns that repeat nothing without an end, as ``^[a-z]{2}-``: others could take for ever."""
+    """Match bounded patterns such as ``^[a-z]{2}-`` only, to avoid catastrophic backtracking."""
     if not re.fullmatch(r"\^?(?:(?:[\w-]|\[(?:a-z|A-Z|0-9)+\])(?:\{[1-9]\})?){1,30}", pattern):
         raise ValueError
     return re.findall(pattern, value)
 
 
 def _join(between: str, values: list[Any]) -> Any:
-    words = [_a(str, _word(one)) for one in values]
+    words = [_a(str, _word(element)) for element in values]
     return words[0] if len(words) == 1 else between.join(map(_ascii, words))
 
 
@@ -181,9 +187,9 @@ def _chunks(values: list[Any], size: int) -> list[Any]:
 
 
 def _product(*lists: list[Any]) -> Any:
-    if len(lists) < 2 or any(isinstance(one, Set) for one in lists):
+    if len(lists) < 2 or any(isinstance(element, Set) for element in lists):
         raise ValueError
-    rows = itertools.product(*(_told(alike(one)) for one in lists))
+    rows = itertools.product(*(_told(alike(element)) for element in lists))
     return [list(row) for row in itertools.islice(rows, LARGEST + 1)]
 
 
@@ -192,27 +198,27 @@ def _map(values: dict[str, Any]) -> dict[str, Any]:
 
 
 def _subnet(around: str, bits: int, which: int) -> str:
-    whole = _network(around)
-    length = whole.prefixlen + bits
+    network = _network(around)
+    length = network.prefixlen + bits
     if not (0 <= bits <= 32 and 0 <= which < 2**bits):
         raise ValueError
-    first = int(whole.network_address) + (which << (whole.max_prefixlen - length))
-    return str(type(whole)((first, length)))
+    first = int(network.network_address) + (which << (network.max_prefixlen - length))
+    return str(type(network)((first, length)))
 
 
 def _subnets(around: str, *bits: int) -> list[str]:
-    """One range behind the other, each at the next place where one of its size can begin."""
-    whole = _network(around)
-    at = 0
-    found = []
-    for more in bits:
-        if not 1 <= more <= 32:
+    """Allocate consecutive subnets, each aligned to its own size."""
+    network = _network(around)
+    offset = 0
+    result = []
+    for new_bits in bits:
+        if not 1 <= new_bits <= 32:
             raise ValueError
-        size = 1 << (whole.max_prefixlen - whole.prefixlen - more)
-        which = -(-at // size)
-        found.append(_subnet(around, more, which))
-        at = (which + 1) * size
-    return found
+        size = 1 << (network.max_prefixlen - network.prefixlen - new_bits)
+        index = -(-offset // size)
+        result.append(_subnet(around, new_bits, index))
+        offset = (index + 1) * size
+    return result
 
 
 def _network(written: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
@@ -222,13 +228,13 @@ def _network(written: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
 
 
 def _range(*given: int) -> list[int]:
-    """It counts down by itself where the end is below the beginning, and gives at most 1024 numbers."""
+    """Return up to 1024 numbers. The step defaults to -1 if the end is below the start."""
     begin, end = (0, *given) if len(given) == 1 else given[:2]
     (step,) = given[2:] or (1 if begin <= end else -1,)
-    found = range(begin, end, step)
-    if len(found) > 1024 or (end - begin) * step < 0:
+    result = range(begin, end, step)
+    if len(result) > 1024 or (end - begin) * step < 0:
         raise ValueError
-    return list(found)
+    return list(result)
 
 
 def _slice(values: list[Any], begin: int, end: int) -> Any:
@@ -238,8 +244,8 @@ def _slice(values: list[Any], begin: int, end: int) -> Any:
 def _lookup(values: Any, key: str, *otherwise: Any) -> Any:
     if len(otherwise) > 1:
         raise TypeError
-    found = item(_a((dict, Lazy), values), key)
-    return otherwise[0] if isinstance(found, Fails) and otherwise else found
+    result = item(_a((dict, Lazy), values), key)
+    return otherwise[0] if isinstance(result, Fails) and otherwise else result
 
 
 def _one(values: list[Any]) -> Any:
@@ -247,7 +253,7 @@ def _one(values: list[Any]) -> Any:
 
 
 def _sum(values: list[Any]) -> Any:
-    first, *more = (_KINDS["i"](one) for one in values)
+    first, *more = (_KINDS["i"](element) for element in values)
     return number(sum(more, first))
 
 
@@ -258,41 +264,45 @@ def _unless_null(work: Callable[[Any], Any]) -> Callable[[Any], Any]:
 _FUNCTIONS: dict[str, tuple[str, Callable[..., Any]]] = {
     "ceil": ("n", math.ceil),
     "chunklist": ("Ci", _chunks),
-    "cidrhost": ("ti", lambda around, which: str(_network(around)[which])),
+    "cidrhost": ("ti", lambda cidr, index: str(_network(cidr)[index])),
     "cidrsubnet": ("ti", _subnet),
     "cidrsubnets": ("ti", _subnets),
     "coalesce": ("*", _coalesce),
     "coalescelist": (
         "*",
         lambda *lists: next(
-            filter(None, [_KINDS["L"](one) for one in lists if one is not None]), Fails("coalescelist()")
+            filter(None, [_KINDS["L"](element) for element in lists if element is not None]),
+            Fails("coalescelist()"),
         ),
     ),
     "compact": (
         "C",
         lambda values: [
             word
-            for one in values
-            if (word := one if isinstance(one, PartialText) and one.text else _word(one))
+            for element in values
+            if (word := element if isinstance(element, PartialText) and element.text else _word(element))
         ],
     ),
-    "concat": ("L", lambda first, *more: [one for some in (first, *more) for one in some]),
-    "contains": ("C*", lambda values, one: _place(values, one) is not None),
+    "concat": ("L", lambda first, *rest: [element for values in (first, *rest) for element in values]),
+    "contains": ("C*", lambda values, target: _place(values, target) is not None),
     "distinct": ("C", _distinct),
     "element": ("Li", _element),
     "endswith": ("t", lambda value, end: value.endswith(end)),
     "flatten": ("C", _flat),
     "floor": ("n", math.floor),
     "format": ("t*", _format),
-    "index": ("L*", lambda values, one: Fails("index()") if (at := _place(values, one)) is None else at),
+    "index": (
+        "L*",
+        lambda values, element: Fails("index()") if (at := _place(values, element)) is None else at,
+    ),
     "join": ("tC", _join),
     "keys": ("M", lambda values: sorted(values)),
     "length": ("*", lambda value: len(_ascii(value) if isinstance(value, str) else _a((list, dict), value))),
     "lookup": ("*t*", _lookup),
     "lower": ("t", str.lower),
-    "max": ("n", lambda *given: max(given)),
+    "max": ("n", lambda *arguments: max(arguments)),
     "merge": ("*", _merge),
-    "min": ("n", lambda *given: min(given)),
+    "min": ("n", lambda *arguments: min(arguments)),
     "nonsensitive": ("*", lambda value: value),
     "one": ("C", _one),
     "range": ("i", _range),
@@ -304,8 +314,8 @@ _FUNCTIONS: dict[str, tuple[str, Callable[..., Any]]] = {
     "reverse": ("C", lambda values: values[::-1]),
     "setproduct": ("C", _product),
     "slice": ("Li", _slice),
-    "sort": ("C", lambda values: _sorted([_a(str, _word(one)) for one in values])),
-    "split": ("t", lambda between, value: value.split(between)),
+    "sort": ("C", lambda values: _sorted([_a(str, _word(element)) for element in values])),
+    "split": ("t", lambda separator, value: value.split(separator)),
     "startswith": ("t", lambda value, begin: value.startswith(begin)),
     "sum": ("C", _sum),
     "title": ("t", lambda value: re.sub(r"\b[a-z]", lambda first: first[0].upper(), value)),
@@ -322,12 +332,12 @@ _FUNCTIONS: dict[str, tuple[str, Callable[..., Any]]] = {
     "values": ("M", lambda values: [values[key] for key in sorted(values)]),
     "zipmap": ("CL", lambda keys, values: dict(zip(map(_ascii, keys), values, strict=True))),
 }
-"""By name: what it takes, the last of which may come again, and what it does."""
+"""Each function's signature and implementation. The last letter of a signature may repeat."""
 
 
 @dataclass(frozen=True)
 class Type:
-    """The type of a variable, as it is written: ``list(string)`` has the name `list`, and is of `string`."""
+    """A variable's type. ``list(string)`` has the name `list` and the argument `string`."""
 
     name: str
     of: tuple[Any, ...] = ()
@@ -335,11 +345,11 @@ class Type:
 
 _TYPES = ("list", "set", "map", "object", "tuple", "optional")
 PLAIN_TYPES = {name: Type(name) for name in ("string", "number", "bool")}
-"""What the names in a type stand for."""
+"""The scope for evaluating type constraints."""
 
 
 def converted(value: Any, wanted: Any) -> Any:
-    """Gives a variable's value as its type makes it, with the attributes that it fills in: ``optional(number, 3)``."""
+    """Convert a value to a variable's type, applying defaults such as ``optional(number, 3)``."""
     return too_large(value) or _converted(value, wanted)
 
 
@@ -352,11 +362,13 @@ def _converted(value: Any, wanted: Any) -> Any:
     if wanted.name in PLAIN_TYPES:
         return call(f"to{wanted.name}", [value])
     if isinstance(value, dict) and wanted.name == "object" and isinstance(inner, dict):
-        return {key: _converted(value.get(key), one) for key, one in inner.items()}
+        return {key: _converted(value.get(key), element) for key, element in inner.items()}
     if isinstance(value, list) and wanted.name == "tuple" and isinstance(inner, list):
-        return [_converted(one, of) for one, of in zip(value, inner, strict=False)]
+        return [
+            _converted(element, element_type) for element, element_type in zip(value, inner, strict=False)
+        ]
     if isinstance(value, dict) and wanted.name == "map":
-        return call("tomap", [{key: _converted(one, inner) for key, one in value.items()}])
+        return call("tomap", [{key: _converted(element, inner) for key, element in value.items()}])
     if isinstance(value, list) and wanted.name in ("list", "set"):
-        return call(f"to{wanted.name}", [[_converted(one, inner) for one in value]])
+        return call(f"to{wanted.name}", [[_converted(element, inner) for element in value]])
     return value

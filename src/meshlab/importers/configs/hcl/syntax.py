@@ -1,7 +1,7 @@
-"""Reads HCL into blocks and attributes; an expression becomes a function that gives what it comes to.
+"""Parse HCL into blocks and attributes, compiling each expression to a function of a scope.
 
-By the specification of the native syntax (github.com/hashicorp/hcl, hclsyntax/spec.md). An expression is worked out
-in a scope: the names that stand for something there (``var``, ``local``, ``aws_subnet``, …).
+Follows the native syntax specification (github.com/hashicorp/hcl, hclsyntax/spec.md). A scope maps names such
+as ``var``, ``local`` and ``aws_subnet`` to values.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _DEEPEST = 60
 
 @dataclass
 class _Steps:
-    """Items that all loops of a file may still go over together; looking through ten values is as much as one."""
+    """The loop iterations remaining for a file. Visiting ten values costs one iteration."""
 
     left: int = 200_000
 
@@ -69,7 +69,7 @@ class _Steps:
 
 @dataclass(frozen=True)
 class Attribute:
-    """One ``name = expression``, as it is written and as a function."""
+    """A ``name = expression`` pair, as source text and as a compiled function."""
 
     line: int
     written: str
@@ -78,13 +78,13 @@ class Attribute:
 
 @dataclass
 class Body:
-    """What stands between two braces, or in a whole file."""
+    """The contents of a block or file."""
 
     attributes: dict[str, Attribute] = field(default_factory=dict)
     blocks: list[Block] = field(default_factory=list)
 
     def of(self, kind: str) -> Iterator[Block]:
-        """Gives the blocks of one kind."""
+        """Return the blocks of one type."""
         return (block for block in self.blocks if block.kind == kind)
 
 
@@ -99,13 +99,7 @@ class Block:
 
 
 def parse(text: str, file: str) -> Body:
-    """Gives the body that a file is.
-
-    Raises
-    ------
-    InputError
-        It is not HCL; with the line.
-    """
+    """Parse an HCL file. Raise `InputError` with the line number if it is invalid."""
     return _Parser(text.replace("\r\n", "\n"), file).whole()
 
 
@@ -126,7 +120,7 @@ class _Parser:
         return body
 
     def body(self) -> Body:
-        found = Body()
+        result = Body()
         self.go_deeper()
         while True:
             self.at = _SPACES.match(self.text, self.at).end()  # type: ignore[union-attr]
@@ -136,11 +130,11 @@ class _Parser:
             if self.sign("="):
                 begin = self.at
                 value = self.expression()
-                found.attributes[name] = Attribute(line, self.text[begin : self.at].strip(), value)
+                result.attributes[name] = Attribute(line, self.text[begin : self.at].strip(), value)
             else:
-                found.blocks.append(self.block(name, line))
+                result.blocks.append(self.block(name, line))
         self.depth -= 1
-        return found
+        return result
 
     def block(self, kind: str, line: int) -> Block:
         labels = []
@@ -163,10 +157,10 @@ class _Parser:
         self.go_deeper()
         condition = self.operation(0)
         if self.sign("?"):
-            yes = self.expression()
+            if_true = self.expression()
             self.must(":")
-            no = self.expression()
-            condition = _choice(condition, yes, no, self.steps)
+            if_false = self.expression()
+            condition = _choice(condition, if_true, if_false, self.steps)
         self.depth -= 1
         return condition
 
@@ -174,17 +168,17 @@ class _Parser:
         if level == len(OPERATORS):
             return self.single()
         left = self.operation(level + 1)
-        while sign := next((sign for sign in OPERATORS[level] if self.sign(sign)), ""):
-            left = _operation(OPERATORS[level][sign], left, self.operation(level + 1))
+        while symbol := next((symbol for symbol in OPERATORS[level] if self.sign(symbol)), ""):
+            left = _operation(OPERATORS[level][symbol], left, self.operation(level + 1))
         return left
 
     def single(self) -> Expression:
-        for sign, work in (("!", _not), ("-", _minus)):
-            if self.sign(sign):
+        for symbol, operator in (("!", _not), ("-", _minus)):
+            if self.sign(symbol):
                 self.go_deeper()
                 inner = self.single()
                 self.depth -= 1
-                return lambda scope: work(inner(scope))
+                return lambda scope: operator(inner(scope))
         return self.path(self.term())
 
     def term(self) -> Expression:
@@ -199,10 +193,10 @@ class _Parser:
         for begin, end, read in (("(", ")", self.expression), ("[", "]", self.items), ("{", "}", self.pairs)):
             if self.sign(begin):
                 self.open += 1
-                found = read()
+                result = read()
                 self.must(end)
                 self.open -= 1
-                return found
+                return result
         if name := self.take(_NAME):
             return self.named(name)
         raise self.wrong("a value")
@@ -221,10 +215,10 @@ class _Parser:
 
     def called(self, name: str) -> Expression:
         self.open += 1
-        given = []
+        arguments = []
         spread = False
         while not self.sign(")"):
-            given.append(self.expression())
+            arguments.append(self.expression())
             spread = self.sign("...")
             if not self.sign(","):
                 self.must(")")
@@ -232,7 +226,7 @@ class _Parser:
         self.open -= 1
 
         def value(scope: Scope) -> Any:
-            values = [one(scope) for one in given]
+            values = [element(scope) for element in arguments]
             if spread and not isinstance(values[-1], list):
                 return unknown(values) or Unknown(f"{name}()")
             if spread:
@@ -245,16 +239,15 @@ class _Parser:
         return value
 
     def path(self, value: Expression) -> Expression:
-        """What stands behind a value: ``.id``, ``[0]``, ``[*].id``."""
+        """Parse the accessors after a value: ``.id``, ``[0]``, ``[*].id``."""
         for _ in range(_DEEPEST):
             if self.take(_SPLAT):
                 self.go_deeper()
                 rest = self.path(lambda scope: scope[""])
                 self.depth -= 1
                 return _of_each(value, rest)
-            if self.sign(
-                ".*"
-            ):  # the older way takes names only: an index behind them is one of the whole list
+            if self.sign(".*"):
+                # A legacy splat covers only attributes; a following index applies to the whole list.
                 value = _of_each(value, self.names(lambda scope: scope[""]))
             elif _STEP.match(self.text, self.at):
                 value = self.names(value)
@@ -276,17 +269,17 @@ class _Parser:
     def items(self) -> Expression:
         if self.take(re.compile(r"for\b(?!\s*[,\]])")):
             return self.loop("")
-        found: list[Expression] = []
+        result: list[Expression] = []
         while not self.ahead("]"):
-            found.append(self.expression())
+            result.append(self.expression())
             if not self.sign(","):
                 break
-        return lambda scope: _list([one(scope) for one in found])
+        return lambda scope: _list([element(scope) for element in result])
 
     def pairs(self) -> Expression:
         if self.take(re.compile(r"for\b(?!\s*[=:])")):
             return self.loop("=>")
-        found: list[tuple[Expression, Expression]] = []
+        result: list[tuple[Expression, Expression]] = []
         while not self.ahead("}"):
             name = re.compile(r"[^\W\d][\w-]*+(?=\s*[=:])").match(self.text, self.at)
             if name:
@@ -296,9 +289,9 @@ class _Parser:
                 key = self.expression()
             if not self.sign("=") and not self.sign(":"):
                 raise self.wrong("`=`")
-            found.append((key, self.expression()))
+            result.append((key, self.expression()))
             self.sign(",")
-        return lambda scope: _map([(key(scope), value(scope)) for key, value in found])
+        return lambda scope: _map([(key(scope), value(scope)) for key, value in result])
 
     def loop(self, between: str) -> Expression:
         names = [self.a_name()]
@@ -306,7 +299,7 @@ class _Parser:
             names.append(self.a_name())
         if self.a_name() != "in":
             raise self.wrong("`in`")
-        over = self.expression()
+        collection = self.expression()
         self.must(":")
         first = self.expression()
         second = None
@@ -314,29 +307,29 @@ class _Parser:
             self.must(between)
             second = self.expression()
         grouped = self.sign("...")
-        kept = self.expression() if self.take(re.compile(r"if\b")) else None
+        condition = self.expression() if self.take(re.compile(r"if\b")) else None
 
         def value(scope: Scope) -> Any:
-            items = keyed(over(scope))
+            items = keyed(collection(scope))
             if isinstance(items, Unknown):
                 return items
-            found = []
+            result = []
             for pair in items:
                 if not self.steps.take():
                     return Unknown("an oversized loop")
                 inner = {**scope, **dict(zip(names, pair[-len(names) :], strict=True))}
-                wanted = truth(kept(inner)) if kept else True
+                wanted = truth(condition(inner)) if condition else True
                 if isinstance(wanted, Unknown):
                     return wanted
                 if wanted:
-                    found.append((first(inner), second(inner) if second else None))
+                    result.append((first(inner), second(inner) if second else None))
             if not second:
-                return _list([one for one, _ in found])
-            return _grouped(found) if grouped else _map(found, once=True)
+                return _list([element for element, _ in result])
+            return _grouped(result) if grouped else _map(result, once=True)
 
         return value
 
-    # -- texts
+    # -- strings
 
     def quoted(self) -> Expression:
         self.at += 1
@@ -345,7 +338,7 @@ class _Parser:
         return _template([_escaped(part) if isinstance(part, str) else part for part in parts])
 
     def heredoc(self, begin: re.Match[str]) -> Expression:
-        """A text over lines. What is in it is worked out as in quotes, by a reader of its own."""
+        """Parse a heredoc as a template, using a nested parser."""
         end = re.compile(rf"^[ \t]*{re.escape(begin[2])}[ \t\r]*$", re.MULTILINE).search(
             self.text, begin.end()
         )
@@ -357,7 +350,7 @@ class _Parser:
         try:
             parts = inner.template(_PLAIN_LINES, lambda: inner.at >= len(inner.text))
         except InputError:
-            # A template with directives: it says nothing of a design that another place does not.
+            # Templates with directives add nothing that the design needs.
             parts = [lambda _: Unknown("a multi-line string")]
         self.at = end.end()
         return _template([_SIGN.sub(r"\1{", part) if isinstance(part, str) else part for part in parts])
@@ -365,9 +358,9 @@ class _Parser:
     def template(self, plain: re.Pattern[str], ended: Callable[[], bool]) -> list[str | Expression]:
         parts: list[str | Expression] = []
         while not ended():
-            if found := plain.match(self.text, self.at):
-                parts.append(found[0])
-                self.at = found.end()
+            if result := plain.match(self.text, self.at):
+                parts.append(result[0])
+                self.at = result.end()
             elif self.text.startswith("${", self.at):
                 self.at += 2
                 self.open += 1
@@ -384,16 +377,16 @@ class _Parser:
                 raise self.wrong("a closing quote")
         return parts
 
-    # -- letters
+    # -- tokens
 
     def skip(self) -> None:
         self.at = (_SPACES if self.open else _SPACE).match(self.text, self.at).end()  # type: ignore[union-attr]
 
     def take(self, pattern: re.Pattern[str]) -> str:
         self.skip()
-        found = pattern.match(self.text, self.at)
-        self.at = found.end() if found else self.at
-        return found[0] if found else ""
+        result = pattern.match(self.text, self.at)
+        self.at = result.end() if result else self.at
+        return result[0] if result else ""
 
     def a_name(self) -> str:
         if name := self.take(_NAME):
@@ -405,11 +398,11 @@ class _Parser:
         return self.text.startswith(sign, self.at)
 
     def sign(self, sign: str) -> bool:
-        """Takes a sign that is next; ``=`` is none where ``==`` or ``=>`` stands, nor ``!`` in ``!=``."""
+        """Consume a symbol if it is next, unless it only starts ``==``, ``=>`` or ``!=``."""
         longer = {"=": ("==", "=>"), "!": ("!=",)}.get(sign, ())
-        found = self.ahead(sign) and not (longer and self.text.startswith(longer, self.at))
-        self.at += len(sign) * found
-        return found
+        result = self.ahead(sign) and not (longer and self.text.startswith(longer, self.at))
+        self.at += len(sign) * result
+        return result
 
     def must(self, sign: str) -> None:
         if not self.sign(sign):
@@ -438,8 +431,8 @@ def _choice(condition: Expression, yes: Expression, no: Expression, steps: _Step
             return met
         both = [yes(scope), no(scope)][:: 1 if met else -1]
         steps.look_through(both)
-        made = unknown(both[:1]) or alike(both)
-        return made if isinstance(made, Unknown) else made[0]
+        unified = unknown(both[:1]) or alike(both)
+        return unified if isinstance(unified, Unknown) else unified[0]
 
     return value
 
@@ -449,13 +442,13 @@ def _operation(work: Callable[[Any, Any], Any], left: Expression, right: Express
 
 
 def _not(value: Any) -> Any:
-    said = truth(value)
-    return said if isinstance(said, Unknown) else not said
+    operand = truth(value)
+    return operand if isinstance(operand, Unknown) else not operand
 
 
 def _minus(value: Any) -> Any:
-    said = number(value)
-    return said if isinstance(said, Unknown) else -said
+    operand = number(value)
+    return operand if isinstance(operand, Unknown) else -operand
 
 
 def _item(value: Expression, key: Expression) -> Expression:
@@ -464,19 +457,19 @@ def _item(value: Expression, key: Expression) -> Expression:
 
 def _of_each(value: Expression, path: Expression) -> Expression:
     def each(scope: Scope) -> Any:
-        whole = value(scope)
-        if isinstance(whole, Unknown):
-            return whole
-        items = whole if isinstance(whole, list) else [] if whole is None else [whole]
-        return _list([path({**scope, "": one}) for one in items])
+        collection = value(scope)
+        if isinstance(collection, Unknown):
+            return collection
+        items = collection if isinstance(collection, list) else [] if collection is None else [collection]
+        return _list([path({**scope, "": element}) for element in items])
 
     return each
 
 
 def keyed(value: Any) -> Any:
-    """Gives what a loop goes over: key and value of each item."""
+    """Return the key-value pairs that a loop iterates over."""
     if isinstance(value, list):
-        return [(one, one) for one in value] if isinstance(value, Set) else list(enumerate(value))
+        return [(element, element) for element in value] if isinstance(value, Set) else list(enumerate(value))
     if isinstance(value, dict):
         return sorted(value.items())
     if isinstance(value, Unknown):
@@ -493,8 +486,8 @@ def _map(pairs: list[tuple[Any, Any]], *, once: bool = False) -> Any:
     values = [value for _, value in pairs]
     if missing := failure(values) or unknown(keys):
         return missing
-    found = dict(zip(keys, values, strict=True))
-    return Fails("a duplicate key") if once and len(found) < len(keys) else bounded(found)
+    result = dict(zip(keys, values, strict=True))
+    return Fails("a duplicate key") if once and len(result) < len(keys) else bounded(result)
 
 
 def _grouped(pairs: list[tuple[Any, Any]]) -> Any:
@@ -521,17 +514,16 @@ def _opaque(value: Any) -> Any:
 
 
 def _flush(lines: str) -> str:
-    """The lines of ``<<-`` without the indentation that all have; those with nothing on them stay as they are."""
-    least = min(map(len, re.findall(r"^[ \t]*+(?=[^\n])", lines, re.MULTILINE)), default=0)
-    return re.sub(rf"^[ \t]{{{least}}}(?=[ \t]*+[^\n])", "", lines, flags=re.MULTILINE)
+    """Remove the common indentation of a ``<<-`` heredoc, leaving blank lines unchanged."""
+    indent = min(map(len, re.findall(r"^[ \t]*+(?=[^\n])", lines, re.MULTILINE)), default=0)
+    return re.sub(rf"^[ \t]{{{indent}}}(?=[ \t]*+[^\n])", "", lines, flags=re.MULTILINE)
 
 
 def _escaped(part: str) -> str:
-    """A text with what stands for other letters in it."""
 
-    def letter(found: re.Match[str]) -> str:
+    def decode(found: re.Match[str]) -> str:
         if code := found[1] or found[2]:
             return chr(min(int(code, 16), 0x10FFFF))
         return f"{found[4]}{{" if found[4] else {"n": "\n", "t": "\t", "r": "\r"}.get(found[3], found[3])
 
-    return _ESCAPE.sub(letter, part)
+    return _ESCAPE.sub(decode, part)

@@ -1,4 +1,4 @@
-"""Values that expressions come to, with one for what no file tells, and the operations on them."""
+"""HCL values, including unknown ones, with their conversions and operators."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 LARGEST = 5_000
-"""Letters of a text and items of a list that an expression may come to: a design has fewer."""
+"""The limit on characters in a string and items in a collection. Real designs stay below it."""
 
 _HIGHEST = 1e15
 
 
 @dataclass(frozen=True)
 class Unknown:
-    """A value that the files do not tell; `why` names the first thing that is missing: ``var.region``."""
+    """A value that cannot be resolved from the files. `reason` names the first missing input: ``var.region``."""
 
     why: str
 
@@ -37,11 +37,11 @@ class PartialText(Unknown):
 
 
 class Fails(Unknown):
-    """What is sure to be an error to Terraform: only this lets `try` go on to its next choice."""
+    """A definite Terraform error. Only this makes `try` move on to its next argument."""
 
 
 class Id(str):
-    """What stands for an id until its resource is made: it can be handed on, but its letters say nothing."""
+    """The id of a resource before apply. It can be passed around, but its text is meaningless."""
 
 
 class Set(list[Any]):
@@ -49,7 +49,7 @@ class Set(list[Any]):
 
 
 class Lazy:
-    """Values by name, each worked out when it is first asked for; which names there are is not known."""
+    """An object whose attributes are computed on first access and cannot be listed."""
 
     def __init__(self, work_out: Callable[[str], Any]) -> None:
         self._work_out = work_out
@@ -63,39 +63,40 @@ class Lazy:
 
 
 def unknown(values: Iterable[Any]) -> Unknown | None:
-    """Gives the first value of some that is not known."""
+    """Return the first unknown value, or None."""
     return next((value for value in values if isinstance(value, Unknown)), None)
 
 
 def failure(values: Iterable[Any]) -> Fails | None:
-    """Gives the first value of some that is an error: what holds it is one too."""
+    """Return the first error, or None. Errors propagate to the containing value."""
     return next((value for value in values if isinstance(value, Fails)), None)
 
 
 def within(value: Any) -> list[Any]:
-    """Gives a value and all that is in it; the last is not known where there is too much of it."""
+    """Return a value and all nested values. An oversized result is truncated and ends with `Unknown`."""
 
     def each(one: Any) -> Iterator[Any]:
         yield one
-        for inner in one.values() if isinstance(one, dict) else one if isinstance(one, list) else ():
-            yield from each(inner)
+        if isinstance(one, (dict, list)):
+            for inner in one.values() if isinstance(one, dict) else one:
+                yield from each(inner)
 
-    found = list(itertools.islice(each(value), LARGEST + 1))
-    return found if len(found) <= LARGEST else [*found, _TOO_LARGE]
+    result = list(itertools.islice(each(value), LARGEST + 1))
+    return result if len(result) <= LARGEST else [*result, _TOO_LARGE]
 
 
 def too_large(value: Any) -> Unknown | None:
-    """Says so where a value holds more than can be looked through."""
+    """Return `Unknown` if a value has too many nested values, otherwise None."""
     return unknown(within(value)[LARGEST + 1 :])
 
 
 def bounded(value: Any) -> Any:
-    """Gives a value; one that has grown beyond all use as not known."""
+    """Return the value, or `Unknown` if it is too long."""
     return _TOO_LARGE if isinstance(value, (str, list, dict)) and len(value) > LARGEST else value
 
 
 def item(value: Any, key: Any) -> Any:
-    """Gives an attribute or an item: of a map by its name, of a list by its place."""
+    """Look up a map attribute by name or a list item by index."""
     if missing := unknown((value, name := text(key))):
         return missing
     if isinstance(value, Lazy) or (isinstance(value, dict) and name in value):
@@ -109,7 +110,7 @@ def item(value: Any, key: Any) -> Any:
 
 
 def text(value: Any) -> Any:
-    """Gives a value as a template writes it: ``true``, ``3``, ``2.5``."""
+    """Convert a value to a string as interpolation does: ``true``, ``3``, ``2.5``."""
     if isinstance(value, Id):
         return Unknown(value[2:-1])
     if isinstance(value, (str, Unknown)):
@@ -125,7 +126,7 @@ def text(value: Any) -> Any:
 
 
 def number(value: Any) -> Any:
-    """Gives a number, also one that is written as a text; a whole one is an `int`."""
+    """Convert a number or numeric string. Whole numbers become `int`."""
     if isinstance(value, str) and re.fullmatch(r"-?[0-9]{1,7}\.[0-9]{1,7}|-?[0-9]{1,15}", value):
         value = float(value)
     if isinstance(value, bool) or not isinstance(value, (int, float)):
@@ -136,45 +137,47 @@ def number(value: Any) -> Any:
 
 
 def truth(value: Any) -> Any:
-    """Gives a yes or no, also one that is written as a text."""
-    said = {"true": True, "false": False}.get(value, value) if isinstance(value, str) else value
-    return said if isinstance(said, (bool, Unknown)) else Unknown("a boolean")
+    """Convert a boolean or the strings ``true`` and ``false``."""
+    parsed = {"true": True, "false": False}.get(value, value) if isinstance(value, str) else value
+    return parsed if isinstance(parsed, (bool, Unknown)) else Unknown("a boolean")
 
 
 def alike(values: list[Any]) -> Any:
-    """Gives values as of one type, as those of a list or of a choice are: beside a text a number becomes a text."""
+    """Convert values to a common type, as lists and conditionals do. Numbers mixed with strings become strings."""
     return too_large(values) or _alike(values)
 
 
 def _alike(values: list[Any]) -> Any:
-    there = [one for one in values if one is not None and not isinstance(one, (Unknown, Lazy))]
-    kinds = {type(one) for one in there}
+    known = [
+        element for element in values if element is not None and not isinstance(element, (Unknown, Lazy))
+    ]
+    kinds = {type(element) for element in known}
     if kinds <= {int, float} or kinds == {bool} or kinds <= {str, Id}:
         return values
     if kinds & {str, Id} and not kinds & {list, Set, dict}:
-        return [text(one) if isinstance(one, (int, float)) else one for one in values]
+        return [text(element) if isinstance(element, (int, float)) else element for element in values]
     if (
         kinds != {dict}
         and kinds != {list}
-        and (kinds - {list, Set} or any(type(one) is list and one for one in there))
+        and (kinds - {list, Set} or any(type(element) is list and element for element in known))
     ):
         return Unknown("values of several types")
-    # Those of one shape are made alike place by place; of the others all items together.
-    places = [list(one) if isinstance(one, dict) else range(len(one)) for one in there]
-    same = Set not in kinds and all(set(keys) == set(places[0]) for keys in places)
-    copies = [type(one)(one) for one in there]
-    spots = [(one, key) for one, keys in zip(copies, places, strict=True) for key in keys]
-    for group in ([(one, key) for one in copies] for key in places[0]) if same else (spots,):
-        if isinstance(found := _alike([one[key] for one, key in group]), Unknown):
-            return found
-        for (one, key), value in zip(group, found, strict=True):
-            one[key] = value
-    made = iter(copies)
-    return [next(made) if isinstance(one, (list, dict)) else one for one in values]
+    # Collections of the same shape are unified key by key; otherwise all items are unified together.
+    key_lists = [list(element) if isinstance(element, dict) else range(len(element)) for element in known]
+    same = Set not in kinds and all(set(keys) == set(key_lists[0]) for keys in key_lists)
+    copies = [type(element)(element) for element in known]
+    slots = [(element, key) for element, keys in zip(copies, key_lists, strict=True) for key in keys]
+    for group in ([(element, key) for element in copies] for key in key_lists[0]) if same else (slots,):
+        if isinstance(result := _alike([element[key] for element, key in group]), Unknown):
+            return result
+        for (element, key), value in zip(group, result, strict=True):
+            element[key] = value
+    remaining = iter(copies)
+    return [next(remaining) if isinstance(element, (list, dict)) else element for element in values]
 
 
 def equal(one: Any, other: Any) -> Any:
-    """Says whether two values are the same; of lists and maps Terraform compares the types too, which are not kept."""
+    """Compare two values. Collections may yield `Unknown`: Terraform compares their types, which are not tracked."""
     if missing := unknown((one, other)):
         return missing
     if one is None or other is None:
@@ -187,32 +190,32 @@ def equal(one: Any, other: Any) -> Any:
 
 
 def _counted(work: Callable[[Any, Any], Any], *, exactly: bool = True) -> Callable[[Any, Any], Any]:
-    def done(one: Any, other: Any) -> Any:
+    def apply(one: Any, other: Any) -> Any:
         numbers = number(one), number(other)
         if missing := unknown(numbers):
             return missing
-        # Terraform rounds a tenth at 512 bits: 30 of them may be a little more than 3 there and less here.
+        # Terraform uses 512-bit floats, so 30 * 0.1 may round differently there.
         if exactly and any(side * 1024 % 1 for side in numbers):
             return Unknown("a high-precision number")
         try:
-            found = work(*numbers)
+            result = work(*numbers)
         except (ZeroDivisionError, ValueError):
             return Unknown("a number")
-        return number(found) if exactly else found
+        return number(result) if exactly else result
 
-    return done
+    return apply
 
 
 def _joined(decides: bool) -> Callable[[Any, Any], Any]:
-    """One side decides alone, unless the other is no yes or no at all."""
+    """Build ``||`` or ``&&``. Either operand can decide the result, unless the other is not a boolean."""
 
-    def done(one: Any, other: Any) -> Any:
+    def apply(one: Any, other: Any) -> Any:
         sides = truth(one), truth(other)
         if any(side is decides for side in sides) and Unknown("a boolean") not in sides:
             return decides
         return Unknown(missing.why) if (missing := unknown(sides)) else not decides
 
-    return done
+    return apply
 
 
 OPERATORS: tuple[Mapping[str, Callable[[Any, Any], Any]], ...] = (
@@ -228,4 +231,4 @@ OPERATORS: tuple[Mapping[str, Callable[[Any, Any], Any]], ...] = (
     {"+": _counted(operator.add), "-": _counted(operator.sub)},
     {"*": _counted(operator.mul), "/": _counted(operator.truediv), "%": _counted(math.fmod)},
 )
-"""Operations with two sides, the ones that bind least first (HCL specification, "Operations")."""
+"""Binary operators, lowest precedence first (HCL specification, "Operations")."""

@@ -1,1 +1,1 @@
-"""Convert Kubernetes objects, from manifests, kubectl or the API, to machines and workloads."""
+"""Convert Kubernetes objects to machines and workloads. Start at `nodes` and `workloads`."""

@@ -95,28 +95,27 @@ def pod_sets(index: Index) -> list[PodSet]:
         running.setdefault((key[0], key[2]), []).append(key)
     # Operators come last, so that a controller they have already created takes precedence.
     controllers = index.of_kinds({*CONTROLLERS, *(kind for _, kind in OPERATORS)})
-    for one in sorted(controllers, key=lambda one: one.kind not in CONTROLLERS):
-        if (one.kind not in CONTROLLERS and (one.api_group, one.kind) not in OPERATORS) or _skip_hook(
-            one, index
-        ):
+    for record in sorted(controllers, key=lambda record: record.kind not in CONTROLLERS):
+        supported = record.kind in CONTROLLERS or (record.api_group, record.kind) in OPERATORS
+        if not supported or _skip_hook(record, index):
             continue
-        key, spec = _template(one)
-        if not one.get("metadata", "namespace") and len(same := running.get((key[0], key[2]), [])) == 1:
+        key, spec = _template(record)
+        if not record.get("metadata", "namespace") and len(same := running.get((key[0], key[2]), [])) == 1:
             key = same[0]
         if _root(key, index) != key:
             continue
         if not mappings(dig(spec, "template", "spec", "containers")):
             index.notes.append(
-                f"{location_of(one)}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
+                f"{location_of(record)}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
             )
-        elif key not in sets and _idle_job(one):
-            if one.kind == "CronJob":
-                index.notes.append(f"{location_of(one)}: suspended or not running now")
-        elif (found := sets.setdefault(key, PodSet(*key))).owner is None:
-            found.owner = one
-            found.spec = spec
-    for key, found in sets.items():
-        found.ended = finished[key]
+        elif key not in sets and _idle_job(record):
+            if record.kind == "CronJob":
+                index.notes.append(f"{location_of(record)}: suspended or not running now")
+        elif (pod_set := sets.setdefault(key, PodSet(*key))).owner is None:
+            pod_set.owner = record
+            pod_set.spec = spec
+    for key, pod_set in sets.items():
+        pod_set.ended = finished[key]
     return list(sets.values())
 
 
@@ -133,8 +132,8 @@ def _idle_job(one: Record) -> bool:
 
 
 def _root(key: Key, index: Index) -> Key:
-    found = index.find(*key) if key[0] in ("ReplicaSet", "ReplicationController", "Job") else None
-    return found.owner if found and found.owner and found.owner[0] in CONTROLLERS else key
+    record = index.find(*key) if key[0] in ("ReplicaSet", "ReplicationController", "Job") else None
+    return record.owner if record and record.owner and record.owner[0] in CONTROLLERS else key
 
 
 def _pod_owner(pod: Record, index: Index) -> Key:
@@ -197,27 +196,31 @@ def _template(one: Record) -> tuple[Key, dict[str, Any]]:
 def _cloudnative_pg(name: str, spec: dict[str, Any]) -> dict[str, Any]:
     rules = mapping(spec.get("affinity"))
     labels = {"cnpg.io/cluster": name, "cnpg.io/podRole": "instance"}
-    apart = dict(mapping(rules.get("additionalPodAntiAffinity")))
+    anti_affinity = dict(mapping(rules.get("additionalPodAntiAffinity")))
     if rules.get("enablePodAntiAffinity") is not False:
         term = {
             "labelSelector": {"matchLabels": labels},
             "topologyKey": rules.get("topologyKey") or "kubernetes.io/hostname",
         }
         key = REQUIRED if rules.get("podAntiAffinityType") == "required" else PREFERRED
-        apart[key] = [*mappings(apart.get(key)), term if key == REQUIRED else {"podAffinityTerm": term}]
+        anti_affinity[key] = [
+            *mappings(anti_affinity.get(key)),
+            term if key == REQUIRED else {"podAffinityTerm": term},
+        ]
     pod = {
         "containers": [{"image": spec.get("imageName"), "resources": spec.get("resources")}],
         "affinity": {
             "nodeAffinity": rules.get("nodeAffinity"),
             "podAffinity": rules.get("additionalPodAffinity"),
-            "podAntiAffinity": apart,
+            "podAntiAffinity": anti_affinity,
         },
         **{key: rules.get(key) for key in ("nodeSelector", "tolerations")},
         **{key: spec.get(key) for key in ("topologySpreadConstraints", "priorityClassName")},
     }
     volumes = {"pgdata": spec.get("storage"), "pg-wal": spec.get("walStorage")}
     volumes |= {
-        f"tbs-{text(one.get('name'))}": one.get("storage") for one in mappings(spec.get("tablespaces"))
+        f"tbs-{text(tablespace.get('name'))}": tablespace.get("storage")
+        for tablespace in mappings(spec.get("tablespaces"))
     }
     claims = []
     for volume, storage in volumes.items():

@@ -50,9 +50,9 @@ def kustomization_record(content: str, file: str, folder: str) -> Record:
         data = mapping(parse_yaml(content.replace("\u00a0", " "), file, JSON, unique=False))
     except InputError as error:
         raise without_values(error, 0) from None
-    kept = {key: data[key] for key in ("namespace", "resources", "bases", *_ALTERING_KEYS) if key in data}
+    spec = {key: data[key] for key in ("namespace", "resources", "bases", *_ALTERING_KEYS) if key in data}
     name = os.path.relpath(Path(file).parent, folder)
-    return kubernetes_record("Kustomization", {"metadata": {"name": name}, "spec": kept}, file, 1)
+    return kubernetes_record("Kustomization", {"metadata": {"name": name}, "spec": spec}, file, 1)
 
 
 def resolve_tree(records: Sequence[Record]) -> dict[Record, Record | None]:
@@ -73,7 +73,9 @@ class _Tree:
         self._inclusions: dict[Path, list[_Inclusion]] = defaultdict(list)
         self._targets: dict[Record, list[Path]] = {}
         self._patches: set[Path] = set()
-        self._folders = {folder for file in {one.file for one in records} for folder in _path(file).parents}
+        self._folders = {
+            folder for file in {record.file for record in records} for folder in _path(file).parents
+        }
         for record in records:
             if Path(record.file).name in KUSTOMIZATION_FILES and not record.api_group:
                 self._add_kustomization(record)
@@ -163,12 +165,13 @@ def _folder_namespaces(records: Iterable[Record]) -> dict[Path, str]:
         return {}
     root = os.path.commonpath(colliding)
     parts = [folder.relative_to(root).parts for folder in colliding]
-    while all(len(one) > 1 and one[-1] == parts[0][-1] for one in parts):
-        parts = [one[:-1] for one in parts]
-    if len({one[-1:] for one in parts}) == len(parts):
-        parts = [one[-1:] for one in parts]
+    while all(len(segments) > 1 and segments[-1] == parts[0][-1] for segments in parts):
+        parts = [segments[:-1] for segments in parts]
+    if len({segments[-1:] for segments in parts}) == len(parts):
+        parts = [segments[-1:] for segments in parts]
     return {
-        folder: name_of("-".join(one).lower()[-63:]) for folder, one in zip(colliding, parts, strict=True)
+        folder: name_of("-".join(segments).lower()[-63:])
+        for folder, segments in zip(colliding, parts, strict=True)
     }
 
 

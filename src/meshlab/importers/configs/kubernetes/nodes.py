@@ -87,21 +87,21 @@ def node_taints(node: Record) -> list[str]:
 
 
 def is_not_ready(node: Record) -> bool | None:
-    """Return whether a node is NotReady, by its Ready condition or else its taints; None if neither tells."""
+    """Return whether a node is NotReady, by its Ready condition or else its taints; None if unknown."""
     if node.health.state != "unknown":
         return node.health.state == "down"
     return True if any(taint.startswith(_NOT_READY) for taint in node_taints(node)) else None
 
 
 def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
-    own = node_labels(node)
-    labels = {new: own[old] for old, new in _OLD_LABELS.items() if old in own} | own
+    raw_labels = node_labels(node)
+    labels = {new: raw_labels[old] for old, new in _OLD_LABELS.items() if old in raw_labels} | raw_labels
     provider, _, instance = text(node.get("spec", "providerID")).partition("://")
     provider = "oci" if provider.startswith("ocid1.") else provider
     location, places = place_by_labels(labels, location_of(node), provider)
     addresses: dict[str, list[str]] = {}
-    for one in mappings(node.get("status", "addresses")):
-        addresses.setdefault(text(one.get("type")), []).append(text(one.get("address")))
+    for entry in mappings(node.get("status", "addresses")):
+        addresses.setdefault(text(entry.get("type")), []).append(text(entry.get("address")))
     internal, external = (
         list(filter(None, map(address_of, addresses.get(kind, [])))) for kind in ("InternalIP", "ExternalIP")
     )
@@ -112,7 +112,7 @@ def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
         for taint in node_taints(node)
         if taint not in implied_taints and not taint.startswith(_NOT_READY)
     )
-    sorted_labels = tuple(sorted(own.items()))
+    sorted_labels = tuple(sorted(raw_labels.items()))
     fields = {
         "role": "control-plane" if _ROLES & labels.keys() else "worker",
         "address": next(iter(internal), ""),
@@ -135,12 +135,12 @@ def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
         "hostname": next(iter(addresses.get("InternalDNS", addresses.get("Hostname", []))), ""),
         "address": next(iter(external), ""),
     }
-    said = {key: value for key, value in fields.items() if value} | location | _resources(node)
+    values = {key: value for key, value in fields.items() if value} | location | _resources(node)
     if (not_ready := is_not_ready(node)) is not None:
-        said["not_ready"] = not_ready
+        values["not_ready"] = not_ready
     gaps = ("disks: Kubernetes reports only the size of the system partition",) if disk else ()
     known = {key: value for key, value in ids.items() if value}
-    return [*places, Part(c.Machine, name_of(node.name), said, location_of(node), gaps, known)]
+    return [*places, Part(c.Machine, name_of(node.name), values, location_of(node), gaps, known)]
 
 
 def _resources(node: Record) -> dict[str, Any]:

@@ -52,10 +52,10 @@ class Index:
         """Return an object by name. A manifest without a namespace can be applied to any."""
         if not text(name):
             return None
-        if found := self.snapshot.find(kind, namespace, text(name)):
-            return found
-        found = self.snapshot.find(kind, "default", text(name))
-        return found if found and not found.get("metadata", "namespace") else None
+        if record := self.snapshot.find(kind, namespace, text(name)):
+            return record
+        record = self.snapshot.find(kind, "default", text(name))
+        return record if record and not record.get("metadata", "namespace") else None
 
     @cached_property
     def position(self) -> dict[Key, int]:

@@ -42,7 +42,8 @@ def admitted(spec: Spec, namespace: str, index: Index) -> Spec:
     spec = dict(spec)
     for key in ("containers", "initContainers"):
         spec[key] = [
-            {**one, "resources": {"requests": defaults | _amounts(one)}} for one in mappings(spec.get(key))
+            {**entry, "resources": {"requests": defaults | _amounts(entry)}}
+            for entry in mappings(spec.get(key))
         ]
     if runtime := index.find("RuntimeClass", "", spec.get("runtimeClassName")):
         spec.setdefault("overhead", runtime.get("overhead", "podFixed"))
@@ -53,9 +54,9 @@ def admitted(spec: Spec, namespace: str, index: Index) -> Spec:
             runtime.get("scheduling", "tolerations")
         )
     name = text(spec.get("priorityClassName"))
-    for one in index.of("PriorityClass"):
-        if one.name == name or (not name and one.get("globalDefault")):
-            spec |= {"priority": one.get("value"), "preemptionPolicy": one.get("preemptionPolicy")}
+    for entry in index.of("PriorityClass"):
+        if entry.name == name or (not name and entry.get("globalDefault")):
+            spec |= {"priority": entry.get("value"), "preemptionPolicy": entry.get("preemptionPolicy")}
     return spec
 
 
@@ -87,9 +88,9 @@ def selector(value: Any) -> str:
         k: str(v).lower() if isinstance(v, bool) else "" if v is None else v
         for k, v in mapping(dig(value, "matchLabels")).items()
     }
-    written: str = resolved(selector_text(mapping(value) | {"matchLabels": labels}))
-    parse_selector(written)
-    return written
+    formatted: str = resolved(selector_text(mapping(value) | {"matchLabels": labels}))
+    parse_selector(formatted)
+    return formatted
 
 
 def constraints(spec: Spec) -> dict[str, Any]:
@@ -121,7 +122,7 @@ def _topology(term: Spec) -> str:
 
 def _pod_affinity(rules: Any) -> Iterator[PodAffinity]:
     terms = [(term, True) for term in mappings(dig(rules, REQUIRED))]
-    terms += [(mapping(one.get("podAffinityTerm")), False) for one in mappings(dig(rules, PREFERRED))]
+    terms += [(mapping(entry.get("podAffinityTerm")), False) for entry in mappings(dig(rules, PREFERRED))]
     for term, required in terms:
         if term.get("labelSelector") is None:  # matches no pod
             continue
@@ -130,9 +131,9 @@ def _pod_affinity(rules: Any) -> Iterator[PodAffinity]:
             wanted = parse_selector(selector(term["namespaceSelector"]))
             named = [
                 name
-                for one in wanted
-                if one[:2] == ("kubernetes.io/metadata.name", "In")
-                for name in one.values
+                for entry in wanted
+                if entry[:2] == ("kubernetes.io/metadata.name", "In")
+                for name in entry.values
             ]
             namespaces = [*namespaces, *named] if named else ["*"]
         yield PodAffinity(_topology(term), selector(term["labelSelector"]), tuple(namespaces), required)
@@ -154,7 +155,9 @@ def _spread(spec: Spec) -> Iterator[TopologySpread]:
 
 
 def _host_ports(spec: Spec) -> Iterator[str]:
-    sidecars = [one for one in mappings(spec.get("initContainers")) if one.get("restartPolicy") == "Always"]
+    sidecars = [
+        entry for entry in mappings(spec.get("initContainers")) if entry.get("restartPolicy") == "Always"
+    ]
     for container in (*mappings(spec.get("containers")), *sidecars):
         for port in mappings(container.get("ports")):
             number = port.get("hostPort") or (port.get("containerPort") if spec.get("hostNetwork") else 0)
@@ -171,13 +174,13 @@ def _host_ports(spec: Spec) -> Iterator[str]:
 def _tolerations(spec: Spec) -> dict[str, Any]:
     permanent: list[str] = []
     delays = []
-    for one in mappings(spec.get("tolerations")):
-        key, value, effect = (resolved(text(one.get(name))) for name in ("key", "value", "effect"))
-        written = f"{key}={value}" if key and one.get("operator") != "Exists" else key or "*"
-        written += f":{effect}" if effect else ""
-        unreachable = tolerates([written], _UNREACHABLE)
-        if one.get("tolerationSeconds") is None:
-            permanent.append(written)
+    for entry in mappings(spec.get("tolerations")):
+        key, value, effect = (resolved(text(entry.get(name))) for name in ("key", "value", "effect"))
+        formatted = f"{key}={value}" if key and entry.get("operator") != "Exists" else key or "*"
+        formatted += f":{effect}" if effect else ""
+        unreachable = tolerates([formatted], _UNREACHABLE)
+        if entry.get("tolerationSeconds") is None:
+            permanent.append(formatted)
         elif unreachable:
-            delays.append(max(0.0, float(resolved(one["tolerationSeconds"]))))
+            delays.append(max(0.0, float(resolved(entry["tolerationSeconds"]))))
     return {"tolerations": tuple(dict.fromkeys(permanent)), "eviction_delay": next(iter(delays), 300.0)}

@@ -44,13 +44,15 @@ def _role(image: str) -> str:
 
 def snapshot_interval(spec: Mapping[str, Any]) -> float:
     """Return the snapshot interval in seconds of a Vault pod that meshlab deployed, or 0."""
-    matches = (_KEEPER.search(" ".join(_arguments(one))) for one in mappings(spec.get("containers")))
+    matches = (
+        _KEEPER.search(" ".join(_arguments(container))) for container in mappings(spec.get("containers"))
+    )
     return next((float(match[1]) for match in matches if match and int(match[1]) >= 60), 0.0)
 
 
 def cni_of(index: Index) -> str:
     """Return the CNI whose DaemonSet is among the objects, or an empty string."""
-    names = [one.name for one in index.of("DaemonSet")]
+    names = [daemon_set.name for daemon_set in index.of("DaemonSet")]
     pods = (pod for pod in index.of("Pod") if pod.name.startswith(tuple(_CNIS)))
     names += [pod.owner[2] if pod.owner else pod.name.rpartition("-")[0] for pod in pods]
     return next((_CNIS[name] for name in names if name in _CNIS), "")
@@ -58,15 +60,15 @@ def cni_of(index: Index) -> str:
 
 def ranges_of(index: Index) -> dict[str, str]:
     """Return the pod and service CIDRs from the arguments of the control plane's static pods."""
-    found: dict[str, str] = {}
+    cidrs: dict[str, str] = {}
     for pod in index.of("Pod"):
         if pod.name.startswith(("kube-controller-manager", "kube-apiserver")):
             for container in mappings(pod.get("spec", "containers")):
                 for argument in " ".join(_arguments(container)).split():
                     flag, _, value = argument.partition("=")
                     if flag in _FLAGS and (cidr := range_of(value.partition(",")[0])):
-                        found.setdefault(_FLAGS[flag], cidr)
-    return found
+                        cidrs.setdefault(_FLAGS[flag], cidr)
+    return cidrs
 
 
 def _arguments(container: Mapping[str, Any]) -> list[str]:

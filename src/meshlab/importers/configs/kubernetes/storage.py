@@ -53,29 +53,32 @@ class Storage:
     def __init__(self, index: Index) -> None:
         self.index = index
         self._bound = {
-            (text(one.get("spec", "claimRef", "namespace")), text(one.get("spec", "claimRef", "name"))): one
-            for one in index.of("PersistentVolume")
-            if one.get("status", "phase") != "Released"
+            (
+                text(entry.get("spec", "claimRef", "namespace")),
+                text(entry.get("spec", "claimRef", "name")),
+            ): entry
+            for entry in index.of("PersistentVolume")
+            if entry.get("status", "phase") != "Released"
         }
         defaults = (
             c
             for c in index.of("StorageClass")
             if c.get("metadata", "annotations", _DEFAULT_CLASS) in ("true", True)
         )
-        self._default = next((one.name for one in defaults), "")
+        self._default = next((entry.name for entry in defaults), "")
 
     def claims(
         self, spec: Mapping[str, Any], namespace: str, templates: list[dict[str, Any]]
     ) -> Iterator[Claim]:
         """Yield the persistent volumes of a pod spec and of its controller's claim templates."""
-        unused = {text(dig(one, "metadata", "name")): one for one in templates}
+        unused = {text(dig(entry, "metadata", "name")): entry for entry in templates}
         for volume in mappings(spec.get("volumes")):
             name = text(volume.get("name"))
             if claim := text(dig(volume, "persistentVolumeClaim", "claimName")):
-                found = self.index.find("PersistentVolumeClaim", namespace, claim)
+                record = self.index.find("PersistentVolumeClaim", namespace, claim)
                 template = unused.pop(name, {})
                 yield self._claim(
-                    name, claim, found.data if found else template, self._bound.get((namespace, claim))
+                    name, claim, record.data if record else template, self._bound.get((namespace, claim))
                 )
             elif ephemeral := dig(volume, "ephemeral", "volumeClaimTemplate"):
                 scratch = self._claim(name, "", ephemeral, None)
@@ -106,8 +109,8 @@ class Storage:
             gaps = [f"storage: volume {name} uses a variable that another tool substitutes"]
         named = source.get("storageClassName", dig(data, "spec", "storageClassName"))
         class_name = self._default if named is None and data and not volume else text(named)
-        found = self.index.find("StorageClass", "", class_name)
-        storage_class = found.data if found else {}
+        record = self.index.find("StorageClass", "", class_name)
+        storage_class = record.data if record else {}
         driver = text(dig(source, "csi", "driver") or storage_class.get("provisioner"))
         kind = _stated_type(source, terms, driver, mapping(storage_class.get("parameters")))
         modes = texts(dig(data, "spec", "accessModes") or source.get("accessModes"))
@@ -115,9 +118,9 @@ class Storage:
             kind = "network"
         if kind is None:
             kind = _by_driver(class_name) or "network"
-            what = f"storage class {name_of(class_name)}" if class_name else "the storage class"
+            subject = f"storage class {name_of(class_name)}" if class_name else "the storage class"
             gaps.append(
-                f"volume: {what} was not imported or has an unknown provisioner; assuming {kind} volumes"
+                f"volume: {subject} was not imported or has an unknown provisioner; assuming {kind} volumes"
             )
         if kind != "local" and (system := re.search(_REPLICATED, driver or class_name)):
             gaps.append(f"replication: the disk space and placement of {system[0]} replicas are not modelled")
@@ -132,14 +135,16 @@ def _stated_type(
         return "local"
     allowed: dict[str, set[str]] = {}
     for term in terms:
-        for one in (*mappings(term.get("matchExpressions")), *mappings(term.get("matchFields"))):
-            allowed.setdefault(text(one.get("key")), set()).update(texts(one.get("values")))
+        for expression in (*mappings(term.get("matchExpressions")), *mappings(term.get("matchFields"))):
+            allowed.setdefault(text(expression.get("key")), set()).update(texts(expression.get("values")))
     pinned = [key for key, values in allowed.items() if len(values) == 1]
     if any(re.search(r"(?:name|node|nodeid)$", key) for key in pinned):
         return "local"
     if any(key.endswith("zone") for key in pinned):
         return "zonal"
-    kind: VolumeType | None = next((found for name in (*source, driver) if (found := _by_driver(name))), None)
+    kind: VolumeType | None = next(
+        (volume_type for name in (*source, driver) if (volume_type := _by_driver(name))), None
+    )
     return "network" if kind == "zonal" and terms else kind
 
 

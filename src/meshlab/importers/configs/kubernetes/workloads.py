@@ -71,14 +71,16 @@ def workloads(index: Index, groups: list[PodSet]) -> list[Part]:
     for draft, name in zip(drafts, _names(drafts), strict=True):
         labels = {k: v for k, v in draft.labels.items() if k in selected or not _BOOKKEEPING.search(k)}
         fields = draft.fields | {"labels": labels_of(labels)}
-        kept = ("replicas", *(_PROFILE_SIZES if "role" in fields else ()))
-        said = {
-            key: value for key, value in fields.items() if key in kept or value != getattr(_DEFAULTS, key)
+        always_kept = ("replicas", *(_PROFILE_SIZES if "role" in fields else ()))
+        values = {
+            key: value
+            for key, value in fields.items()
+            if key in always_kept or value != getattr(_DEFAULTS, key)
         }
         kind = Workload if "role" in fields else Application
         ids = {"controller": name_of(draft.group.name), "profile": draft.profile}
         parts.append(
-            Part(kind, name, said, location_of(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids)
+            Part(kind, name, values, location_of(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids)
         )
     return parts
 
@@ -110,11 +112,11 @@ class _Converter:
         self._last_size: tuple[list[Any], tuple[Any, ...]] = [], ()
         self.autoscalers = {
             (
-                text(one.get("spec", "scaleTargetRef", "kind")) or "Deployment",
-                one.namespace,
-                text(one.get("spec", "scaleTargetRef", "name")),
-            ): one
-            for one in (*index.of("ScaledObject"), *index.of("HorizontalPodAutoscaler"))
+                text(record.get("spec", "scaleTargetRef", "kind")) or "Deployment",
+                record.namespace,
+                text(record.get("spec", "scaleTargetRef", "name")),
+            ): record
+            for record in (*index.of("ScaledObject"), *index.of("HorizontalPodAutoscaler"))
         }
 
     def drafts(self, group: PodSet) -> list[_Draft]:
@@ -174,7 +176,7 @@ class _Converter:
         return spec | {"resources": {"requests": requests}}
 
     def _by_requests(self, group: PodSet) -> list[_Draft]:
-        alike: dict[Any, _Draft] = {}
+        by_size: dict[Any, _Draft] = {}
         for pod in sorted(group.pods, key=lambda pod: -pod.detail):
             spec = mapping(pod.get("spec"))
             labels = dict(labels_of(pod.get("metadata", "labels")))
@@ -182,11 +184,11 @@ class _Converter:
                 spec = self._as_reported(spec, pod)
             elif not pod.live:
                 spec = pod_spec.admitted(spec, group.namespace, self.index)
-            size = next(iter(alike), ()) if pod.detail == Detail.TABLE else self._cached_size(spec)
-            draft = alike.setdefault(size, _Draft(group, [], spec, labels))
+            size = next(iter(by_size), ()) if pod.detail == Detail.TABLE else self._cached_size(spec)
+            draft = by_size.setdefault(size, _Draft(group, [], spec, labels))
             draft.pods.append(pod)
             draft.labels = dict(draft.labels.items() & labels.items())
-        drafts = sorted(alike.values(), key=lambda draft: -len(draft.pods))
+        drafts = sorted(by_size.values(), key=lambda draft: -len(draft.pods))
         if len(drafts) > 1 and profile_of(drafts[0].spec)[0] == "vault":  # one Raft group cannot be split
             largest = max(drafts, key=lambda draft: _size(draft.spec)[1:2])
             gap = "variants: the pods have different requests; using those of the largest"
@@ -202,7 +204,10 @@ class _Converter:
         inputs = [spec.get("resources"), spec.get("overhead")]
         for key in ("containers", "initContainers"):
             inputs.append(
-                [(one.get("resources"), one.get("restartPolicy")) for one in mappings(spec.get(key))]
+                [
+                    (container.get("resources"), container.get("restartPolicy"))
+                    for container in mappings(spec.get(key))
+                ]
             )
         if inputs != self._last_size[0]:
             self._last_size = inputs, _size(spec)
@@ -243,19 +248,21 @@ class _Converter:
         """Restore the node affinity, which the DaemonSet controller replaces with the name of each pod's node."""
         fields = draft.fields
         owner = draft.group.owner
-        own = set(fields["machines"])
+        draft_nodes = set(fields["machines"])
         if draft is not drafts[0]:
-            fields["node_affinity"] = (f"{_HOSTNAME} in ({', '.join(sorted(map(self._hostname, own)))})",)
+            fields["node_affinity"] = (
+                f"{_HOSTNAME} in ({', '.join(sorted(map(self._hostname, draft_nodes)))})",
+            )
             return
         excluded = {node for other in drafts[1:] for node in other.fields["machines"]}
         terms: tuple[str, ...] = ()
         if owner and owner.detail == Detail.FULL:
             terms = pod_spec.constraints(template)["node_affinity"]
-        elif len(own) == len(draft.pods):
+        elif len(draft_nodes) == len(draft.pods):
             excluded |= {
                 name
                 for name, (labels, taints) in self.nodes.items()
-                if name not in own
+                if name not in draft_nodes
                 and selects(fields.get("node_selector", ""), labels)
                 and all(
                     "Prefer" in taint or tolerates(fields.get("tolerations", ()), taint) for taint in taints
@@ -305,10 +312,10 @@ class _Converter:
                 and volumes["snapshots"].size
             ):
                 fields |= {"snapshot_storage": volumes.pop("snapshots").size, "snapshot_every": every}
-        own = [
+        unshared = [
             volume for volume in volumes.values() if (volume.size or "role" in fields) and not volume.shared
         ]
-        if main := max(own, key=lambda volume: (volume.name == "data", volume.size), default=None):
+        if main := max(unshared, key=lambda volume: (volume.name == "data", volume.size), default=None):
             fields |= {"storage": main.size, "volume": volumes.pop(main.name).type}
         fields["extra_volumes"] = tuple(volumes.values())
 
@@ -388,12 +395,12 @@ def _apply_budgets(index: Index, drafts: list[_Draft]) -> None:
     namespaces: dict[str, list[_Draft]] = {}
     for draft in drafts:
         namespaces.setdefault(draft.group.namespace, []).append(draft)
-    for one in index.of("PodDisruptionBudget"):
-        with checked(one):
+    for record in index.of("PodDisruptionBudget"):
+        with checked(record):
             try:
-                _apply_budget(one, namespaces.get(one.namespace, []), index.notes)
+                _apply_budget(record, namespaces.get(record.namespace, []), index.notes)
             except Unresolved:
-                index.notes.append(f"{location_of(one)}: {_VARIABLE}")
+                index.notes.append(f"{location_of(record)}: {_VARIABLE}")
     for draft in drafts:
         owner = draft.group.owner
         if owner and owner.kind == "Cluster" and owner.get("spec", "enablePDB") is not False:

@@ -1,1 +1,1 @@
-"""Talos configurations: their documents, the patches over them, and the machines that have them."""
+"""Read Talos machine configs (`documents`), apply `patches`, and convert the result to machines (`nodes`)."""

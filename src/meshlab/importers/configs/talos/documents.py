@@ -1,7 +1,8 @@
-"""What Talos' configuration documents say of a design, whole configurations and patches alike.
+"""Read the design-relevant settings of Talos machine configs and patches.
 
-Read in siderolabs/talos v1.13.9 and v1.14.0-rc.1, `pkg/machinery/config/types`: up to 1.13 nearly all stands in the one
-document ``version: v1alpha1``, from 1.14 on most of it in documents of their own kinds; both are valid in either.
+Follows siderolabs/talos v1.13.9 and v1.14.0-rc.1, `pkg/machinery/config/types`. Up to 1.13, most settings are
+in the single ``version: v1alpha1`` document. From 1.14, most have their own document kinds. Both layouts are
+accepted.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from meshlab.model.parsing.coercion import number
 
 _VERSION = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
 _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")
-"""What the Image Factory's installers are named after (siderolabs/image-factory, "Installer Images")."""
+"""The platform in an Image Factory installer name (siderolabs/image-factory, "Installer Images")."""
 _PAIR = re.compile(r"([^,=<:\s]+)[=<:]?([^,]*)")
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _PASSED_OVER = (
@@ -39,7 +40,7 @@ _PASSED_OVER = (
     r"(Link|VLAN|Bond|Bridge)Config\.(?!wireguard).*",
     r"HostnameConfig\.auto|TimeSyncConfig\.(enabled|bootTimeout|ntp\.useNTS)|Kube(Node|Network|let|APIServer|FlannelCNI)Config\..*",
 )
-"""Keys, tokens, and what does not bear on capacity, availability or reach."""
+"""Credentials, and settings that do not affect capacity, availability or reachability."""
 _SAY_NOTHING = re.compile(
     r"Kube(APIServerCA|AggregatorCA|ServiceAccount|EtcdEncryption|AdmissionControl|AuditPolicy|Authentication|Authorizer|Prism"
     r"|CoreDNS|ControllerManager|Scheduler|Proxy|TalosAPIAccess|CredentialProvider)Config|DiscoveryIdentityConfig"
@@ -51,15 +52,16 @@ _ETCD = (
     ("election-timeout", "election", 1e-3),
     ("quota-backend-bytes", "quota", 1.0),
 )
-"""Arguments of etcd that a spec has, and what one of each is in its units (etcd v3.6, `etcd --help`)."""
+"""Each etcd flag, its spec field and the factor to model units (etcd v3.6, `etcd --help`)."""
 
 
 @dataclass
 class Config:
-    """What documents say together, each over those before it.
+    """The merged settings of Talos documents. Later documents override earlier ones.
 
-    `kubespan` is None where none of them says it. `whole` is true where a whole configuration is among them, so that
-    what it does not turn on is off; `apart` where the settings of Kubernetes stand in documents of their own.
+    `kubespan` is None if unspecified. `whole` means that a complete machine config was read, so omitted
+    features are disabled. `apart` means that the Kubernetes settings are in separate documents. `blocks` means
+    that ingress is denied by default. `places` has the source location of each cluster-wide setting.
     """
 
     role: str = ""
@@ -94,11 +96,11 @@ class Config:
     left_out: list[str] = field(default_factory=list)
 
     def copy(self) -> Config:
-        """Gives a configuration of its own that says the same."""
+        """Return a copy whose collections can be modified independently."""
         return replace(self, **{key: copy(value) for key, value in vars(self).items()})
 
     def with_documents(self, documents: Iterable[Document]) -> Config:
-        """Gives this configuration with further documents over it."""
+        """Return a copy with the documents applied."""
         config = self.copy()
         for document in documents:
             if document.deletes():
@@ -120,9 +122,9 @@ class Config:
         return config
 
     def settled(self) -> Config:
-        """Gives the configuration with what a whole file means by what is not in it.
+        """Return a copy with the settings that a complete config implies by omission.
 
-        From 1.14 on ordinary pods are kept off the control plane by a taint that stands in the file, or run there.
+        From Talos 1.14, control-plane nodes run ordinary pods unless the config has the control-plane taint.
         """
         config = self.copy()
         if self.role == "control-plane" and self.taints is not None and _CONTROL_PLANE not in self.taints:
@@ -132,7 +134,7 @@ class Config:
         return config
 
     def place(self, document: Document, *keys: str | int, **said: Any) -> None:
-        """Notes where things that are said of the whole cluster stand."""
+        """Record the source location of the cluster-wide fields named by the keyword arguments."""
         self.places |= dict.fromkeys(said, document.at(*keys))
 
 
@@ -146,7 +148,7 @@ def _machine(config: Config, document: Document) -> None:
     _version(config, document, "kubernetes", "machine", "kubelet", "image")
     _install(config, document, "machine", "install", "disk")
     if document.flag("machine", "install", "grubUseUKICmdline"):
-        document.part("machine", "install", "extraKernelArgs")  # nobody reads them then
+        document.part("machine", "install", "extraKernelArgs")  # Talos ignores them in this case
     document.keys("machine", "kubelet", "extraArgs")
     if document.has("machine", "install", "diskSelector"):
         document.part("machine", "install", "diskSelector")
@@ -165,7 +167,7 @@ def _machine(config: Config, document: Document) -> None:
 
 
 def _sysctls(config: Config, document: Document, *keys: str) -> None:
-    """Settings of the kernel; a key may be written as a path, `net/core/rmem_max`."""
+    """Read kernel parameters. A key may be written as a path: `net/core/rmem_max`."""
     for key in document.keys(*keys):
         if (value := document.text(*keys, key)) and re.fullmatch(r"[\w./-]+", key):
             config.sysctls[key] = value
@@ -178,7 +180,7 @@ def _time(config: Config, document: Document, *keys: str) -> None:
 
 
 def interface(config: Config, document: Document, *keys: str | int) -> None:
-    """Takes an interface with its VLANs; what WireGuard and dummies have are no addresses of the machine."""
+    """Read the addresses of an interface and its VLANs. WireGuard and dummy interfaces are skipped."""
     if document.flag(*keys, "dummy") or document.has(*keys, "wireguard"):
         document.part(*keys)
         return
@@ -186,7 +188,7 @@ def interface(config: Config, document: Document, *keys: str | int) -> None:
     _addresses(config, document, *keys, "cidr")
     if vip := address_of(document.text(*keys, "vip", "ip")):
         config.vips[vip] = document.at(*keys, "vip", "ip")
-        document.part(*keys, "vip")  # a cloud's token may stand beside it
+        document.part(*keys, "vip")  # may also contain a cloud API token
     for i in range(document.count(*keys, "vlans")):
         interface(config, document, *keys, "vlans", i)
 
@@ -195,8 +197,8 @@ def _addresses(config: Config, document: Document, *keys: str | int) -> None:
     for text in document.texts(*keys):
         if address := address_of(text):
             config.addresses[address] = document.at(*keys)
-        if found := range_around(text):
-            config.ranges[found] = document.at(*keys)
+        if subnet := range_around(text):
+            config.ranges[subnet] = document.at(*keys)
 
 
 def _cluster(config: Config, document: Document) -> None:
@@ -243,20 +245,20 @@ def _cluster(config: Config, document: Document) -> None:
 
 
 def cni(config: Config, document: Document, *keys: str) -> None:
-    """Takes the CNI: flannel, none, or custom with the URLs of its manifests."""
+    """Read the CNI: flannel, none, or custom with manifest URLs."""
     name = document.text(*keys, "name")
-    found = {"flannel": "flannel", "none": "none", "custom": "other"}.get(name, "")
-    if found:
+    plugin = {"flannel": "flannel", "none": "none", "custom": "other"}.get(name, "")
+    if plugin:
         urls = " ".join(document.texts(*keys, "urls"))
-        config.versions["cni"] = _known_cni(urls, found)
-        config.place(document, *keys, cni=found)
+        config.versions["cni"] = _known_cni(urls, plugin)
+        config.place(document, *keys, cni=plugin)
     if document.flag(*keys, "flannel", "kubeNetworkPoliciesEnabled"):
         config.versions["flannel_policies"] = True
 
 
 def _known_cni(text: str, otherwise: str) -> str:
-    found = re.search(r"cilium|calico|tigera", text, re.IGNORECASE)
-    return {"tigera": "calico"}.get(found[0].lower(), found[0].lower()) if found else otherwise
+    match = re.search(r"cilium|calico|tigera", text, re.IGNORECASE)
+    return {"tigera": "calico"}.get(match[0].lower(), match[0].lower()) if match else otherwise
 
 
 def _kubespan(config: Config, document: Document, *keys: str) -> None:
@@ -280,7 +282,7 @@ def _kubespan(config: Config, document: Document, *keys: str) -> None:
 
 
 def _endpoints(config: Config, document: Document) -> None:
-    """Further addresses at which peers reach this machine: its port is open to them."""
+    """Treat a machine that announces extra endpoints as reachable by its peers."""
     config.reachable = bool(document.texts("extraAnnouncedEndpoints")) or config.reachable
 
 
@@ -307,9 +309,9 @@ def _node(config: Config, document: Document) -> None:
     config.node_ranges = document.texts("nodeIP", "validSubnets") or config.node_ranges
     node_labels(config, document, "labels")
     keys = document.keys("taints")
-    gone = {key for key in keys if document.deletes("taints", key)}
-    config.taints = {*(config.taints or ()), *keys} - gone
-    if _CONTROL_PLANE in gone:
+    deleted = {key for key in keys if document.deletes("taints", key)}
+    config.taints = {*(config.taints or ()), *keys} - deleted
+    if _CONTROL_PLANE in deleted:
         _set(config, document, "taints", _CONTROL_PLANE, allow_scheduling=True)
     node_taints(config, document, "taints")
 
@@ -390,20 +392,25 @@ def _unattended(config: Config, document: Document) -> None:
 
 
 def volume(config: Config, document: Document) -> None:
-    """Takes a volume: it says how much of a disk it wants, not how large the disk is."""
+    """Record a volume's requested size, which does not determine the size of its disk."""
     name = document.text("name")
     sizes = [document.text("provisioning", key) for key in ("minSize", "maxSize")]
     if any(sizes):
-        least, most = sizes
-        wish = f"{least} to {most}" if all(sizes) else f"{least} or more" if least else f"up to {most}"
-        config.volumes[name] = f"{document.at('provisioning')} requests {wish} of disk space for {name}"
+        min_size, max_size = sizes
+        if all(sizes):
+            request = f"{min_size} to {max_size}"
+        elif min_size:
+            request = f"{min_size} or more"
+        else:
+            request = f"up to {max_size}"
+        config.volumes[name] = f"{document.at('provisioning')} requests {request} of disk space for {name}"
     document.part("provisioning")
     for key in ("mount", "filesystem", "encryption", "volumeType"):
         document.part(key)
 
 
 def _siderolink(config: Config, document: Document) -> None:
-    """Omni manages the machine; of its address only the host is read, for the rest is a token."""
+    """Read Omni's host. The rest of the URL is dropped because it contains the join token."""
     config.omni = host_of(document.text("apiUrl")) or config.omni
 
 
@@ -416,7 +423,7 @@ def _default_action(config: Config, document: Document) -> None:
 
 
 def firewall_rules(document: Document, *keys: str | int) -> Iterable[FirewallRule]:
-    """Gives what a NetworkRuleConfig lets in; addresses that it excepts cannot be said."""
+    """Yield the ingress rules of a NetworkRuleConfig. The model cannot represent `except` subnets."""
     protocol: Any = document.text(*keys, "portSelector", "protocol")
     sources = []
     for i in range(document.count(*keys, "ingress")):
@@ -468,12 +475,12 @@ def _no_hostname(config: Config, _: Document) -> None:
 
 
 def _forgets(field_: str) -> Callable[[Config, Document], None]:
-    """Takes out of a map of the configuration what a document of the same name put there."""
+    """Return a handler that removes a document's entry from a mapping field."""
 
-    def forget(config: Config, document: Document) -> None:
+    def delete_entry(config: Config, document: Document) -> None:
         getattr(config, field_).pop(document.text("name"), None)
 
-    return forget
+    return delete_entry
 
 
 _DELETED: dict[str, Callable[[Config, Document], None]] = {
@@ -484,16 +491,16 @@ _DELETED: dict[str, Callable[[Config, Document], None]] = {
     "UserVolumeConfig": _forgets("volumes"),
     "NetworkRuleConfig": _forgets("rules"),
 }
-"""What it means that a patch takes a document of a kind away."""
+"""Handlers for ``$patch: delete``, by document kind."""
 
 
 def _version(config: Config, document: Document, of: str, *keys: str) -> None:
-    """The version that an image's tag names."""
+    """Read the version and platform from an image reference."""
     if platform := _PLATFORM.search(document.text(*keys)):
         config.platform = platform[1]
-    if found := _VERSION.search(document.text(*keys)):
-        config.versions[of] = f"v{found[1]}"
-        config.place(document, *keys, **{of: found[1]})
+    if match := _VERSION.search(document.text(*keys)):
+        config.versions[of] = f"v{match[1]}"
+        config.place(document, *keys, **{of: match[1]})
 
 
 def _install(config: Config, document: Document, *keys: str) -> None:
@@ -508,12 +515,12 @@ def _endpoint(config: Config, document: Document, *keys: str) -> None:
 
 
 def _ranges(config: Config, document: Document, *keys: str, as_: str) -> None:
-    """A range of pods or services; a second one, of the other family, cannot be said."""
-    found = [text for text in map(range_of, document.texts(*keys)) if text]
-    if found:
-        config.networks[as_] = found[0]
-        config.place(document, *keys, **{as_: found[0]})
-        config.left_out += [f"{document.at(*keys)}: {as_}: the second range, {text}" for text in found[1:]]
+    """Read the pod or service CIDR. The model cannot represent a second, dual-stack range."""
+    cidrs = [text for text in map(range_of, document.texts(*keys)) if text]
+    if cidrs:
+        config.networks[as_] = cidrs[0]
+        config.place(document, *keys, **{as_: cidrs[0]})
+        config.left_out += [f"{document.at(*keys)}: {as_}: the second range, {text}" for text in cidrs[1:]]
 
 
 def _sans(config: Config, document: Document, *keys: str) -> None:

@@ -1,4 +1,4 @@
-"""A cluster of machines, each with its Talos configuration, as what is stated of the design."""
+"""Convert nodes and their Talos settings to a partial spec."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ _DEFAULT_EVICTION = 100 * 2.0**20
 
 @dataclass(frozen=True)
 class Node:
-    """A machine: its configuration, all patches applied, and what else its file says of it.
+    """A machine and its Talos settings, with all patches applied.
 
-    Without a `name` it is called by its hostname, else by `makeshift`, and `unnamed` says why.
+    Without a `name` or hostname it uses `fallback_name`, and `unnamed_reason` explains why.
     """
 
     config: Config
@@ -34,88 +34,86 @@ class Node:
     ids: Mapping[str, str] = field(default_factory=dict)
     doubts: tuple[str, ...] = ()
     said: Mapping[str, Any] = field(default_factory=dict)
-    """What its file says of the machine beside its configuration."""
+    """Machine fields from outside the Talos config."""
 
     @property
     def called(self) -> str:
-        """What the spec calls it."""
+        """The machine's name in the spec."""
         return name_of(self.name or self.config.hostname) or self.makeshift
 
 
 def stated(shared: Config, nodes: Sequence[Node], parts: Sequence[Part] = ()) -> Stated:
-    """Gives what machines and the configuration that they share state.
+    """Build a partial spec from the `shared` settings, the nodes and any additional components.
 
-    Parameters
-    ----------
-    shared
-        What is said of the cluster by the documents for all machines.
-    nodes
-        Its machines; what their configurations say of the whole cluster counts too, the first one's first.
-    parts
-        What the file says besides.
+    Cluster-wide settings come from `shared` first, then from each node in order.
     """
     configs = [shared, *(node.config for node in nodes)]
-    found = [*parts]
+    components = [*parts]
     for node in nodes:
-        found += _machine(node)
-    found += [*_vips(nodes), *_firewalls(nodes)]
-    times = next((config for config in configs if config.etcd), None)
-    if times:
-        found.append(Part(c.RaftGroup, "etcd", times.etcd, times.places["etcd"]))
-    spans = [config for config in configs if config.kubespan]
-    settled = any(config.kubespan is False or config.whole for config in configs)
-    if spans:
-        found.append(Part(c.Overlay, "kubespan", spans[-1].overlay, spans[-1].places["overlay"]))
+        components += _machine(node)
+    components += [*_vips(nodes), *_firewalls(nodes)]
+    etcd_config = next((config for config in configs if config.etcd), None)
+    if etcd_config:
+        components.append(Part(c.RaftGroup, "etcd", etcd_config.etcd, etcd_config.places["etcd"]))
+    kubespan_configs = [config for config in configs if config.kubespan]
+    kubespan_known = any(config.kubespan is False or config.whole for config in configs)
+    if kubespan_configs:
+        components.append(
+            Part(c.Overlay, "kubespan", kubespan_configs[-1].overlay, kubespan_configs[-1].places["overlay"])
+        )
     if endpoint := next((config.discovery for config in configs if config.discovery), ""):
-        found.append(Part(c.Discovery, "discovery", {"endpoint": endpoint}))
+        components.append(Part(c.Discovery, "discovery", {"endpoint": endpoint}))
     if omni := next((config.omni for config in configs if config.omni), ""):
-        found.append(Part(c.Orchestrator, "omni", {"endpoint": omni}))
-    off = settled and not spans
+        components.append(Part(c.Orchestrator, "omni", {"endpoint": omni}))
+    kubespan_disabled = kubespan_known and not kubespan_configs
     return Stated(
-        tuple(part for part in found if not (off and part.kind in (c.Overlay, c.Discovery))),
+        tuple(
+            part for part in components if not (kubespan_disabled and part.kind in (c.Overlay, c.Discovery))
+        ),
         _first(config.versions for config in configs),
         _first(config.networks for config in configs),
         _first(config.settings for config in configs),
-        frozenset({c.Overlay, c.Discovery}) if off else frozenset(),
+        frozenset({c.Overlay, c.Discovery}) if kubespan_disabled else frozenset(),
         left_out=tuple(dict.fromkeys(line for config in configs for line in config.left_out)),
         places={"overlay": nodes[0].where, **_first(c.places for c in configs)} if nodes else shared.places,
         name=name_of(next((config.name for config in configs if config.name), "")),
-        ranges=tuple(dict.fromkeys(one for config in configs for one in config.ranges)),
+        ranges=tuple(dict.fromkeys(cidr for config in configs for cidr in config.ranges)),
         machine_configs=True,
     )
 
 
 def _first(said: Any) -> dict[str, Any]:
-    """One map of several; what stands in an earlier one counts."""
-    found: dict[str, Any] = {}
-    for one in said:
-        found = {**one, **found}
-    return found
+    merged: dict[str, Any] = {}
+    for mapping in said:
+        merged = {**mapping, **merged}
+    return merged
 
 
 def _machine(node: Node) -> list[Part]:
     config = node.config
-    said: dict[str, Any] = {"role": config.role} if config.role else {}
+    fields: dict[str, Any] = {"role": config.role} if config.role else {}
     known = _in_order(config)
     if known:
-        said["address"] = known[0]
+        fields["address"] = known[0]
     if known[1:]:
-        said["other_addresses"] = tuple(known[1:])
+        fields["other_addresses"] = tuple(known[1:])
     if config.reachable:
-        said["nat"] = False
+        fields["nat"] = False
     if config.sysctls:
-        said["sysctls"] = tuple(f"{key}={value}" for key, value in sorted(config.sysctls.items()))
-    at, places = place_by_labels(config.labels, node.where, PLATFORMS.get(config.platform, config.platform))
-    doubts = list(node.doubts)
+        fields["sysctls"] = tuple(f"{key}={value}" for key, value in sorted(config.sysctls.items()))
+    placement, places = place_by_labels(
+        config.labels, node.where, PLATFORMS.get(config.platform, config.platform)
+    )
+    gaps = list(node.doubts)
     named = bool(node.name or config.hostname)
     if not named:
-        doubts.append(f"name: {node.unnamed}")
+        gaps.append(f"name: {node.unnamed}")
     disk, place = config.disk
     if disk:
-        doubts.append(f"disks: {place} installs Talos on {disk} but gives no size")
-    doubts += [f"disks: {wish}" for wish in config.volumes.values()]
+        gaps.append(f"disks: {place} installs Talos on {disk} but gives no size")
+    gaps += [f"disks: {request}" for request in config.volumes.values()]
     if config.role == "worker":
-        doubts += [
+        gaps += [
             f"vip: {place} assigns virtual IP {address} to a worker; Talos allows this only on the control plane"
             for address, place in config.vips.items()
         ]
@@ -124,9 +122,9 @@ def _machine(node: Node) -> list[Part]:
         Part(
             c.Machine,
             node.called,
-            {**said, **_scheduling(config), **at, **node.said},
+            {**fields, **_scheduling(config), **placement, **node.said},
             node.where,
-            tuple(doubts),
+            tuple(gaps),
             node.ids,
             named,
         ),
@@ -160,7 +158,7 @@ def _scheduling(config: Config) -> dict[str, Any]:
 
 
 def _in_order(config: Config) -> list[str]:
-    """The machine's addresses, the one that Kubernetes takes first: in the node's ranges, else a private one."""
+    """Sort addresses with the node IP first: those in `validSubnets`, then private ones."""
 
     def rank(text: str) -> tuple[bool, bool]:
         address = ipaddress.ip_address(text)
@@ -171,7 +169,7 @@ def _in_order(config: Config) -> list[str]:
 
 
 def _within(address: Any, ranges: Sequence[str]) -> bool:
-    """As `validSubnets` has it: in one of them, and in none after a ``!``."""
+    """Return whether `validSubnets` selects an address. A ``!`` prefix excludes a range."""
     inside = not ranges or all(text.startswith("!") for text in ranges)
     for text in ranges:
         try:
@@ -183,30 +181,32 @@ def _within(address: Any, ranges: Sequence[str]) -> bool:
 
 
 def _vips(nodes: Sequence[Node]) -> list[Part]:
-    """The addresses that several masters share; Talos refuses one on a worker."""
-    found: dict[str, Part] = {}
+    """Return the control plane's virtual IPs. Talos rejects them on workers."""
+    components: dict[str, Part] = {}
     for node in (node for node in nodes if node.config.role != "worker"):
         for address, where in node.config.vips.items():
             name = name_of(f"vip-{address}")
-            targets = (*(found[name].get("targets") if name in found else ()), node.called)
-            said = {"technology": "vip", "address": address, "targets": targets}
-            found[name] = Part(c.LoadBalancer, name, said, found[name].where if name in found else where)
-    return list(found.values())
+            targets = (*(components[name].get("targets") if name in components else ()), node.called)
+            fields = {"technology": "vip", "address": address, "targets": targets}
+            components[name] = Part(
+                c.LoadBalancer, name, fields, components[name].where if name in components else where
+            )
+    return list(components.values())
 
 
 def _firewalls(nodes: Sequence[Node]) -> list[Part]:
-    """The ingress firewalls: one for all machines that have the same rules."""
-    alike: dict[tuple[c.FirewallRule, ...], list[Node]] = {}
+    """Return one ingress firewall for each set of machines with identical rules."""
+    nodes_by_rules: dict[tuple[c.FirewallRule, ...], list[Node]] = {}
     for node in nodes:
         if node.config.blocks:
             rules = tuple(rule for rules in node.config.rules.values() for rule in rules)
-            alike.setdefault(rules, []).append(node)
+            nodes_by_rules.setdefault(rules, []).append(node)
     return [
         Part(
             c.Firewall,
-            name_of(f"ingress-{some[0].called}"),
-            {"machines": tuple(node.called for node in some), "rules": rules},
-            some[0].where,
+            name_of(f"ingress-{members[0].called}"),
+            {"machines": tuple(node.called for node in members), "rules": rules},
+            members[0].where,
         )
-        for rules, some in alike.items()
+        for rules, members in nodes_by_rules.items()
     ]

@@ -1,4 +1,4 @@
-"""Patches of Talos configurations as templates hold them: written in place, or in files beside the template."""
+"""Apply the Talos config patches of a template, whether inline or in adjacent files."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML, List, Map, read_text
 
 _TURNS_ON = re.compile(r"^(?!.*(?:disabl|\boff\b|\bno[-_])).*kubespan", re.IGNORECASE)
-"""The name of a patch that is not there and still tells what is in it."""
+"""File names which suggest that an unreadable patch enables KubeSpan."""
 
 
 class Patches:
-    """Reads the patches of one template; a file that several machines share is read once.
+    """Loads and caches the patches of one template.
 
-    `missing` is true once a patch could not be read: what the template does not say may stand there.
+    `missing` becomes true once a patch is unreadable, because omitted settings may then be in that patch.
     """
 
     def __init__(self, file: str) -> None:
@@ -30,27 +30,27 @@ class Patches:
         self._known: dict[str, list[Document]] = {}
         self._read: dict[tuple[str, int, str], list[Document]] = {}
         self._below: dict[Path, list[Path]] = {}
-        self._clock = YAML.raised().clock(file)  # a few lines may put many patches over many machines
+        self._clock = YAML.raised().clock(file)  # a short file can apply many patches to many machines
 
     def written(self, config: Config, value: Any, line: int) -> Config:
-        """Gives a configuration with a patch over it that stands in the template: a map, a list of them, or a text."""
+        """Apply an inline patch: a mapping, a list of mappings or YAML text."""
         if isinstance(value, str):
             return self.text(config, value, self.file, line)
         self._clock.check()
-        found = []
-        for i, one in enumerate(value if isinstance(value, List) else [value]):
+        parsed = []
+        for i, patch in enumerate(value if isinstance(value, List) else [value]):
             at = value.places[i][0] if isinstance(value, List) else line
-            if not isinstance(one, Map):
+            if not isinstance(patch, Map):
                 return self.unread(config, f"{self.file}:{at}", "a patch in an unsupported format")
-            found.append(Document(_as_map(one), self.file))
-        return config.with_documents(found)
+            parsed.append(Document(_as_map(patch), self.file))
+        return config.with_documents(parsed)
 
     def of_file(self, config: Config, name: str, where: str) -> Config:
-        """Gives a configuration with the patches of a file over it; the name is relative to the template's folder."""
+        """Apply a patch file, named relative to the template's folder."""
         if name not in self._known:
             try:
                 text = read_text(self._path(name), YAML)
-            except (InputError, OSError):  # the name may be longer than a disk takes
+            except (InputError, OSError):  # the name may exceed the file system's limit
                 config = self.unread(config, where, f"the patch {name}, which cannot be read")
                 if config.kubespan is None and _TURNS_ON.search(name):
                     config.kubespan = True
@@ -61,36 +61,36 @@ class Patches:
         return config.with_documents(self._known[name])
 
     def _path(self, name: str) -> Path:
-        """Where a patch is: as it is named, else below the template's folder, if it was named on another machine."""
+        """Find a patch file, dropping leading folders in case the path was written for another machine."""
         parts = Path(name).parts
         paths = [self.folder / name, *(self.folder.joinpath(*parts[i:]) for i in range(1, len(parts)))]
         return next((path for path in paths if path.is_file()), paths[0])
 
     def below(self, folder: Path, named: re.Pattern[str]) -> list[Path]:
-        """Gives the files below a folder with such names, sorted."""
+        """Return the sorted files under a folder whose names match a pattern."""
         if folder not in self._below:
-            found = []
-            for place, _, files in os.walk(folder):
+            paths = []
+            for parent, _, files in os.walk(folder):
                 self._clock.check()
-                found += [Path(place, file) for file in files if named.fullmatch(file)]
-            self._below[folder] = sorted(found)
+                paths += [Path(parent, file) for file in files if named.fullmatch(file)]
+            self._below[folder] = sorted(paths)
         return self._below[folder]
 
     def text(self, config: Config, text: str, file: str, before: int) -> Config:
-        """Gives a configuration with a patch over it that is a text; `before` lines stand above it in its file."""
+        """Apply a patch given as YAML text that starts after `line_offset` lines of its file."""
         self._clock.check()
-        found = self._read.get((file, before, text), [])
+        parsed = self._read.get((file, before, text), [])
         try:
-            found = found or list(_documents(text, file, before))
+            parsed = parsed or list(_documents(text, file, before))
         except InputError:
             return self.unread(config, f"{Path(file).name}:{before + 1}", "a patch that is not valid YAML")
-        self._read[file, before, text] = found
+        self._read[file, before, text] = parsed
         if not before:
-            self._known[file] = found
-        return config.with_documents(found)
+            self._known[file] = parsed
+        return config.with_documents(parsed)
 
     def unread(self, config: Config, where: str, what: str) -> Config:
-        """Gives the configuration with a patch named that could not be read."""
+        """Return a copy of the config that lists a patch as skipped."""
         self.missing = True
         config = config.copy()
         config.left_out.append(f"{where}: {what}")
@@ -98,7 +98,7 @@ class Patches:
 
 
 def _documents(text: str, file: str, before: int) -> Iterator[Document]:
-    """The documents of a patch; one in the form of RFC 6902, a list of operations, as the map that it makes."""
+    """Yield the documents of a patch, converting RFC 6902 operations to mappings."""
     if text.lstrip().startswith(("- op:", "- path:", "[")):
         from meshlab.model.parsing import parse_yaml
 
@@ -109,7 +109,7 @@ def _documents(text: str, file: str, before: int) -> Iterator[Document]:
 
 
 def _as_map(one: Any) -> Any:
-    """An operation of RFC 6902 that adds or replaces as the map that it makes, another by its words."""
+    """Convert an RFC 6902 add or replace to a nested mapping. Other operations become a key reported as unread."""
     if not (isinstance(one, Map) and isinstance(one.get("path"), str)):
         return one
     if one.get("op") not in ("add", "replace"):

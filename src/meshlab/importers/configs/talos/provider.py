@@ -1,4 +1,4 @@
-"""Apply what Terraform's siderolabs/talos provider states: roles, versions, the endpoint and configuration patches."""
+"""Import roles, versions, the endpoint and config patches from Terraform's siderolabs/talos provider."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def with_talos(machines: Stated, resources: Resources, file: str) -> Stated:
     targets = list(_targets(resources, patches, file))
     if not targets:
         return machines
-    by_address = {one.address: one for one in resources.all}
+    by_address = {resource.address: resource for resource in resources.all}
     by_key: dict[str, list[_Target]] = {}
     for target in targets:
         target.config.whole = not patches.missing
@@ -40,30 +40,29 @@ def with_talos(machines: Stated, resources: Resources, file: str) -> Stated:
     matched = set()
     for part in machines.of(Machine):
         keys = _machine_keys(part, by_address.get(part.where.partition(": ")[2]))
-        if own := next((by_key[key][-1] for key in keys if key in by_key), None):
-            matched.add(own.resource.address)
-        if (
-            config := own.config
-            if own
-            else _common([t for t in targets if t.config.role == part.get("role")])
-        ):
+        if exact_target := next((by_key[key][-1] for key in keys if key in by_key), None):
+            matched.add(exact_target.resource.address)
+            config: Config | None = exact_target.config
+        else:
+            config = _common([target for target in targets if target.config.role == part.get("role")])
+        if config:
             nodes.append(Node(config, part.where, part.name))
     for target in targets:
-        one = target.resource
+        resource = target.resource
         if (
-            not one.data
-            and one.address not in matched
+            not resource.data
+            and resource.address not in matched
             and len(matched) == len(machines.of(Machine))
             and target.config.addresses
         ):
-            name = "" if one.key.isdecimal() or address_of(one.key) else one.key
-            makeshift = f"{target.config.role or 'node'}-{len(nodes) + 1}"
+            name = "" if resource.key.isdecimal() or address_of(resource.key) else resource.key
+            fallback_name = f"{target.config.role or 'node'}-{len(nodes) + 1}"
             nodes.append(
                 Node(
                     target.config,
-                    f"{file}: {one.address}",
+                    f"{file}: {resource.address}",
                     target.config.hostname or name,
-                    makeshift,
+                    fallback_name,
                     "no hostname is set",
                 )
             )
@@ -80,8 +79,8 @@ def with_talos(machines: Stated, resources: Resources, file: str) -> Stated:
 
 
 def _unplaced(part: Part, known: Part | None) -> Part:
-    said = {key: value for key, value in part.said.items() if key not in ("site", "zone")}
-    return replace(part, said=said, named=known.named if known else part.named)
+    fields = {key: value for key, value in part.said.items() if key not in ("site", "zone")}
+    return replace(part, said=fields, named=known.named if known else part.named)
 
 
 def _machine_keys(part: Part, resource: Resource | None) -> list[str]:
@@ -103,33 +102,33 @@ def _common(targets: list[_Target]) -> Config | None:
         return None
     config = replace(configs[0].copy(), role="", hostname="", addresses={})
     for name in ("labels", "node_taints", "kubelet", "sysctls"):
-        shared = set.intersection(*(set(getattr(one, name).items()) for one in configs))
+        shared = set.intersection(*(set(getattr(other, name).items()) for other in configs))
         setattr(config, name, dict(sorted(shared)))
     return config
 
 
 def _targets(resources: Resources, patches: Patches, file: str) -> Iterator[_Target]:
     images = resources.of("talos_image_factory_urls", "talos_image_factory_extensions_versions")
-    installed = {version_of(one.text("talos_version")) for one in images} - {""}
+    installed = {version_of(resource.text("talos_version")) for resource in images} - {""}
     generated: dict[str, Config] = {}
-    for one in resources.of("talos_machine_configuration"):
-        config = Config(role=role_named(one.text("machine_type")), name=one.text("cluster_name"))
+    for resource in resources.of("talos_machine_configuration"):
+        config = Config(role=role_named(resource.text("machine_type")), name=resource.text("cluster_name"))
         # `talos_version` selects the configuration format, which may be older than the image.
-        talos = min(installed) if len(installed) == 1 else version_of(one.text("talos_version"))
-        versions = {"talos": talos, "kubernetes": version_of(one.text("kubernetes_version"))}
+        talos = min(installed) if len(installed) == 1 else version_of(resource.text("talos_version"))
+        versions = {"talos": talos, "kubernetes": version_of(resource.text("kubernetes_version"))}
         config.versions = {key: value for key, value in versions.items() if value}
-        if endpoint := url_of(one.text("cluster_endpoint")):
+        if endpoint := url_of(resource.text("cluster_endpoint")):
             config.networks["endpoint"] = endpoint
-        config.places = dict.fromkeys((*config.versions, *config.networks), f"{file}: {one.address}")
-        target = _target(config, one, patches)
+        config.places = dict.fromkeys((*config.versions, *config.networks), f"{file}: {resource.address}")
+        target = _target(config, resource, patches)
         generated |= dict.fromkeys(target.keys, target.config)
         yield target
-    for one in resources.of("talos_machine_configuration_apply"):
-        base = generated.get(one.text("machine_configuration_input")) or generated.get(one.key)
+    for resource in resources.of("talos_machine_configuration_apply"):
+        base = generated.get(resource.text("machine_configuration_input")) or generated.get(resource.key)
         config = base.copy() if base else Config()
-        if address := address_of(one.text("node")):
-            config.addresses.setdefault(address, one.address)
-        yield _target(config, one, patches)
+        if address := address_of(resource.text("node")):
+            config.addresses.setdefault(address, resource.address)
+        yield _target(config, resource, patches)
 
 
 def _target(config: Config, one: Resource, patches: Patches) -> _Target:

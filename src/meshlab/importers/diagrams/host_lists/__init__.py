@@ -1,1 +1,1 @@
-"""Machines that the words of a document list: in tables, as items, in what a command printed."""
+"""Import machines from a document's `tables`, bullet `lists` and pasted `kubectl_output`."""

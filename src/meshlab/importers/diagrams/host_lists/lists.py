@@ -1,4 +1,4 @@
-"""Machines that a list in the words names: ``- master-1: 10.0.0.11 (4 cores)``, or a line of a hosts file."""
+"""Import machines from list items, such as ``- master-1: 10.0.0.11 (4 cores)``, and hosts file lines."""
 
 from __future__ import annotations
 
@@ -36,24 +36,22 @@ _PIECES = re.compile(r"[(),;+]|\band\b")
 _WORDS = {"one": "1", "two": "2", "three": "3", "a": "1", "an": "1"}
 _NEEDS = re.compile(r"minimum|recommended|require|prereq|example|at least", re.IGNORECASE)
 _MOST_WORDS = 5
-"""Words before an item's colon, in what is still a name."""
 _BRACKETS = re.compile(r"(.+?)\s*\(([a-z][\w.-]*\d)\)", re.IGNORECASE)
 _BESIDE = re.compile(
     r"load[- ]?balanc|haproxy|proxies|monitor|storage|database|bastion|ansible", re.IGNORECASE
 )
-"""What machines of another trade are listed under."""
 
 
 def items(words: str, file: str) -> tuple[Part, ...]:
-    """Gives the machines of all lists; those that are only counted, or called after their role, where none is named."""
-    found = with_nodes(list(_found(words, file)))
-    named = {part.get("role") for part in found if part.named and part.get("role")}
-    plain = [part for part in found if not part.named]
-    if named:
-        plain = [part for part in plain if part.get("role") not in named]
-    elif all(re.search(r"[a-z]$", part.name) for part in plain):
-        plain = []  # "Master node: it runs the API server" explains Kubernetes, and lists no machine
-    return united(part for part in found if part.named or part in plain)
+    """Return the machines of all lists. Unnamed ones are kept only for roles without a named machine."""
+    machines = with_nodes(list(_found(words, file)))
+    named_roles = {part.get("role") for part in machines if part.named and part.get("role")}
+    unnamed = [part for part in machines if not part.named]
+    if named_roles:
+        unnamed = [part for part in unnamed if part.get("role") not in named_roles]
+    elif all(re.search(r"[a-z]$", part.name) for part in unnamed):
+        unnamed = []  # "Master node: it runs the API server" explains Kubernetes, and lists no machine
+    return united(part for part in machines if part.named or part in unnamed)
 
 
 def _found(words: str, file: str) -> Iterator[Part]:
@@ -62,17 +60,17 @@ def _found(words: str, file: str) -> Iterator[Part]:
     for number, line in enumerate(words.split("\n"), 1):
         item = _ITEM.fullmatch(line) or _HOSTS.fullmatch(line)
         if not item:
-            if found := _HEADING.fullmatch(line.strip()):
-                heading = next(filter(None, found.groups()), "")
+            if match := _HEADING.fullmatch(line.strip()):
+                heading = next(filter(None, match.groups()), "")
                 above = [(-1, "")]
             continue
         indent = len(item["indent"]) if "indent" in item.re.groupindex else 0
         text = _MARKS.sub("", item["text"]).strip()
-        above = [one for one in above if one[0] < indent] or [(-1, "")]
-        around = [one for _, one in reversed(above)] + [heading]
+        above = [entry for entry in above if entry[0] < indent] or [(-1, "")]
+        context = [entry for _, entry in reversed(above)] + [heading]
         above.append((indent, text))
-        if not any(_NEEDS.search(one) for one in (text, *around)):
-            yield from _machines(text, around, f"{file}:{number}")
+        if not any(_NEEDS.search(entry) for entry in (text, *context)):
+            yield from _machines(text, context, f"{file}:{number}")
 
 
 def _machines(text: str, around: list[str], where: str) -> Iterator[Part]:
@@ -81,21 +79,21 @@ def _machines(text: str, around: list[str], where: str) -> Iterator[Part]:
     facts = machine_facts(text)
     named = _named(head, addressed="address" in facts)
     if named is None and _COUNTED.match(head):  # "5 servers (3 masters, 2 workers)"
-        for one in filter(None, (_named(piece.strip(), addressed=False) for piece in _PIECES.split(text))):
-            yield from (Part(Machine, name, {"role": one.role}, where, named=False) for name in one.names)
-    beside = next((one for one in around if one), "")
-    if named is None or (_BESIDE.search(f"{head} {beside}") and not named.role):
+        for entry in filter(None, (_named(piece.strip(), addressed=False) for piece in _PIECES.split(text))):
+            yield from (Part(Machine, name, {"role": entry.role}, where, named=False) for name in entry.names)
+    nearest_context = next((entry for entry in around if entry), "")
+    if named is None or (_BESIDE.search(f"{head} {nearest_context}") and not named.role):
         return
-    told = (first_role(one) for one in (rest, *(one for one in around if one)))
-    role: Role = named.role or next(filter(None, told), "")
+    roles = (first_role(entry) for entry in (rest, *(entry for entry in around if entry)))
+    role: Role = named.role or next(filter(None, roles), "")
     if not role and not facts:
         return
     known = addresses(text)
     if named.several and len(known) > 1:  # "nodes: 10.0.0.7 10.0.0.8"
         stem = named.names[0].removesuffix("s")
         for i, address in enumerate(known, 1):
-            said = {"address": address, **({"role": role} if role else {})}
-            yield Part(Machine, f"{stem}-{i}", said, where, named=False)
+            fields = {"address": address, **({"role": role} if role else {})}
+            yield Part(Machine, f"{stem}-{i}", fields, where, named=False)
         return
     if len(named.names) > 1 or len(known) > 1:
         facts.pop("address", None)
@@ -106,20 +104,20 @@ def _machines(text: str, around: list[str], where: str) -> Iterator[Part]:
 
 
 def _parted(text: str) -> tuple[str, str]:
-    """What an item is about, and what it says of it; a host's name may stand in brackets behind its role."""
-    if (found := _BRACKETS.match(text)) and (role := role_of(found[1])):
-        return found[2], f"{role} {text[found.end() :]}"
-    found = _HEAD.search(text)
-    return (text[: found.start()], text[found.end() :]) if found else (text, "")
+    """Split an item into its subject and description. A hostname may follow a role in parentheses."""
+    if (match := _BRACKETS.match(text)) and (role := role_of(match[1])):
+        return match[2], f"{role} {text[match.end() :]}"
+    match = _HEAD.search(text)
+    return (text[: match.start()], text[match.end() :]) if match else (text, "")
 
 
 def _named(head: str, *, addressed: bool) -> Named | None:
-    """The machines that an item is about; a single word is a host where an address stands beside it."""
+    """Parse the machines in an item's subject. Any word is a hostname if the item has an address."""
     if len(head.split()) > _MOST_WORDS:
         return None
     if count := _COUNTED.match(head):
-        many = count[0].strip().lower()
-        named = machines_named(f"{_WORDS.get(many, many)} {head[count.end() :]}")
+        count_word = count[0].strip().lower()
+        named = machines_named(f"{_WORDS.get(count_word, count_word)} {head[count.end() :]}")
         return named if named and named.counted and named.role else None
     named = machines_named(head)
     if named:

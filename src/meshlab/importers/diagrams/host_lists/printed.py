@@ -1,4 +1,4 @@
-"""What `kubectl get nodes` printed, as people paste it: names, roles, versions and, with `-o wide`, addresses."""
+"""Import pasted `kubectl get nodes` output: names, roles, versions and, with `-o wide`, addresses."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _ROW = re.compile(
 
 
 def printed_nodes(words: str, file: str) -> Stated:
-    """Gives the nodes of each such output in the words; a later one says of a node what has become of it."""
+    """Return the nodes of every listing in the prose. Later rows replace earlier ones."""
     versions: dict[str, None] = {}
     parts: dict[str, Part] = {}
     for number, row in _rows(words):
@@ -28,10 +28,15 @@ def printed_nodes(words: str, file: str) -> Stated:
         parts[row["name"]] = Part(Machine, row["name"], {"role": role, **address}, f"{file}:{number}")
         versions[version_of(row["version"])] = None
     first = next(filter(None, versions), "")
-    several = f"kubernetes: the nodes run {', '.join(versions)}; using {first}" if len(versions) > 1 else ""
-    said = {"kubernetes": first} if first else {}
+    version_gap = (
+        f"kubernetes: the nodes run {', '.join(versions)}; using {first}" if len(versions) > 1 else ""
+    )
+    software = {"kubernetes": first} if first else {}
     return Stated(
-        tuple(parts.values()), said, places=dict.fromkeys(said, file), doubts=(several,) if several else ()
+        tuple(parts.values()),
+        software,
+        places=dict.fromkeys(software, file),
+        doubts=(version_gap,) if version_gap else (),
     )
 
 

@@ -1,4 +1,4 @@
-"""Machines that a table in the words lists: a row each, and what its columns say of it."""
+"""Import machines from Markdown tables."""
 
 from __future__ import annotations
 
@@ -27,28 +27,28 @@ _COLUMNS = {
     "place": r"locations?|sites?|places?|regions?|zones?|data ?cent(?:re|er)s?|providers?|clouds?",
     "size": r"instance(?: ?type)?|flavou?r|(?:node )?types?|resources?|spec(?:s|ifications?)?|hardware|sizes?",
 }
-"""What the columns of such a table are called."""
+"""Header patterns by field."""
 _RULE = re.compile(r"\|?\s*:?-+:?\s*(?:\|\s*:?-+:?\s*)*\|?")
 _MARKS = re.compile(r"[`*_]{1,3}(?=\S)|(?<=\S)[`*]{1,3}|<[^>]{1,40}>")
 _LINK = re.compile(r"\[([^\]]{1,80})\]\([^)]{0,200}\)")
 _LONG = 3
-"""Letters that tell a name within a longer one without a dash before it: "worker1" in "k8sworker1"."""
+"""A longer name also matches as a suffix without a hyphen: "worker1" in "k8sworker1"."""
 _NODE = re.compile(
     r"(?:(?:k[38]s|kube|rke2?|talos)[-_]?)?(?:node|storage)[-_]?(?:\d{1,3}|[a-h])", re.IGNORECASE
 )
-"""A host that is a worker where its table names a master, and no role for it."""
+"""Hostnames that default to the worker role if the table has a control-plane node."""
 _NEEDS = re.compile(r"minimum|recommended|requirements?", re.IGNORECASE)
 _LONGEST = 40
 _SIZE = re.compile(r"\d+(?:[.,]\d+)?\s?[MGT]i?B?\b", re.IGNORECASE)
 
 
 def listed(words: str, file: str) -> tuple[Part, ...]:
-    """Gives the machines, and their sites, of every table that has a column of names and one of roles or addresses.
+    """Return the machines and sites of every table with a name column and a role or address column.
 
-    A table may count them instead, or name their models: that is read where no other one names them.
+    Tables of counts or hardware models are used only if no other table names the machines.
     """
     lines = words.split("\n")
-    found: list[list[Part]] = []
+    tables: list[list[Part]] = []
     for i in range(1, len(lines) - 1):
         if _RULE.fullmatch(lines[i].strip()) and "|" in lines[i - 1]:
             columns = _columns(_cells(lines[i - 1]))
@@ -59,18 +59,22 @@ def listed(words: str, file: str) -> tuple[Part, ...]:
             if "name" not in columns and "role" in columns and not _NEEDS.search(heading):
                 columns["name"] = columns["role"]
             if "name" in columns and (role or columns.keys() & {"role", "address"}):
-                found.append(with_nodes(list(_rows(lines, i + 1, columns, file, role))))
-    naming = [table for table in found if any(part.named and part.get("role") for part in table)]
-    said = [table for table in found if table in naming or not naming or all(part.named for part in table)]
-    parts = [part for table in said for part in table]
+                tables.append(with_nodes(list(_rows(lines, i + 1, columns, file, role))))
+    named_tables = [table for table in tables if any(part.named and part.get("role") for part in table)]
+    selected = [
+        table
+        for table in tables
+        if table in named_tables or not named_tables or all(part.named for part in table)
+    ]
+    parts = [part for table in selected for part in table]
     return tuple({(part.kind, part.name): part for part in reversed(parts)}.values())[::-1]
 
 
 def beside(rows: Sequence[Part], drawn: Sequence[Part]) -> Stated:
-    """Gives what tables say of the machines that are drawn, under the names that these have in the drawings.
+    """Attach table rows to the machines in the diagrams, using the diagrams' names.
 
-    A row that no drawing has is a machine where nothing is drawn, or where machines of its role are drawn without
-    names; else it is left out: tables list more than a cluster.
+    An unmatched row becomes a machine if nothing is drawn, or if its role is drawn without names. Otherwise it
+    is skipped, because tables often list machines outside the cluster.
     """
     parts = []
     left_out = []
@@ -82,32 +86,32 @@ def beside(rows: Sequence[Part], drawn: Sequence[Part]) -> Stated:
             continue
         same = next((part for part in drawn if same_machine(part, row)), None)
         if same:
-            said = {key: value for key, value in row.said.items() if key != "site"}
-            parts.append(Part(Machine, same.name, said, row.where))
+            values = {key: value for key, value in row.said.items() if key != "site"}
+            parts.append(Part(Machine, same.name, values, row.where))
         elif row.get("role") and not drawn:
             parts.append(row)
         elif row.get("role") in nameless:
-            said = {key: value for key, value in row.said.items() if key != "site"}
-            parts.append(replace(row, said=said))
+            values = {key: value for key, value in row.said.items() if key != "site"}
+            parts.append(replace(row, said=values))
         elif row.get("role"):
             left_out.append(f"{row.where}: {row.name} is in a table but not in any diagram")
         elif not drawn:
             left_out.append(f"{row.where}: {row.name} is in a table or list, but its role is unclear")
     etcd = [row for row in rows if not row.get("role") and ETCD_HOST.fullmatch(row.name)]
-    doubts = () if drawn or not etcd else (etcd_apart([row.name for row in etcd], etcd[0].where),)
-    return Stated(tuple(parts), left_out=tuple(left_out), doubts=doubts)
+    gaps = () if drawn or not etcd else (etcd_apart([row.name for row in etcd], etcd[0].where),)
+    return Stated(tuple(parts), left_out=tuple(left_out), doubts=gaps)
 
 
 def same_machine(drawn: Part, row: Part) -> bool:
-    """Whether two parts are one machine: by address, else by name, of which one may have words before it."""
+    """Compare two machines by address, or else by name, allowing a prefix on either name."""
     if drawn.get("address") and row.get("address"):
         return bool(drawn.get("address") == row.get("address"))
-    one, other = sorted((drawn.name.lower(), row.name.lower()), key=len)
-    plain = re.sub(r"[^a-z0-9]", "", one)
+    shorter, longer = sorted((drawn.name.lower(), row.name.lower()), key=len)
+    plain = re.sub(r"[^a-z0-9]", "", shorter)
     return drawn.named and (
-        one == other
-        or other.endswith(f"-{one}")
-        or (re.sub(r"[^a-z0-9]", "", other).endswith(plain) and len(plain) > _LONG)
+        shorter == longer
+        or longer.endswith(f"-{shorter}")
+        or (re.sub(r"[^a-z0-9]", "", longer).endswith(plain) and len(plain) > _LONG)
     )
 
 
@@ -117,40 +121,40 @@ def _cells(line: str) -> list[str]:
 
 
 def _heading(lines: Sequence[str]) -> str:
-    """What the table below these lines is called: the heading, or the bold line, that stands right above it."""
+    """Return the heading or caption that ends these lines, if any."""
     above = next((line.strip() for line in reversed(lines) if line.strip()), "")
     return above if above.startswith("#") or re.fullmatch(r"\*\*.+\*\*:?|.{1,60}:", above) else ""
 
 
 def _columns(heads: Sequence[str]) -> dict[str, list[int]]:
-    """The columns that say each thing; a machine has one name and one role."""
-    found: dict[str, list[int]] = {}
-    for i, head in enumerate(heads):
-        plain = re.sub(r"\([^)]*\)|[^a-z0-9 ]", "", head.lower()).strip()
+    """Map each field to its column indexes. Only the first name and role columns count."""
+    columns: dict[str, list[int]] = {}
+    for i, header in enumerate(heads):
+        plain = re.sub(r"\([^)]*\)|[^a-z0-9 ]", "", header.lower()).strip()
         key = next((key for key, pattern in _COLUMNS.items() if re.fullmatch(pattern, plain)), "")
-        if key and (key not in found or key not in ("name", "role")):
-            found.setdefault(key, []).append(i)
-    return found
+        if key and (key not in columns or key not in ("name", "role")):
+            columns.setdefault(key, []).append(i)
+    return columns
 
 
 def _role_by_cells(lines: Sequence[str], name: int) -> dict[str, list[int]]:
-    """The column in which most rows have a role, whatever it is called: heads are written in any language."""
+    """Find the role column by its contents, because headers may be in any language."""
     rows = [_cells(line) for line in itertools.takewhile(lambda line: "|" in line, lines)]
-    told = {
+    role_counts = {
         i: sum(bool(first_role(row[i])) for row in rows)
         for i in range(min(map(len, rows), default=0))
         if i != name
     }
-    best = max(told, key=lambda i: told[i], default=-1)
-    return {"role": [best]} if len(rows) > 1 and best >= 0 and told[best] > len(rows) / 2 else {}
+    best = max(role_counts, key=lambda i: role_counts[i], default=-1)
+    return {"role": [best]} if len(rows) > 1 and best >= 0 and role_counts[best] > len(rows) / 2 else {}
 
 
 def with_nodes(rows: list[Part]) -> list[Part]:
-    """Gives the same rows; beside a master, a node that has no role is a worker."""
-    masters = any(row.get("role") == "control-plane" for row in rows)
+    """Make generic nodes without a role workers, if the rows include a control-plane node."""
+    has_control_plane = any(row.get("role") == "control-plane" for row in rows)
     return [
         replace(row, said={**row.said, "role": "worker"})
-        if masters and row.kind is Machine and not row.get("role") and _NODE.fullmatch(row.name)
+        if has_control_plane and row.kind is Machine and not row.get("role") and _NODE.fullmatch(row.name)
         else row
         for row in rows
     ]
@@ -160,30 +164,39 @@ def _rows(
     lines: Sequence[str], begin: int, columns: dict[str, list[int]], file: str, of_all: Role
 ) -> Iterator[Part]:
     taken: list[str] = []
-    heads = _cells(lines[begin - 2])
-    alone = columns["name"] == columns.get("role")
+    headers = _cells(lines[begin - 2])
+    role_only = columns["name"] == columns.get("role")
     for number in range(begin, len(lines)):
         if "|" not in lines[number]:
             return
-        cells = [_with_unit(cell, head) for cell, head in zip(_cells(lines[number]), heads, strict=False)]
-        said = {key: "; ".join(cells[i] for i in at if i < len(cells)) for key, at in columns.items()}
-        named = machines_named(said.get("name", ""))
-        word = re.fullmatch(r"[A-Za-z][\w.-]*", said.get("name", ""))
-        names = named.names if named else (host_like(word[0]) or word[0].lower(),) if word else ()
-        role = first_role(said.get("role", "")) or (named.role if named else "") or of_all
-        if not role and not said.get("role"):
+        cells = [
+            _with_unit(cell, header) for cell, header in zip(_cells(lines[number]), headers, strict=False)
+        ]
+        values = {key: "; ".join(cells[i] for i in at if i < len(cells)) for key, at in columns.items()}
+        named = machines_named(values.get("name", ""))
+        word = re.fullmatch(r"[A-Za-z][\w.-]*", values.get("name", ""))
+        if named:
+            names = named.names
+        elif word:
+            names = (host_like(word[0]) or word[0].lower(),)
+        else:
+            names = ()
+        role = first_role(values.get("role", "")) or (named.role if named else "") or of_all
+        if not role and not values.get("role"):
             role = role_of(" ".join(names))  # unlike the desktop "control", whose role is "kubectl client"
-        made_up = bool(role) and not named and (alone or not names or bool(said.get("count", "").strip()))
-        if made_up:
-            names = _made_up(said, role, taken, alone=alone)
-        elif alone and not named:
+        generated = (
+            bool(role) and not named and (role_only or not names or bool(values.get("count", "").strip()))
+        )
+        if generated:
+            names = _made_up(values, role, taken, alone=role_only)
+        elif role_only and not named:
             continue
         taken += names
-        facts = _facts(said)
-        site = _site(said.get("place", ""), f"{file}:{number + 1}")
-        if disks := _disks([(heads[i], cells[i]) for i in columns.get("disks", ()) if i < len(cells)]):
+        facts = _facts(values)
+        site = _site(values.get("place", ""), f"{file}:{number + 1}")
+        if disks := _disks([(headers[i], cells[i]) for i in columns.get("disks", ()) if i < len(cells)]):
             facts["disks"] = disks
-        if host := slug(said.get("host", "")):
+        if host := slug(values.get("host", "")):
             facts["host"] = host
         if site:
             facts["site"] = site.name
@@ -191,18 +204,18 @@ def _rows(
         if len(names) > 1:
             facts.pop("address", None)
         for name in names:
-            own = {**({"role": role} if role else {}), **facts}
+            fields = {**({"role": role} if role else {}), **facts}
             yield Part(
                 Machine,
                 name,
-                own,
+                fields,
                 f"{file}:{number + 1}",
-                named=not made_up and not (named and named.counted),
+                named=not generated and not (named and named.counted),
             )
 
 
 def _made_up(said: dict[str, str], role: Role, taken: Sequence[str], *, alone: bool) -> tuple[str, ...]:
-    """Names for machines that a row counts, or whose model it has; none where it only tells what a role is for."""
+    """Generate names for a row with a count or hardware model. A row that only explains a role gets none."""
     count = re.match(r"\D?(\d{1,3})\b", said.get("count", ""))
     if alone and not (count or taken or said.get("address")):
         return ()
@@ -216,19 +229,19 @@ def _made_up(said: dict[str, str], role: Role, taken: Sequence[str], *, alone: b
 
 
 def _site(text: str, at: str) -> Part | None:
-    """The place that a cell names: a region of AWS, another cloud, else a data centre."""
+    """Parse a cell as an AWS region, another cloud or a data centre."""
     place = where(text)
     if not place.place or (place.place == "aws-region" and not place.region):
         return None
     if place.place == "datacentre":
         return Part(Site, place.name or "dc-1", {"place": place.place}, at)
     name = "-".join(filter(None, (slug(place.provider), place.region)))
-    said = {"place": place.place, "region": place.region, "provider": place.provider}
-    return Part(Site, name or "cloud", {key: value for key, value in said.items() if value}, at)
+    values = {"place": place.place, "region": place.region, "provider": place.provider}
+    return Part(Site, name or "cloud", {key: value for key, value in values.items() if value}, at)
 
 
 def _facts(said: dict[str, str]) -> dict[str, Any]:
-    """What the cells of a row state, each read as its column says."""
+    """Return the machine fields in a row's address and size cells."""
     cores = re.match(r"(\d{1,3})(?:000m\b|(?![\d.\w-]))", said.get("cores", ""))
     memory = _SIZE.search(said.get("memory", ""))
     texts = (
@@ -248,14 +261,14 @@ def _with_unit(cell: str, head: str) -> str:
 
 def _disks(cells: Sequence[tuple[str, str]]) -> tuple[Disk, ...]:
     """Return the disks of all disk columns, given as (header, cell)."""
-    found: list[Disk] = []
-    for head, cell in cells:
-        medium = re.search(r"nvme|ssd|hdd", head, re.IGNORECASE)
+    all_disks: list[Disk] = []
+    for header, cell in cells:
+        medium = re.search(r"nvme|ssd|hdd", header, re.IGNORECASE)
         typed = re.search(r"nvme|ssd|hdd|disk|\bsd\b|emmc", cell, re.IGNORECASE)
         labelled = _SIZE.sub(rf"\g<0> {medium[0] if medium else 'storage'} ", cell)
         disks = (typed and machine_facts(cell).get("disks")) or machine_facts(labelled).get("disks", ())
-        boots = bool(re.match(r"os\b|boot|root|system|install", head, re.IGNORECASE))
+        boots = bool(re.match(r"os\b|boot|root|system|install", header, re.IGNORECASE))
         for i, disk in enumerate(disks):
-            system = i == 0 if boots else disk.system and len(cells) == 1 and "data" not in head.lower()
-            found.append(replace(disk, name=f"disk{len(found)}", system=system))
-    return tuple(found)
+            system = i == 0 if boots else disk.system and len(cells) == 1 and "data" not in header.lower()
+            all_disks.append(replace(disk, name=f"disk{len(all_disks)}", system=system))
+    return tuple(all_disks)
