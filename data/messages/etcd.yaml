@@ -44,7 +44,7 @@ server:
      '|compaction hash mismatch|[Dd]ata corruption']
   - [corrupt, critical, 'tocommit\((?P<counted>\d+)\) is out of range \[lastIndex\((?P<last>\d+)\)\]',
      '|state\.commit (?P<counted_>\d+) is out of range \[\d+, (?P<last_>\d+)\]']
-  # etcdserver/storage.go: usual after a crash
+  # etcdserver/storage.go: normal after a crash
   - [state, notice, '^(?P<cut>repaired) WAL']
   - [corrupt, critical, 'wal[a-z]*: crc (?P<damage>mismatch)']
   - [corrupt, critical, 'snap file is (?P<damage>corrupt)']
@@ -58,7 +58,7 @@ server:
   - [slow-disk, warning, 'slow fdatasync|sync duration of (?P<took>\S+),']
   - [slow-disk, warning, 'failed to send out heartbeat on time(?: \(exceeded the \S+ timeout for (?P<late>[^,)]+))?']
   - [slow-disk, warning, 'server is likely overloaded']
-  # told of those that took long only (v3rpc/interceptor.go)
+  # Logged only for slow requests (v3rpc/interceptor.go)
   - [slow, warning, '^request stats$']
   - [slow, warning, 'took too long(?: \((?P<took>[^)]+)\))?|timed out waiting for read index']
   - [clock, warning, 'clock difference against peer (?P<peer>[0-9a-f]+) is too high \[(?P<off>\S+) >']

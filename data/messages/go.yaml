@@ -7,18 +7,18 @@ errors:
      '|x509: [^\"\n]{0,200}|Client\.Timeout|EOF)']
   - [webhook, error, 'failed calling webhook \\?\"(?P<webhook>[^\"\\]{1,200})']
   - [pending, error, 'InsufficientFreeAddressesInSubnet|InsufficientCidrBlocks|no remaining CIDRs left']
-  # Why EC2 starts no instance: no machine is left, a quota is reached, or the key of its disks may not be used
+  # EC2 launch failures: no capacity, an exceeded quota, or an inaccessible volume encryption key
   - [pending, error, '(?P<launch>InsufficientInstanceCapacity|[Ii]nsufficient capacity|(?:Vcpu|Instance)LimitExceeded',
      '|MaxSpotInstanceCountExceeded|Client\.(?:InternalError|InvalidKMSKey\.\w+|VolumeLimitExceeded)',
      '|inaccessible AWS KMS key)']
-  # What the runtime was asked for before is still under way (containerd's CRI plugin, container_create.go)
+  # An earlier request to the runtime is still in progress (containerd's CRI plugin, container_create.go)
   - [unhealthy, error, 'failed to (?P<runtime>reserve) (?:container|sandbox) name']
   - [nospace, error, 'garbage collect required amount of images\. .{0,80}but (?P<freed>freed \d+ bytes)']
   - [membership, error, 're-configuration failed due to (?P<few>not enough started members)']
-  # An API server that does not know who asks (its authentication, and what it lets nobody do)
+  # The API server rejects the credentials or treats the client as anonymous
   - [unhealthy, error, '(?P<stranger>: Unauthorized$|User \\*\"system:anonymous\\*\" cannot',
      '|asked for the client to provide credentials|must be logged in to the server)']
-  # For an address of IPv6 the same words mean that the machine has none
+  # For an IPv6 destination, this error only means that the machine has no IPv6 address
   - [overload, error, 'dial (?:tcp|udp) [\d.]{7,15}:\d+: connect: (?P<ports>cannot assign requested address)']
   - [overload, '', '(?P<busy>server has received too many requests|Too many requests, please try again)']
   - [overload, error, '(?P<files>too many open files)']

@@ -14,20 +14,20 @@ runtime:
   - [stopped, notice, '^(?:Daemon shutdown complete|Processing signal|Stop CRI service)']
 
 components:
-  # An API server that ends because it cannot use etcd, with the members that it was told of
+  # The API server exits because etcd is unavailable; captures the configured endpoints
   - [crash, critical, 'Unable to create storage backend: config \(&\{[^\[]{0,80}\[(?P<endpoints>[^\]]{1,2000})\]']
-  # A controller that takes a member out of etcd (sidero's control plane provider, Cluster API's kubeadm)
+  # A controller removes an etcd member (Sidero's and Cluster API's kubeadm control plane providers)
   - [membership, warning, '[Rr]emov(?:ing|ed) .{0,40}\bmember\b']
-  # A kubelet that goes on using a connection that is closed (kubernetes/kubernetes#87615)
+  # The kubelet keeps using a closed connection (kubernetes/kubernetes#87615)
   - [lease, error, '(?:lease|node).{0,2000}: use of (?P<stale>closed) network connection']
-  # Who leads among copies of a controller, and whether a node is still heard of
+  # Leases: controller leader election and node heartbeats
   - [lease, notice, '[Ss]uccessfully acquired lease(?: (?P<lease>[\w/.-]+))?']
   - [lease, error, '[Ff]ailed to renew lease(?: (?P<lease>[\w/.-]+))?']
   - [lease, critical, '[Ll]eader ?election lost|stopped leading']
   - [lease, error, '[Ff]ailed to (?:update|ensure|create) (?:node )?lease|[Ff]ailed to update (?:lock|lease)']
   - [lease, error, '[Ee]rror retrieving (?:resource|lease) lock']
   - [lease, error, '(?:Unable|Error|unable|error) (?:to update|updating) node status']
-  # Nodes. After each start a kubelet says that nothing was successful yet: that is no finding.
+  # Nodes. After every start, the kubelet reports that PLEG has yet to be successful. That is not a fault.
   - [unhealthy, error, 'PLEG is not healthy: pleg was last seen active (?P<runtime>\S+) ago',
      '|[Cc]ontainer (?P<runtime_>runtime) is down',
      '|(?:Status|List\w+)(?: with filter)?(?: \S{1,80})? from (?P<runtime__>runtime) service failed.{0,200}',
@@ -46,11 +46,11 @@ components:
      '|(?P<network__>Network)PluginNotReady|(?P<network___>network) plugin is not ready']
   - [stopped, notice,
      'detected new shutdown event|Received termination, signaling|\[graceful-termination\] (?:shutdown|RunPre)']
-  # A plugin of the network that does not start (flannel's main.go and subnet/kube)
+  # The CNI plugin fails to start (flannel's main.go and subnet/kube)
   - [pending, error,
      '(?:[Ee]rror registering|failed to register) (?P<network>network)(?:.{0,60}node \"(?P<node>[^\"]+)\")?',
      '|Failed to check (?P<network_>br_netfilter)']
-  # Pods: sent away, killed, failing
+  # Evicted, killed and failing pods
   - [evicted, warning, 'Failed to (?P<refused>admit) pod (?P<name>[\w.-]+)_.*node has conditions']
   - [overload, warning, 'viction manager: attempting to reclaim']
   - [evicted, warning,
@@ -68,7 +68,7 @@ components:
   - [stopped, '', '[Kk]illing (?:unwanted )?container|ContainerDied']
   - [started, '', 'ContainerStarted']
   - [deleted, warning, '(?:force d|^D)eleting [Pp]od|Forced deletion of orphaned [Pp]od']
-  # What a control plane does as a whole
+  # Control plane
   - [probe, info, 'TLS handshake error from (?P<by>\S{1,60}):\d+: (?:EOF|.{0,120}connection reset by peer)']
   - [unhealthy, error, '(?:health|live|ready)z check failed|\[-\]\S+ failed: reason withheld']
   - [started, notice, 'Serving securely on|Started kubelet|^Version: v(?P<version>\S+)|^Kubelet version']

@@ -3,7 +3,7 @@
 # Rows: [kind, level, pattern...]. The first match wins.
 
 kernel:
-  # Memory. One kill is told in up to four lines; the one that says "Killed process" counts.
+  # Memory. One OOM kill logs up to four lines; only the "Killed process" line counts.
   - [oom-kill, critical,
      '^Memory (?P<limit>cgroup) out of memory: Killed process (?P<pid>\d+) \((?P<process>.*?)\)(?:,? %{PROCESS_MEMORY})?']
   - [oom-kill, critical,
@@ -13,11 +13,11 @@ kernel:
   - [overload, error,
      '^oom-kill:constraint=(?P<constraint>\w+),.*task_memcg=(?P<cgroup>[^,]+),task=(?P<process>.*),pid=(?P<pid>\d+)']
   - [overload, error, '[Oo]ut of memory: Kill process (?P<pid>\d+) \((?P<process>.*?)\) score']
-  # The kernel itself, and processes that it ended
+  # Kernel and process crashes
   - [crash, critical, 'Kernel panic - not syncing: (?P<reason>.*)']
   - [crash, critical, 'BUG: (?:unable to handle|kernel NULL pointer)|Oops: |general protection fault, ']
   - [crash, error, '(?P<process>\S{1,64})\[(?P<pid>\d+)\]:? (?:segfault at|general protection|trap invalid opcode)']
-  # Processors and tasks that stand still
+  # CPU lockups and hung tasks
   - [stalled, critical, 'soft lockup - CPU#(?P<processor>\d+) stuck for (?P<took>\d+)s']
   - [stalled, critical, 'hard LOCKUP on cpu|detected (?:expedited )?stalls? on CPU|self-detected stall on CPU']
   - [stalled, error, 'task (?P<process>\S{1,64}):(?P<pid>\d+) blocked for more than (?P<took>\d+) seconds']
@@ -38,16 +38,16 @@ kernel:
      '\[(?P<device>sd\w+)\].* (?:FAILED Result|Medium Error|Hardware Error)|rejecting I/O to offline device']
   - [hardware, critical, 'md/raid.*Disk failure on (?P<device>\w+)']
   - [nospace, critical, 'device-mapper: thin: .*(?:out of (?:data|metadata) space|reached low water mark)']
-  # Memory, processors and buses that report errors
+  # Memory, CPU and bus errors
   - [hardware, warning, 'Corrected error|: Machine check events logged|EDAC \S+: \d+ CE|AER: (?:Multiple )?Corrected']
   - [hardware, critical, '\[Hardware Error\]|EDAC \S+: \d+ UE|Memory failure: 0x|AER: (?:Multiple )?Uncorrect']
   - [hardware, warning, 'temperature (?:is )?above threshold']
-  # The network
+  # Network
   - [link, warning, '(?P<interface>[\w.@-]{1,32}):? (?:NIC |PHC |nic )?Link (?:is )?(?P<state>[Uu]p|[Dd]own|UP|DOWN)']
   - [link, warning, 'slave (?P<interface>[\w.@-]{1,32})\): link status definitely (?P<state>up|down)']
   - [link, error, 'NETDEV WATCHDOG: (?P<interface>\S+) .*timed out']
   - [overload, error, '(?P<table>nf_conntrack): table full|(?P<table_>neighbou?r) table overflow']
-  # A file server that is mounted (net/sunrpc/clnt.c, fs/smb/client)
+  # NFS and SMB mounts (net/sunrpc/clnt.c, fs/smb/client)
   - [timeout, error, 'nfs: server (?P<peer>\S+) not responding']
   - [timeout, error, 'CIFS: VFS: (?:\\\\)*(?P<peer>\S+) has not responded in \d+ seconds']
   - [overload, error, 'table full, dropping packet|Possible SYN flooding']

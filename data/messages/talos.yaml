@@ -2,10 +2,10 @@
 # Rows: [kind, level, pattern...]. The first match wins.
 
 machined:
-  # who takes and gives memory
+  # OOM controller
   - [killed, error, '^Sending SIGKILL to cgroup|^victim processes']
   - [overload, warning, '^OOM controller triggered|^no eligible cgroup to kill']
-  # etcd, as the machine manages it
+  # etcd management
   - [learner-stuck, error, '(?P<blocked>too many) learner members']
   - [learner-stuck, error, 'can only promote a learner|learner is not ready|failed promoting member']
   - [membership, notice, 'successfully (?P<promoted>promoted) etcd member']
@@ -15,21 +15,21 @@ machined:
   - [membership, error, 're-configuration failed due to (?P<few>not enough started members)']
   - [leader-transfer, notice, '^moving leadership from']
   - [change, warning, '^recovering etcd from snapshot']
-  # who asked for what
+  # API requests
   - [change, notice,
      '^(?:bootstrap|reset|upgrade|apply config|debug container) request|^(?:reboot|shutdown|rollback) via',
      '|^reboot requested']
   - [change, warning, '^block device .* wiped|^wiping block device|^reverting failed upgrade']
-  # clocks
+  # Clocks
   - [clock-step, warning, '^adjusting time \(jump\) by (?P<offset>\S+) via (?P<server>[^,\s]+)']
   - [clock, '', '^adjusting time \(slew\) by (?P<offset>\S+) via (?P<server>[^,\s]+)']
   - [clock, warning, '^spike filter discarded|^error adjusting time|^time query error']
   - [timeout, warning, '^DHCP request/renew failed']
-  # the mesh
+  # KubeSpan
   - [timeout, warning, '^hello failed|^failed refreshing discovery service|^discovery service returned']
   - [mesh, warning, '^peer address overlap|^conflict resolution removed all ranges']
   - [mesh, '', '^reconfigured wireguard link']
-  # how it stands
+  # Machine status
   - [healthy, '', '^machine is running and ready']
   - [unhealthy, warning, '^machine is running, but not ready|^probe failed|^diagnostic (?!resolved)']
   - [healthy, '', '^diagnostic resolved|^probe succeeded']

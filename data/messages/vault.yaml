@@ -6,9 +6,9 @@ server:
      '|backend failed to log (?:request|response)|failed to (?:create audit entry|setup audit table)']
   - [healthy, notice, '(?P<audit>audit device) recovered']
   - [nospace, critical, 'no space left on device']
-  # The key that was put together does not fit the data (vault/barrier_aes_gcm.go)
+  # The reconstructed unseal key does not match the data (vault/barrier_aes_gcm.go)
   - [sealed, error, 'cipher: (?P<foreign>message authentication failed)|(?P<foreign_>Unseal failed, invalid key)']
-  # raft: who leads
+  # Raft leadership
   - [election, notice, '^election won']
   - [leader-known, '', '^entering leader state']
   - [follower, '', '^entering follower state']
@@ -23,7 +23,7 @@ server:
   - [leader-lost, error, 'local node not active but active cluster node not found']
   - [leader-known, notice, '^acquired lock, enabling active operation']
   - [leader-transfer, notice, '^starting leadership transfer|^Transferring leadership']
-  # raft: who is a member
+  # Raft membership
   - [membership, notice, '^updating configuration']
   - [membership, warning, '^Attempting removal of (?P<dead>failed)']
   - [membership, warning, '^removing (?P<dead>dead) server']
@@ -37,13 +37,13 @@ server:
   - [membership, '', '^asking for (?:pre-)?vote']
   - [membership, '', '^attempting to join possible raft leader']
   - [membership, '', '^failed to (?:retry )?join raft|^join attempt failed|^failed to get raft chall']
-  # raft: reaching each other
+  # Raft connectivity
   - [peer-lost, '', '^failed to contact']
   - [peer-lost, '', '^failed to (?:heartbeat to|appendEntries to|pipeline appendEntries|make requestV)']
   - [peer-lost, '', '^failed to start pipeline replication|^failed to send snapshot']
   - [peer-back, '', '^pipelining replication']
   - [snapshot, '', '[Ss]napshot']
-  # seal, life and service
+  # Seal status, lifecycle and request handling
   - [sealed, error, '^(?:vault|Vault|OpenBao) is sealed|^marked as sealed']
   - [sealed, warning, 'stored unseal keys?(?:\(s\))? (?:are )?supported,? but (?P<empty>none)']
   - [sealed, '', '^failed to unseal|still sealed after']

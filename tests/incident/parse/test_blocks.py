@@ -1,4 +1,4 @@
-"""Records of several lines end where they end, and take nothing of what comes after them."""
+"""Multi-line records end at the right line and do not consume the lines that follow."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ TABLE = "NODE       MEMBER   ALARM\n10.8.0.4   5d       NOSPACE\n"
 
 
 class Everything(Family):
-    """Takes every row, and every object that has a name or a label of a form; counts the lines of its file."""
+    """Accepts every row and every object with a known key, and counts the lines of its file."""
 
     name = "everything"
 
@@ -43,40 +43,40 @@ READERS = (Etcd(), Everything())
 
 
 def read(text: str) -> tuple[list[Piece], LineCounts]:
-    pieces = Pieces(READERS)
-    return list(pieces.read(io.BytesIO(text.encode()))), pieces.tally
+    parser = Pieces(READERS)
+    return list(parser.read(io.BytesIO(text.encode()))), parser.tally
 
 
 def test_a_fence_ends_a_table() -> None:
-    found, tally = read(f"```\n{TABLE}```\n{ELECTION}\n")
-    assert [piece.said.kind for piece in found] == ["row", "election"]
-    assert (tally.rows, tally.blank, tally.not_understood) == (3, 2, 0)
+    records, counts = read(f"```\n{TABLE}```\n{ELECTION}\n")
+    assert [located.said.kind for located in records] == ["row", "election"]
+    assert (counts.rows, counts.blank, counts.not_understood) == (3, 2, 0)
 
 
 def test_a_line_below_the_headings_belongs_to_them() -> None:
-    heads, row = TABLE.splitlines()
-    found, tally = read(f"{heads}\n----       ------   -----\n{row}\n")
-    assert [piece.line for piece in found] == [3]
-    assert tally.not_understood == 0
+    header, row = TABLE.splitlines()
+    records, counts = read(f"{header}\n----       ------   -----\n{row}\n")
+    assert [located.line for located in records] == [3]
+    assert counts.not_understood == 0
 
 
 def test_what_parts_yaml_documents_belongs_to_them() -> None:
-    found, tally = read("metadata:\n    a: 1\nname: x\n---\nmetadata:\n    a: 2\nname: y\n")
-    assert [(piece.line, piece.lines) for piece in found] == [(1, 3), (5, 3)]
-    assert tally.not_understood == 0
+    records, counts = read("metadata:\n    a: 1\nname: x\n---\nmetadata:\n    a: 2\nname: y\n")
+    assert [(located.line, located.lines) for located in records] == [(1, 3), (5, 3)]
+    assert counts.not_understood == 0
 
 
 def test_a_form_is_one_thing_and_begins_anew_with_its_first_label() -> None:
-    found, _ = read("NODE     a\nID       etcd\nEVENTS   one\n         two\nNODE     b\nID       apid\n")
-    assert [(dict(piece.said.fields), piece.line) for piece in found] == [
+    records, _ = read("NODE     a\nID       etcd\nEVENTS   one\n         two\nNODE     b\nID       apid\n")
+    assert [(dict(located.said.fields), located.line) for located in records] == [
         ({"NODE": "a", "ID": "etcd", "EVENTS": "one\ntwo"}, 1),
         ({"NODE": "b", "ID": "apid"}, 5),
     ]
 
 
 def test_an_outline_holds_what_is_indented_below_a_label() -> None:
-    (piece,), _ = read("Healthy:      true\nVoters:\n   a\n   b\nServers:\n   a\n      Address:   a:1\n")
-    assert piece.said.fields == {
+    (located,), _ = read("Healthy:      true\nVoters:\n   a\n   b\nServers:\n   a\n      Address:   a:1\n")
+    assert located.said.fields == {
         "Healthy": "true",
         "Voters": {"a": {}, "b": {}},
         "Servers": {"a": {"Address": "a:1"}},
@@ -99,32 +99,32 @@ def test_what_a_reader_remembers_is_of_one_file() -> None:
 
 def test_an_object_that_a_terminal_broke_is_put_together() -> None:
     line = json.dumps({"name": "a long word", "list": ["}", "{"]})
-    (piece,), tally = read(f"{line[:14]}\n{line[14:]}\n")
-    assert (piece.said.fields["name"], piece.lines, tally.not_understood) == ("a long word", 2, 0)
+    (located,), counts = read(f"{line[:14]}\n{line[14:]}\n")
+    assert (located.said.fields["name"], located.lines, counts.not_understood) == ("a long word", 2, 0)
 
 
 def test_an_object_broken_behind_a_name_is_put_together_too() -> None:
     line = json.dumps(
         {"level": "info", "ts": "2026-02-11T10:33:15Z", "msg": "5d became leader at term 4", "a": "b"}
     )
-    found, tally = read(f"named: {line[:60]}\n{line[60:]}\nnamed: {line}\n")
-    assert [(piece.said.kind, piece.lines, piece.outer[0].text) for piece in found] == [
+    records, counts = read(f"named: {line[:60]}\n{line[60:]}\nnamed: {line}\n")
+    assert [(located.said.kind, located.lines, located.outer[0].text) for located in records] == [
         ("election", 2, "named"),
         ("election", 1, "named"),
     ]
-    assert tally.not_understood == 0
+    assert counts.not_understood == 0
 
 
 def test_an_object_that_was_cut_leaves_the_rest_of_the_file_alone() -> None:
-    cut = json.dumps({"level": "info", "ts": "2026-02-11T10:33:15Z", "caller": "a.go:1", "x": "y"})[:-4]
+    truncated = json.dumps({"level": "info", "ts": "2026-02-11T10:33:15Z", "caller": "a.go:1", "x": "y"})[:-4]
     for end in ("", '{"a": ['):
-        found, tally = read(f"{end}{cut}\n{ELECTION}\n{TABLE}")
-        assert [piece.said.kind for piece in found] == ["election", "row"]
-        assert tally.not_understood == 1
+        records, counts = read(f"{end}{truncated}\n{ELECTION}\n{TABLE}")
+        assert [located.said.kind for located in records] == ["election", "row"]
+        assert counts.not_understood == 1
 
 
 def test_a_stroke_that_escapes_nothing_spoils_only_its_own_value() -> None:
-    found, _ = read(
+    records, _ = read(
         r'{"level":"info","ts":"2026-02-11T10:33:15Z","msg":"5d became leader at term 4","x":"\q","y'
     )
-    assert [piece.said.kind for piece in found] == ["election"]
+    assert [located.said.kind for located in records] == ["election"]

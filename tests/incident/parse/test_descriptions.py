@@ -1,4 +1,4 @@
-"""What kubectl describes is one record, and its events are rows that say whose they are."""
+"""``kubectl describe`` output is split into one object and its event rows."""
 
 from __future__ import annotations
 
@@ -25,15 +25,17 @@ def records(text: str) -> list[Record]:
     first, *rest = text.split("\n")
     block = begin_description(first)
     assert block is not None
-    taken = [line for line in rest if block.take(line)]
-    found = list(block.records())
-    assert all(0 <= record.first < record.first + record.lines <= len(taken) + 1 for record in found)
-    return found
+    accepted = [line for line in rest if block.take(line)]
+    block_records = list(block.records())
+    assert all(
+        0 <= record.first < record.first + record.lines <= len(accepted) + 1 for record in block_records
+    )
+    return block_records
 
 
 def test_a_description_is_split_into_its_object_and_its_events():
-    whole, _, event = records(NODE)
-    assert whole.item == {"description": NODE.partition("\nEvents:")[0]}
+    description, _, event = records(NODE)
+    assert description.item == {"description": NODE.partition("\nEvents:")[0]}
     assert (event.first, event.cells) == (
         10,
         {

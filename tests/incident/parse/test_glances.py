@@ -1,4 +1,4 @@
-"""Of most lines a glance is enough: it tells what reading tells, and the words come back when they are asked for."""
+"""The shape-based fast path gives the same results as a full parse."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fakes.spoiled_lines import misfitting, spoiled
-from meshlab.incident.parse import parallel as beside
-from meshlab.incident.parse import records as of_pieces
+from meshlab.incident.parse import parallel
+from meshlab.incident.parse import records as records_module
 from meshlab.incident.parse.blocks import Lines
 from meshlab.incident.parse.parsers import containers, etcd, vault
 from meshlab.incident.parse.parsers.classifier import Words
@@ -70,21 +70,20 @@ LINES = (
 
 
 def glanced(reader: Reader, first: str, line: str = "") -> LogRecord | None:
-    """Gives what a glance at a line tells, where it is of the shape of another that was seen before."""
-    found = Shapes([reader.glance]).glance(Lines(f"{first}\n{line or first}".encode(), 1, 0, False))
-    if found.codes[-1] < 0:
+    """Return the fast-path record of `line`, after the cache has seen `first`."""
+    matches = Shapes([reader.glance]).glance(Lines(f"{first}\n{line or first}".encode(), 1, 0, False))
+    if matches.codes[-1] < 0:
         return None
-    shape = found.shapes[found.codes[-1]]
-    seconds = found.seconds.item(-1)
-    took = found.took.item(-1)
+    shape = matches.shapes[matches.codes[-1]]
+    seconds = matches.seconds.item(-1)
+    duration_s = matches.took.item(-1)
     stamp = Stamp(seconds, shape.resolution, shape.lacks)
     return LogRecord(
-        "", stamp, shape.level, shape.program, found.names[found.about[-1]], shape.kind, took=took
+        "", stamp, shape.level, shape.program, matches.names[matches.about[-1]], shape.kind, took=duration_s
     )
 
 
 def read(reader: Reader, text: str) -> LogRecord | None:
-    """Gives what reading a line tells."""
     if text[:1] != "{":
         return reader.line(text)
     try:
@@ -101,12 +100,12 @@ def agree(glance: LogRecord, read: LogRecord | None) -> None:
 
 
 @pytest.mark.parametrize(
-    ("reader", "line"), LINES, ids=[f"{one.name}-{n}" for n, (one, _) in enumerate(LINES)]
+    ("reader", "line"), LINES, ids=[f"{parser.name}-{index}" for index, (parser, _) in enumerate(LINES)]
 )
 def test_a_glance_at_a_common_line_is_enough(reader: Reader, line: str) -> None:
-    glance = glanced(reader, line)
-    assert glance is not None
-    agree(glance, read(reader, line))
+    fast_record = glanced(reader, line)
+    assert fast_record is not None
+    agree(fast_record, read(reader, line))
 
 
 @pytest.mark.parametrize(
@@ -128,16 +127,16 @@ def test_a_line_that_names_somebody_or_tells_of_an_error_is_read(reader: Reader,
     spoiled([line for _, line in LINES]),
 )
 def test_a_glance_never_contradicts_reading(reader: Reader, line: str) -> None:
-    line = line.replace("\n", " ")  # a line has no end within
-    if glance := glanced(reader, line):
-        agree(glance, read(reader, line))
+    line = line.replace("\n", " ")  # keep it a single line
+    if fast_record := glanced(reader, line):
+        agree(fast_record, read(reader, line))
 
 
 @given(misfitting([orjson.loads(line) for line in ETCD]))
 def test_a_glance_at_an_odd_object_never_contradicts_reading(item: dict[str, object]) -> None:
     line = orjson.dumps(item).decode()
-    if glance := glanced(Etcd(), line):
-        agree(glance, read(Etcd(), line))
+    if fast_record := glanced(Etcd(), line):
+        agree(fast_record, read(Etcd(), line))
 
 
 NUMBERS = (
@@ -151,32 +150,36 @@ NUMBERS = (
 
 @settings(max_examples=300)
 @given(st.sampled_from(NUMBERS), st.data())
-def test_lines_of_one_shape_are_understood_by_the_first(of: tuple[Reader, str], data: st.DataObject) -> None:
-    reader, first = of
+def test_lines_of_one_shape_are_understood_by_the_first(
+    case: tuple[Reader, str], data: st.DataObject
+) -> None:
+    reader, first = case
     other = re.sub(r"\d", lambda _: data.draw(st.sampled_from("0123456789")), first)
-    if glance := glanced(reader, first, other):
-        agree(glance, read(reader, other))
+    if fast_record := glanced(reader, first, other):
+        agree(fast_record, read(reader, other))
 
 
 def test_only_numbers_that_are_known_to_tell_are_looked_for_by_readers() -> None:
-    tables = [words for of in (etcd, vault, containers, messages) for words in vars(of).values()]
-    patterns = [pattern for words in tables if isinstance(words, Words) for pattern, _, _ in words.rows]
+    tables = [value for module in (etcd, vault, containers, messages) for value in vars(module).values()]
+    patterns = [pattern for value in tables if isinstance(value, Words) for pattern, _, _ in value.rows]
     assert len(patterns) > 100
     for pattern in (*patterns, *map(re.escape, messages.PROGRAMS)):
         for word in NUMBERS_THAT_TELL:
             pattern = pattern.replace(word.decode(), "").replace(re.escape(word.decode()), "")
-        pattern = re.sub(r":53\): .*", "", pattern)  # the port of name servers, with the group's end within
+        pattern = re.sub(r":53\): .*", "", pattern)  # the DNS port token, split by a closing parenthesis
         assert not re.search(r"\d", re.sub(r"\\.|\{[\d,]+\}|0-9", "", pattern)), pattern
 
 
 def test_of_programs_that_take_turns_in_one_file_a_glance_is_enough() -> None:
-    lines = [line for three in zip(ETCD, KLOG, VAULT, strict=False) for line in three] * 3
-    pieces = list(Pieces(READERS).read(io.BytesIO("\n".join(lines).encode())))
-    assert [piece.line for piece in pieces] == list(range(1, len(lines) + 1))
-    assert [piece.reader for piece in pieces] == ["etcd", "kubernetes", "vault"] * 6
-    assert all(piece.glanced for piece in pieces[1:])
-    for piece, line in zip(pieces, lines, strict=True):
-        assert piece.words() == read(next(of for of in READERS if of.name == piece.reader), line)
+    lines = [line for group in zip(ETCD, KLOG, VAULT, strict=False) for line in group] * 3
+    records = list(Pieces(READERS).read(io.BytesIO("\n".join(lines).encode())))
+    assert [located.line for located in records] == list(range(1, len(lines) + 1))
+    assert [located.reader for located in records] == ["etcd", "kubernetes", "vault"] * 6
+    assert all(located.glanced for located in records[1:])
+    for located, line in zip(records, lines, strict=True):
+        assert located.words() == read(
+            next(parser for parser in READERS if parser.name == located.reader), line
+        )
 
 
 def test_no_word_of_a_line_is_lost(tmp_path: Path) -> None:
@@ -184,9 +187,9 @@ def test_no_word_of_a_line_is_lost(tmp_path: Path) -> None:
     log.write_text("\n".join(KLOG) + "\n  its second line\n")
     ingest([log], tmp_path / "incident", year=2026)
     texts = [event["text"] for event in events(tmp_path / "incident")]
-    read = [said.text for line in KLOG if (said := Kubernetes().line(line))]
-    assert texts[:2] == read[:2]
-    assert texts[2] == f"{read[2]}\n  its second line"
+    expected = [record.text for line in KLOG if (record := Kubernetes().line(line))]
+    assert texts[:2] == expected[:2]
+    assert texts[2] == f"{expected[2]}\n  its second line"
     (first,) = rows(tmp_path / "incident")
     assert first.kind == "crash"
     assert first.keys["pod"] == "shop/cart-0"
@@ -195,35 +198,35 @@ def test_no_word_of_a_line_is_lost(tmp_path: Path) -> None:
 def test_lines_in_columns_and_read_by_other_processes_are_kept_as_they_are_one_by_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The stamps leap, run back and cross minutes; now and then a line has to be read."""
-    dice = random.Random(1)
+    """Timestamps jump, run backwards and cross minutes. Some lines need a full parse."""
+    rng = random.Random(1)
     now = 36_000.0
     lines = []
     for _ in range(12_000):
-        now += dice.choices((0.01, 1.0, -0.4, -3.0, 70.0, -30.0), (900, 90, 5, 1, 1, 0.2))[0]
+        now += rng.choices((0.01, 1.0, -0.4, -3.0, 70.0, -30.0), (900, 90, 5, 1, 1, 0.2))[0]
         clock = f"{now // 3600 % 24:02.0f}:{now // 60 % 60:02.0f}:{int(now % 60):02}"
-        line = re.sub(r"\d\d:\d\d:\d\d", clock, dice.choice((*ETCD, *KLOG, *VAULT)), count=1)
-        lines.append(line if dice.random() < 0.995 else "nobody knows this one")
+        line = re.sub(r"\d\d:\d\d:\d\d", clock, rng.choice((*ETCD, *KLOG, *VAULT)), count=1)
+        lines.append(line if rng.random() < 0.995 else "nobody knows this one")
     logs = [tmp_path / "first.log", tmp_path / "second.log"]
-    for log, some in zip(logs, (lines[:9_000], lines[9_000:]), strict=True):
-        log.write_text("\n".join(some))
+    for log, file_lines in zip(logs, (lines[:9_000], lines[9_000:]), strict=True):
+        log.write_text("\n".join(file_lines))
 
-    def kept(name: str) -> object:
+    def ingest_and_load(name: str) -> object:
         tallies = ingest(logs, tmp_path / name, year=2026).tallies
         files = ((FILE, Entry), (CONCLUDED, Concluded))
         assert not list((tmp_path / name).glob(".read-*"))
         return tallies, [table(tmp_path / name / file, kind._fields).to_pylist() for file, kind in files]
 
-    in_columns = kept("columns")
-    monkeypatch.setattr(beside, "WORTH", 0)
-    monkeypatch.setattr(beside, "cores", lambda: 2)
-    with monkeypatch.context() as here:
-        here.delattr(Pieces, "runs")
-        assert kept("beside") == in_columns
+    in_columns = ingest_and_load("columns")
+    monkeypatch.setattr(parallel, "WORTH", 0)
+    monkeypatch.setattr(parallel, "cores", lambda: 2)
+    with monkeypatch.context() as patch:
+        patch.delattr(Pieces, "runs")
+        assert ingest_and_load("beside") == in_columns
     monkeypatch.setattr("sys.executable", shutil.which("false"))
-    assert kept("without helpers") == in_columns
-    monkeypatch.setattr(of_pieces, "MANY", len(lines))
-    assert kept("singly") == in_columns
+    assert ingest_and_load("without helpers") == in_columns
+    monkeypatch.setattr(records_module, "MANY", len(lines))
+    assert ingest_and_load("singly") == in_columns
 
 
 def test_only_whole_hexadecimal_words_share_a_shape() -> None:
@@ -237,26 +240,26 @@ def test_container_logs_give_the_same_results_with_and_without_shapes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The program logs local time, so its zone and year must come from the runtime's timestamps."""
-    dice = random.Random(2)
+    rng = random.Random(2)
     lines = []
-    for n in range(600):
-        clock = f"{n // 60:02}:{n % 60:02}"
-        line = dice.choices((KLOG[0], *RUNTIME, KLOG[1], "\tcontinued"), (40, 30, 30, 1, 1))[0]
+    for index in range(600):
+        clock = f"{index // 60:02}:{index % 60:02}"
+        line = rng.choices((KLOG[0], *RUNTIME, KLOG[1], "\tcontinued"), (40, 30, 30, 1, 1))[0]
         line = re.sub(r"08:00:\d\d", f"10:{clock}", line).replace("2Z", "2+02:00")
-        part = "P" if n == 300 else "F"
+        part = "P" if index == 300 else "F"
         lines.append(
-            f"2021-07-01T08:{clock}.5Z stderr {part} " + line.replace("4be1a09c", dice.randbytes(4).hex())
+            f"2021-07-01T08:{clock}.5Z stderr {part} " + line.replace("4be1a09c", rng.randbytes(4).hex())
         )
     log = tmp_path / "0.log"
     log.write_text("\n".join(lines))
 
-    def results(folder: Path) -> tuple[object, ...]:
-        read = ingest([log], folder)
-        found = [one.searchable for one in search(folder, [re.compile(b"Endpoint")], ())]
-        groups = [(one.text, one.lines.tolist()) for one in templates(folder)]
-        return read.tallies, read.clocks, list(rows(folder, of_note=False)), found, groups
+    def collect_results(folder: Path) -> tuple[object, ...]:
+        ingested = ingest([log], folder)
+        matches = [item.searchable for item in search(folder, [re.compile(b"Endpoint")], ())]
+        groups = [(item.text, item.lines.tolist()) for item in templates(folder)]
+        return ingested.tallies, ingested.clocks, list(rows(folder, of_note=False)), matches, groups
 
-    shaped = results(tmp_path / "shaped")
+    shaped = collect_results(tmp_path / "shaped")
     assert table(tmp_path / "shaped" / FILE, ["reader"])["reader"].to_pylist().count("") < 60
     monkeypatch.setattr(Shapes, "LONGEST", 0)
-    assert results(tmp_path / "parsed") == shaped
+    assert collect_results(tmp_path / "parsed") == shaped

@@ -1,4 +1,4 @@
-"""An exported entry of the journal is whole, whatever bytes its values hold."""
+"""Journal export entries are parsed correctly for arbitrary binary values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Messages are known by how they begin, and what stands behind them is taken as it is meant."""
+"""Classification by anchored patterns, and parsing of the fields that follow a message."""
 
 from __future__ import annotations
 
@@ -33,12 +33,14 @@ def test_the_first_row_that_matches_from_the_beginning_counts():
 )
 def test_the_literal_prefilter_misses_nothing(words):
     message = " ".join(words)
-    every = [(kind, pattern) for kind, _, patterns in TABLE for pattern in patterns]
-    assert WORDS.of(message).kind == next((kind for kind, pattern in every if re.match(pattern, message)), "")
+    candidates = [(kind, pattern) for kind, _, patterns in TABLE for pattern in patterns]
+    assert WORDS.of(message).kind == next(
+        (kind for kind, pattern in candidates if re.match(pattern, message)), ""
+    )
 
 
 @pytest.mark.parametrize(
-    ("read", "text", "told"),
+    ("parse", "text", "expected"),
     [
         (pairs, "n=1,234 m=12i x=1.5 b=true e=", {"n": 1234, "m": 12, "x": 1.5, "b": True, "e": ""}),
         (pairs, 's="a \\"b\\" c=d" e=f', {"s": 'a "b" c=d', "e": "f"}),
@@ -46,8 +48,8 @@ def test_the_literal_prefilter_misses_nothing(words):
         (entries, 'a: "8", b: X { c: 1, d: "e, f: g" }, h: 2', {"a": 8, "b": 'X { c: 1, d: "e, f: g" }', "h": 2}),
     ],
 )  # fmt: skip
-def test_values_are_plain(read, text, told):
-    assert read(text) == told
+def test_field_values_are_converted(parse, text, expected):
+    assert parse(text) == expected
 
 
 def test_a_number_is_read_in_hex_too():

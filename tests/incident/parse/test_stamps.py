@@ -1,4 +1,4 @@
-"""Stamps as programs write them: what is missing is said, never made up."""
+"""Timestamp and duration parsing. Missing parts are reported rather than guessed."""
 
 from __future__ import annotations
 
@@ -44,8 +44,8 @@ def test_timestamps_converted_in_columns_equal_parsed_ones(moment, places):
     text = moment.strftime("%Y-%m-%dT%H:%M:%S")
     text += (f".{moment.microsecond:06d}000"[: places + 1] if places else "") + "Z"
     line = f"time={text} level=info msg=ready".encode()
-    found = Shapes([Containers().glance]).glance(Lines(line, 1, 0, False))
-    assert (found.seconds[0], found.shapes[0].resolution, found.shapes[0].lacks) == full(text)
+    matches = Shapes([Containers().glance]).glance(Lines(line, 1, 0, False))
+    assert (matches.seconds[0], matches.shapes[0].resolution, matches.shapes[0].lacks) == full(text)
 
 
 def test_a_stamp_without_a_year_is_put_into_one():

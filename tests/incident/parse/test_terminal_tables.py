@@ -1,4 +1,4 @@
-"""Tables whose cells only one blank parts, and those of the AWS CLI, are taken apart like all others."""
+"""Parsing of compact (df, iostat) and boxed (AWS CLI) tables."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ def test_a_heading_that_was_cut_off_takes_no_row():
 
 def test_the_last_cell_of_a_narrow_table_may_have_blanks():
     text = "Filesystem Size Used Avail Use% Mounted on\n/dev/sda 9G 8G 1G 89% /var lib\n"
-    (found,) = cells(text)
-    assert found == {
+    (row,) = cells(text)
+    assert row == {
         "filesystem": "/dev/sda",
         "size": "9G",
         "used": "8G",

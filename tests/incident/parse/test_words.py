@@ -1,4 +1,4 @@
-"""Messages are known by their words, and those that say nothing of note cost next to nothing."""
+"""Message classification, its literal prefilter and the bundled pattern tables."""
 
 from __future__ import annotations
 
@@ -50,11 +50,11 @@ PATTERNS = [
 @pytest.mark.parametrize("pattern", PATTERNS)
 def test_a_patterns_plain_text_stands_in_all_that_it_matches(pattern):
     @given(st.from_regex(re.compile(pattern, re.A), fullmatch=True))
-    def holds(text: str) -> None:
-        assert any(plain in text for plain in plain_texts(pattern))
+    def check(text: str) -> None:
+        assert any(literal in text for literal in plain_texts(pattern))
 
     assert all(plain_texts(pattern))
-    holds()
+    check()
 
 
 def test_bundled_tables_compile_and_name_known_kinds_and_levels():

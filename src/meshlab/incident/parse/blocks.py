@@ -1,4 +1,4 @@
-"""A file as blocks of lines: each line is made a text only when somebody asks for it."""
+"""Read a file in blocks of lines, decoding each line only on demand."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 LONGEST_LINE = 64 << 20
-"""Bytes of a line that are read; the rest of it is skipped, and said."""
+"""The rest of a longer line is skipped, and the line is counted as truncated."""
 ANSI = re.compile(r"(?:\x1b|#033)\[[0-9;?]*[ -/]*[@-~]|\x1b[()][0-9A-B]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)")
 _CHUNK = 1 << 20
 _BLANK = "\r\n \t\x00"
@@ -18,7 +18,7 @@ _NO_TEXT = re.compile("[\udc80-\udcff]")
 
 
 class Line(NamedTuple):
-    """A line as it was read: `number` counts from 1, `offset` and `length` are bytes."""
+    """A line and its position in the file. `number` is 1-based; `offset` and `length` are in bytes."""
 
     text: str
     number: int
@@ -27,7 +27,10 @@ class Line(NamedTuple):
 
 
 class Lines:
-    """Whole lines as they were read, with the number and the offset of the first; `cut`: the last was too long."""
+    """Consecutive undecoded lines.
+
+    `number` and `offset` locate the first line in the file. `truncated` is true if the last line was too long.
+    """
 
     def __init__(self, data: bytes, number: int, offset: int, cut: bool) -> None:
         import numpy as np
@@ -36,50 +39,50 @@ class Lines:
         self.number = number
         self.offset = offset
         self.cut = cut
-        ends = np.flatnonzero(np.frombuffer(data, np.uint8) == ord("\n"))
-        self.edges = np.concatenate(([0], ends + 1, [len(data) + 1]))
-        """Where each line begins in the block, and where one more would."""
-        self.count = len(ends) + 1
+        newlines = np.flatnonzero(np.frombuffer(data, np.uint8) == ord("\n"))
+        self.edges = np.concatenate(([0], newlines + 1, [len(data) + 1]))
+        """The offset of each line in the block, plus the offset at which a further line would start."""
+        self.count = len(newlines) + 1
 
     def line(self, place: int) -> Line:
-        """Gives one of them; bytes that are no UTF-8 are kept as surrogates."""
+        """Decode one line, keeping invalid UTF-8 bytes as surrogates."""
         begin = self.edges.item(place)
         end = self.edges.item(place + 1) - 1
         text = self.data[begin:end].decode("utf-8", "surrogateescape")
         return Line(text, self.number + place, self.offset + begin, end - begin)
 
     def array(self, begin: int, end: int, data: bytes | None = None) -> pa.Array:
-        """Gives some of them as they stand, here or in other bytes of the same length; nothing is copied."""
+        """Return a zero-copy Arrow view of a range of lines, optionally over other `data` of the same length."""
         import numpy as np
         import pyarrow as pa
 
-        edges = np.minimum(self.edges[begin : end + 1], len(self.data)).astype(np.int32)
+        offsets = np.minimum(self.edges[begin : end + 1], len(self.data)).astype(np.int32)
         return pa.Array.from_buffers(
-            pa.binary(), end - begin, [None, pa.py_buffer(edges), pa.py_buffer(data or self.data)]
+            pa.binary(), end - begin, [None, pa.py_buffer(offsets), pa.py_buffer(data or self.data)]
         )
 
 
 def blocks(stream: BinaryIO) -> Iterator[Lines]:
-    """Gives the lines of a stream, many at a time."""
+    """Yield a stream as blocks that end at line boundaries."""
     offset = 0
     number = 1
     while chunk := stream.read(_CHUNK):
         if chunk[-1:] != b"\n":
             chunk += stream.readline(LONGEST_LINE)
         size = len(chunk)
-        cut = chunk[-1:] != b"\n" and len(chunk) >= LONGEST_LINE
-        while cut and (rest := stream.readline(_CHUNK)):
+        truncated = chunk[-1:] != b"\n" and len(chunk) >= LONGEST_LINE
+        while truncated and (rest := stream.readline(_CHUNK)):
             size += len(rest)
             if rest[-1:] == b"\n":
                 break
-        block = Lines(chunk.removesuffix(b"\n"), number, offset, cut)
+        block = Lines(chunk.removesuffix(b"\n"), number, offset, truncated)
         yield block
         number += block.count
         offset += size
 
 
 def clean(text: str, number: int) -> str:
-    """Gives a line without what only a terminal or an editor needs."""
+    """Strip the byte order mark, ANSI escapes and trailing whitespace, and replace invalid bytes."""
     if number == 1:
         text = text.removeprefix("\ufeff")
     if not text.isascii():

@@ -1,4 +1,4 @@
-"""The kinds of things that evidence can say, in one table: readers name them, rules and reports go by them."""
+"""The event kinds that parsers assign to records, and that detectors and reports select by."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ KINDS: dict[str, str] = {
     "missed-fork": "a chain node does not know the fork that the network has taken: it is too old",
     "missed-upgrade": "a chain node does not know a rule that is in force: it is too old",
     "limit": "a process ran into a limit of its system, not into a lack",
-    # what changed, and what people did
+    # changes and operator actions
     "change": "somebody or something changed the cluster",
     "deleted": "an object was deleted",
     "deleted-by-controller": "a program deleted an object by itself",
@@ -96,4 +96,4 @@ KINDS: dict[str, str] = {
     "false-alarm": "an alert fires, and what it is about is well",
     "observation-gap": "nothing was measured of a component: it is not known how it was",
 }
-"""What each kind means, in words. What is of no note has no kind."""
+"""The description of each kind. Routine records have an empty kind."""

@@ -1,4 +1,7 @@
-"""Who is meant: machines go by name, address, etcd id, instance id; evidence itself says which are one."""
+"""Resolve host names, IP addresses, etcd member IDs and instance IDs to machines.
+
+The evidence itself shows which identifiers are aliases of one machine. They are merged in a union-find structure.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +19,12 @@ _ADDRESS = re.compile(r"\d{1,3}(?:\.\d{1,3}){3}|(?=[0-9a-f:]*:[0-9a-f:]*:)[0-9a-
 _HOST = re.compile(r"(?:\w+://)?\[?([^\]/,\s]+?)\]?(?::\d+)?(?:/.*)?$")
 _ID = re.compile(r"[0-9a-f]{9,16}$|i-[0-9a-f]{8,17}$|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$")
 _POD_HOST = re.compile(r"([a-z][a-z\d-]*-\d+)\.[a-z\d-]+(?:-internal$|-internal\.|\.[a-z\d-]+\.svc\b)")
-"""A pod of a StatefulSet as others reach it: ``vault-2.vault-internal``."""
+"""The DNS name of a StatefulSet pod, such as ``vault-2.vault-internal``."""
 _POD = re.compile(r"(?:[a-z][a-z\d]*-)*(?:vault|openbao|bao)(?:-[a-z]+)*-\d+$")
 _STATIC_POD = re.compile(r"(?:etcd|kube-(?:apiserver|controller-manager|scheduler))-(.+)")
-"""A pod that a machine runs by itself: its name ends with the machine's."""
+"""A control-plane static pod. Its name ends with the node name."""
 _NOBODY = frozenset(("", "-", "<none>", "default", "127.0.0.1", "localhost", "::1", "0.0.0.0", "::"))
-"""What stands where a name should, and is nobody's; etcd calls every member ``default`` that nobody named."""
+"""Values that identify no machine. etcd names every unnamed member ``default``."""
 _SAME = (
     ("member", "name", "peers"),
     ("member", "node"),
@@ -30,13 +33,13 @@ _SAME = (
     ("node", "hostname", "address"),
     ("internal-ip", "name"),
 )
-"""Fields of one thing said that, where they stand together, are names of one machine."""
+"""Fields that refer to the same machine when they occur in one record."""
 _BY_MACHINE_ID = ("MachineStatus", "ClusterMachineStatus", "ClusterMachineIdentity")
-"""Resources of Omni that have the UUID of a machine as their id, and its host name as a label."""
+"""Omni resources whose ID is a machine UUID and that have the host name as a label."""
 _OF_ITSELF = ("election", "campaign", "follower", "leader-known", "leader-lost", "no-leader")
-"""What a member of etcd says of itself: the id in it is that of the machine whose log it is."""
+"""Kinds of etcd records whose ``member`` field identifies the member that wrote the log."""
 _ITSELF = ("local-member-id", "self", "cluster_address")
-"""Fields in which a program says what it is called itself."""
+"""Fields in which a program identifies itself."""
 _SERVICES = {
     "geth": "ethereum",
     "erigon": "ethereum",
@@ -56,30 +59,30 @@ _SERVICES = {
     "kube-apiserver": "kubernetes-api",
     "omni": "omni",
 }
-"""The component that a program is of, where nothing says on which machine it ran."""
+"""The fallback component for records whose machine is unknown."""
 _PROGRAM = re.compile(
     r"(?<![a-z])(kube-apiserver|kube-controller-manager|kube-scheduler|kube-proxy|kubelet|etcd|vault|openbao|omni|coredns"
     r"|(?:kube-)?flannel|cilium(?:-operator)?|containerd|prometheus)(?![a-z])"
 )
-"""A program that a file is named after, where its lines do not say whose they are."""
+"""Program names to look for in a file name, if the lines do not identify their program."""
 
 
 class ResolvedName(NamedTuple):
-    """A component, and by what it was known: ``name``, ``address``, ``id``, ``file``, ``program``; or by nothing."""
+    """A component, and how it was identified: by ``name``, ``address``, ``id``, ``file`` or ``program``."""
 
     component: str
     how: str
 
 
 class Names:
-    """Learns who is who while evidence is read, and says afterwards who is meant.
+    """Collects machine aliases during parsing, and afterwards resolves identifiers to components.
 
     Parameters
     ----------
     topology
-        The design, where one is given: its names win.
-    given
-        What the user says: ``{"i-0a1b9c3d4e5f60718": "master-2"}``.
+        The cluster design, if available. Its names take precedence.
+    aliases
+        User-supplied aliases, such as ``{"i-0a1b9c3d4e5f60718": "master-2"}``.
     """
 
     def __init__(self, topology: Topology | None = None, given: Mapping[str, str] | None = None) -> None:
@@ -107,29 +110,29 @@ class Names:
             self._join([name, machine_name])
 
     def see(self, said: LogRecord, machine: str = "", own: str = "", file: str = "") -> None:
-        """Learns from one thing said which names are of one machine.
+        """Collect the aliases that a record reveals.
 
         Parameters
         ----------
         machine
-            Who wrote it, as the layers around it say: the host of a journal, the node before a line.
-        own
-            The machine or pod that the file is of, as its place says.
+            The writer according to the line's wrappers, such as a journal host or a node prefix.
+        file_owner
+            The machine or pod that the file belongs to, according to its path.
         file
-            Where it stands.
+            The file that contains the record.
         """
         fields = said.fields
         if not fields:
             self._see_host(own, machine)
             return
-        # What Talos says, and what talosctl prints, is of the node that was asked.
+        # Talos logs and talosctl output describe the node that was queried.
         machine = machine or (said.of if said.program in ("talos", "kernel") else "")
         self._see_host(own, machine)
-        itself = [str(fields[key]) for key in _ITSELF if fields.get(key)]
+        self_names = [str(fields[key]) for key in _ITSELF if fields.get(key)]
         if said.program == "etcd" and said.kind in _OF_ITSELF and "member" in fields:
-            itself.append(str(fields["member"]))
-        if itself:
-            self._see_itself(itself, machine.rpartition("/")[2] or own, file)
+            self_names.append(str(fields["member"]))
+        if self_names:
+            self._see_itself(self_names, machine.rpartition("/")[2] or own, file)
         if said.program == "omni" and fields.get("resource") in _BY_MACHINE_ID and fields.get("id"):
             self._join([said.of, str(fields["id"])])
         if said.kind:
@@ -165,12 +168,12 @@ class Names:
         return static[1] if static and self.pod_nodes.get(pod, static[1]) == static[1] else ""
 
     def _see_host(self, own: str, host: str) -> None:
-        """Learns which hosts the file of a machine names; a pod or a container is none."""
+        """Record a host name that appears in a machine's file. Pods and containers are ignored."""
         if own and host and own != host and "/" not in host:
             self._hosts[own].add(host)
 
     def _see_itself(self, names: list[str], writer: str, file: str) -> None:
-        """Learns what a program calls itself: that is who wrote the line, or whose file it is."""
+        """Link the names that a program reports for itself to the line's writer, or else to its file."""
         key = (writer, file, *names)
         if key in self._seen:
             return
@@ -188,7 +191,7 @@ class Names:
                     self._join(names)
         if fields.get("reason") == "Unhealthy" and fields.get("peer"):
             static = _STATIC_POD.fullmatch(str(fields.get("name")))
-            if static:  # it has the address of its machine, where it is probed
+            if static:  # a static pod is probed at the address of its node
                 self._join([static[1], str(fields["peer"])])
         if "learner" in fields and fields.get("name") and "capture" not in fields:
             self.roles[str(fields["name"])] = "control-plane"
@@ -198,7 +201,7 @@ class Names:
                 self._see_server(server.get("id"), server.get("address"))
 
     def _see_server(self, server: object, address: object) -> None:
-        """Learns where a server of Vault's raft group is. Its id is whatever people gave it: seldom a name."""
+        """Link a Vault Raft server to its address. Server IDs are arbitrary, and rarely host names."""
         key = str(server), str(address or "")
         if key not in self._seen:
             self._seen.add(key)
@@ -207,38 +210,45 @@ class Names:
             self._join(key)
 
     def settle(self) -> None:
-        """Concludes what only the whole evidence tells.
+        """Merge the aliases that can only be determined from the complete evidence.
 
-        A file of one machine's whose lines all name one host; and hosts whose short name stands beside the full one.
+        For example, a file's owner is merged with the only host that its lines name. Unambiguous short host
+        names are mapped to their fully qualified names.
         """
         self._nodes = self._nodes or self._members
-        users = Counter(self._nodes.values())
+        address_counts = Counter(self._nodes.values())
         for node, address in self._nodes.items():
-            if users[address] == 1:  # virtual machines behind NAT may all report the same address
+            if address_counts[address] == 1:  # virtual machines behind NAT may all report the same address
                 self._join([node, address])
         for machine, node in self._node_names.items():
             self._join([machine, node])
-        for own, hosts in self._hosts.items():
+        for file_owner, hosts in self._hosts.items():
             roots = {self._root(_bare(host)) for host in hosts}
-            if len(roots) == 1 and not self._apart(self._root(own), *roots):
-                self._join([own, *roots])
+            if len(roots) == 1 and not self._apart(self._root(file_owner), *roots):
+                self._join([file_owner, *roots])
         for names in self._own.values():
             roots = {self._root(_bare(name)) for name in names}
             if len(roots) == 2 and len({self._rank(root) for root in roots}) == 2:
-                self._join(roots)  # one program said its name in one line and its id in another
-        shorts: dict[str, set[str]] = defaultdict(set)
+                self._join(roots)  # one program logged its name and its ID on different lines
+        roots_by_short_name: dict[str, set[str]] = defaultdict(set)
         for name in {*self._same, *self._same.values(), *self._known}:
             if "." in name and not self._rank(name):
-                shorts[name.partition(".")[0]].add(self._root(name))
-        self._short = {short: roots.pop() for short, roots in shorts.items() if len(roots) == 1}
+                roots_by_short_name[name.partition(".")[0]].add(self._root(name))
+        self._short = {short: roots.pop() for short, roots in roots_by_short_name.items() if len(roots) == 1}
 
     def _apart(self, one: str, other: str) -> bool:
-        """Tells two machines that are known by their own ids and addresses: no file's name makes them one."""
-        met = self._known.union(self._same.values())
-        return one != other and one in met and other in met and not self._rank(one) and not self._rank(other)
+        """Return whether both names are established machines, which a file name must not merge."""
+        established = self._known.union(self._same.values())
+        return (
+            one != other
+            and one in established
+            and other in established
+            and not self._rank(one)
+            and not self._rank(other)
+        )
 
     def _join(self, names: Iterable[str]) -> None:
-        """Says that names are of one machine; of a list of addresses the first counts."""
+        """Mark names as aliases of one machine. Only the first entry of a comma-separated list counts."""
         roots = {self._root(bare) for name in names if (bare := _bare(name)) not in _NOBODY}
         if len(roots) < 2 or len(roots & self._known) > 1:
             return
@@ -255,25 +265,29 @@ class Names:
         return name
 
     def _rank(self, name: str) -> int:
-        """Tells machines' names for people (0) from those of pods (1), addresses (2) and ids (3)."""
+        """Rank an identifier by readability: machine name (0), pod name (1), address (2) or ID (3)."""
         if is_address(name):
             return 2
-        return 3 if name in self._ids or _ID.match(name) else 1 if _POD.fullmatch(name) else 0
+        if name in self._ids or _ID.match(name):
+            return 3
+        return 1 if _POD.fullmatch(name) else 0
 
     @property
     def machines(self) -> dict[str, tuple[str, ...]]:
-        """The machines that have a name, each with all that it goes by."""
-        found: dict[str, list[str]] = {self._root(node): [] for node in self._nodes}
+        """The aliases of each named machine."""
+        aliases: dict[str, list[str]] = {self._root(node): [] for node in self._nodes}
         for name in self._same:
-            found.setdefault(self._root(name), []).append(name)
-        return {name: tuple(sorted(others)) for name, others in sorted(found.items()) if not self._rank(name)}
+            aliases.setdefault(self._root(name), []).append(name)
+        return {
+            name: tuple(sorted(others)) for name, others in sorted(aliases.items()) if not self._rank(name)
+        }
 
     def named(self, component: str) -> bool:
-        """Tells a name that people gave from an address or an id."""
+        """Return whether an identifier is a human-readable name rather than an address or ID."""
         return self._rank(component) < 2
 
     def address(self, component: str) -> str:
-        """Gives an address of a machine; nothing where none is known."""
+        """Return an address of a machine, or an empty string if none is known."""
         if is_address(component):
             return component
         return next(
@@ -281,7 +295,7 @@ class Names:
         )
 
     def told(self, text: str) -> str:
-        """Gives a text with machines' names in place of their ids, as far as they are known."""
+        """Replace the known member IDs in a text with machine names."""
         return _WITH_ID.sub(lambda match: self._name_of(match[0]), text)
 
     def _name_of(self, member: str) -> str:
@@ -289,9 +303,9 @@ class Names:
         return root if self._rank(root) < 2 else member
 
     def meant(self, of: str, file: str = "", program: str = "") -> ResolvedName:
-        """Gives the component that is meant by a name; else by the name of the file; else by the program.
+        """Resolve a subject to a component, falling back to the file name and then the program.
 
-        To be asked when all evidence was seen: what it learns later changes no answer that was given.
+        Results are cached, so call this only after all evidence has been observed.
         """
         key = of, file, program
         if key not in self._found:
@@ -311,23 +325,23 @@ class Names:
             if root == name and name not in self._known:
                 root = self._short.get(name.partition(".")[0], name)
             return ResolvedName(root, _HOW[self._rank(name)])
-        owners = {self._root(_bare(own)) for own in self._own.get(file, ())}
+        owners = {self._root(_bare(self_name)) for self_name in self._own.get(file, ())}
         if len(owners) == 1:
             return ResolvedName(owners.pop(), "file")
         for known in sorted(self._known | set(self._same.values()), key=len, reverse=True):
             if not self._rank(known) and re.search(rf"(?<![\w]){re.escape(known)}(?![\w]|-?\d)", file):
                 return ResolvedName(known, "file")
-        inside = _MACHINE.search(file)
-        if inside:
-            return ResolvedName(inside[1], "file")
+        machine_match = _MACHINE.search(file)
+        if machine_match:
+            return ResolvedName(machine_match[1], "file")
         program = program or program_of(file)
         return ResolvedName(_SERVICES.get(program, program), "program")
 
 
 def program_of(file: str) -> str:
-    """Gives the program that a file is named after: ``kubelet-worker-1.log``; nothing where it is none's."""
-    named = _PROGRAM.search(file.rpartition("/")[2])
-    return named[1] if named else ""
+    """Return the program in a file name such as ``kubelet-worker-1.log``, or an empty string."""
+    match = _PROGRAM.search(file.rpartition("/")[2])
+    return match[1] if match else ""
 
 
 _MACHINE = re.compile(r"(?<![a-z0-9])((?:master|worker|control-?plane|cp|node|server|talos)-\w*\d+)(?![\w])")
@@ -336,7 +350,7 @@ _HOW = ("name", "name", "address", "id")
 
 
 def _bare(name: str) -> str:
-    """Gives a name without port, scheme and brackets: ``https://10.20.1.11:2379`` is ``10.20.1.11``."""
+    """Strip the scheme, port and brackets: ``https://10.20.1.11:2379`` becomes ``10.20.1.11``."""
     name = name.split(",")[0].strip()
     match = _HOST.match(name)
     if match is None or ("/" in name and "://" not in name):
@@ -346,5 +360,5 @@ def _bare(name: str) -> str:
 
 
 def is_address(name: str) -> bool:
-    """Tells an IP address from any other name."""
+    """Return whether a name looks like an IPv4 or IPv6 address."""
     return bool(_ADDRESS.fullmatch(name))

@@ -1,6 +1,6 @@
-"""Files on several cores: other processes read some ahead, and this one takes what they found in the files' order.
+"""Parse files in worker processes and yield the results in file order.
 
-They only save time. Where one cannot be started, or fails at a file, the file is read here.
+Workers are only an optimization. If one fails to start or to parse a file, the main process parses that file.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ if TYPE_CHECKING:
 WORTH = 128 << 20
 """Remaining bytes from which worker processes repay their start, even if the lines have few shapes."""
 SLOW_S = 5.0
-"""After this many CPU seconds the input counts as slow to parse, and an eighth of `WORTH` is enough."""
+"""After this much CPU time the input counts as slow to parse, and an eighth of `MIN_PARALLEL_BYTES` is enough."""
 AHEAD = 512 << 20
-"""Bytes of files that are read ahead; what was found in them waits on the disk."""
+"""Total size of the files parsed in advance. Their results are spooled to disk."""
 MOST = 4
-"""With more processes this one is the slowest."""
+"""With more workers, the main process becomes the bottleneck."""
 _AT_ONCE = 100
 _BLOCKS = 8
 
 
 class Reading(NamedTuple):
-    """A file, and what it says; `tally` is complete when the last piece was given."""
+    """A file and its records. `counts` is complete once `records` is exhausted."""
 
     source: Source
     pieces: Iterator[Piece | Run]
@@ -50,31 +50,34 @@ class Reading(NamedTuple):
 
 
 def readings(sources: Iterable[Source], folder: Path) -> Generator[Reading, None, None]:
-    """Gives each file with what it says; the same on any number of cores. Close it, so that the processes end."""
-    waiting = deque(sources)
+    """Yield each file with its records. Close the generator to stop the workers.
+
+    The result does not depend on the number of cores.
+    """
+    pending = deque(sources)
     started = process_time()
-    left = sum(source.size for source in waiting)
-    while waiting:
-        worth = WORTH // 8 if process_time() - started > SLOW_S else WORTH
-        if left >= worth and len(waiting) > 1 and cores() > 1:
-            yield from _read_ahead(waiting, folder)
+    remaining_bytes = sum(source.size for source in pending)
+    while pending:
+        threshold_bytes = WORTH // 8 if process_time() - started > SLOW_S else WORTH
+        if remaining_bytes >= threshold_bytes and len(pending) > 1 and cores() > 1:
+            yield from _read_ahead(pending, folder)
             return
-        left -= waiting[0].size
-        yield _reading(waiting.popleft(), None)
+        remaining_bytes -= pending[0].size
+        yield _reading(pending.popleft(), None)
 
 
 def _read_ahead(sources: Iterable[Source], folder: Path) -> Iterator[Reading]:
-    begun: deque[tuple[Source, Future[Path | None]]] = deque()
+    submitted: deque[tuple[Source, Future[Path | None]]] = deque()
     with ExitStack() as stack:
-        helpers = _Helpers(min(cores(), MOST), folder, stack)
-        size = 0
+        pool = _Helpers(min(cores(), MOST), folder, stack)
+        submitted_bytes = 0
         for source in sources:
-            begun.append((source, helpers.read(source)))
-            size += source.size
-            while size > AHEAD and len(begun) > MOST:
-                size -= begun[0][0].size
-                yield _reading(*begun.popleft())
-        yield from starmap(_reading, begun)
+            submitted.append((source, pool.read(source)))
+            submitted_bytes += source.size
+            while submitted_bytes > AHEAD and len(submitted) > MOST:
+                submitted_bytes -= submitted[0][0].size
+                yield _reading(*submitted.popleft())
+        yield from starmap(_reading, submitted)
 
 
 def cores() -> int:
@@ -85,8 +88,8 @@ def cores() -> int:
 def _reading(source: Source, begun: Future[Path | None] | None) -> Reading:
     spool = begun.result() if begun else None
     if spool is None:
-        pieces = Pieces(READERS)
-        return Reading(source, _read(pieces, source.path), pieces.tally)
+        parser = Pieces(READERS)
+        return Reading(source, _read(parser, source.path), parser.tally)
     return Reading(source, _unspooled(spool), pickle.loads(spool.with_suffix(".tally").read_bytes()))
 
 
@@ -96,7 +99,7 @@ def _read(pieces: Pieces, path: Path) -> Iterator[Piece | Run]:
 
 
 class _Helpers:
-    """Processes that read one file after the other; a thread waits for each."""
+    """Worker processes that each parse one file at a time. One thread waits on each process."""
 
     def __init__(self, count: int, folder: Path, stack: ExitStack) -> None:
         self._spools = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=".read-", dir=folder)))
@@ -113,7 +116,7 @@ class _Helpers:
                 stack.callback(process.kill)
 
     def read(self, source: Source) -> Future[Path | None]:
-        """Has a file read; gives where what it says is then kept, or None."""
+        """Queue a file for parsing. The future holds the path of its spool file, or None on failure."""
         self._asked += 1
         return self._threads.submit(
             self._ask, source.path.resolve(), self._spools.resolve() / str(self._asked)
@@ -132,7 +135,7 @@ class _Helpers:
 
 
 def _started() -> Popen[bytes] | None:
-    """Starts a helper in a session of its own, so that Ctrl-C is answered here alone."""
+    """Start a worker in its own session, so that only the main process receives Ctrl-C."""
     argv = [sys.executable, "-P", "-c", f"from {__name__} import _serve; _serve()"]
     try:
         return Popen(argv, 0, stdin=PIPE, stdout=PIPE, stderr=DEVNULL, start_new_session=True)
@@ -147,29 +150,29 @@ def _serve() -> None:
 
 
 def _spool(path: Path, spool: Path) -> None:
-    """Keeps what a file says; of its lines only where they stand."""
+    """Pickle the records of a file. Line blocks are stored as file positions, without their content."""
 
-    def by_its_place(block: Lines) -> tuple[object, ...]:
+    def reduce_to_position(block: Lines) -> tuple[object, ...]:
         return _block, (path, len(block.data), block.number, block.offset, block.cut)
 
-    pieces = Pieces(READERS)
-    found = _read(pieces, path)
+    parser = Pieces(READERS)
+    records = _read(parser, path)
     with spool.open("wb") as file:
-        while some := list(_some(found)):
+        while batch := list(_some(records)):
             pickler = pickle.Pickler(file, pickle.HIGHEST_PROTOCOL)
-            pickler.dispatch_table = {**copyreg.dispatch_table, Lines: by_its_place}  # type: ignore[dict-item]
-            pickler.dump(some)
-    spool.with_suffix(".tally").write_bytes(pickle.dumps(pieces.tally))
+            pickler.dispatch_table = {**copyreg.dispatch_table, Lines: reduce_to_position}  # type: ignore[dict-item]
+            pickler.dump(batch)
+    spool.with_suffix(".tally").write_bytes(pickle.dumps(parser.tally))
 
 
 def _some(found: Iterator[Piece | Run]) -> Iterator[Piece | Run]:
-    """Gives the next pieces, of a few blocks at most: each holds its block in memory."""
-    held = set()
-    for one in islice(found, _AT_ONCE):
-        yield one
-        if isinstance(one, Run):
-            held.add(one.block)
-            if len(held) == _BLOCKS:
+    """Yield the next batch. It spans only a few blocks, because each run keeps its block in memory."""
+    seen_blocks = set()
+    for record in islice(found, _AT_ONCE):
+        yield record
+        if isinstance(record, Run):
+            seen_blocks.add(record.block)
+            if len(seen_blocks) == _BLOCKS:
                 return
 
 

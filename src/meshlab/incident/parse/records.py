@@ -1,4 +1,9 @@
-"""A file, line by line: a reader takes the line, or it belongs to a record of several, or it is not understood."""
+"""Split a file into records.
+
+Each line is accepted by a parser, joined to a multi-line record, or counted as unparsed. Wrappers such as CRI
+or journal prefixes are removed layer by layer. Routine lines take the fast path in `parsers.shapes`, which
+defers parsing their message and fields.
+"""
 
 from __future__ import annotations
 
@@ -25,18 +30,17 @@ from meshlab.incident.parse.tolerant import TolerantReader
 OBJECT, UNPARSED, SECTION = "object", "unparsed", "section"
 """Forms of a record other than a log line: a document or table row, unknown text, and a marker between two logs."""
 MOST_LISTED = 1_000
-"""Lines not understood that are listed; all of them are counted."""
+"""Unparsed lines beyond this limit are counted but not listed."""
 DEEPEST = 6
-"""Layers around a program's own line that are taken off."""
 _MOST_TEXT = 8_000
-"""Characters from the beginning of a record of many lines that are read again as a whole …"""
+"""How much of the start of a multi-line record is kept for parsing."""
 _LAST_LINES = 12
-"""… and how many of its last lines, which hold the verdict: a ping's losses, a trace's first cause."""
+"""The last lines are kept too, because they hold the result: a ping's packet loss or a trace's root cause."""
 MANY = 32
-"""Lines from which it is quicker to take them in columns."""
+"""Longer runs are faster to process as columns than line by line."""
 _FENCE = re.compile(r"\s*(?:```|~~~)[\w-]*\s*$")
 _QUOTED = re.compile(r"(?:[>*-] +)*`*(?<=[ `])([^\s`].*?)`*$", re.S)
-"""A line as people quote it in what they write: behind ``>``, as an item of a list, between backticks."""
+"""A line quoted in Markdown: as a block quote, a list item or inline code."""
 _GOES_ON = re.compile(
     r"\s|Caused by:|Trace\[\d+\]:|\.\.\. |\}|\)|\]|[\w$.]+(?:Exception|Error)\b(?::|$)"
     r"|goroutine \d|panic[:(]|\[signal SIG|created by |(?:[\w-]+\.)+[a-z]+/\S+$|[\w/@~%-]++\.[\w./@~%-]*+\(.*\)$"
@@ -48,10 +52,22 @@ _TOKEN = re.compile(r'"(?>[^"\\]++|\\.)*+(?:"|\\?\Z)|[-+.\w]++|:', re.S)
 
 
 class Piece(NamedTuple):
-    """What one record of a file says, and where it stands.
+    """A log record and its position in the file.
 
-    `outer` are the layers around it, outermost first; `line` counts from 1, `offset` and `length` are bytes. `glanced`
-    is who gives all that it says, where `said` is only what a glance tells.
+    Attributes
+    ----------
+    said
+        The parsed record.
+    outer
+        The wrappers around it, outermost first.
+    reader
+        The name of its parser.
+    line, lines, offset, length
+        Its first line (1-based), its line count and its byte range.
+    glanced
+        For an incomplete fast-path record, the parser that can complete it.
+    form
+        `OBJECT`, `UNPARSED`, `SECTION`, or empty for a log line.
     """
 
     said: LogRecord
@@ -65,27 +81,28 @@ class Piece(NamedTuple):
     form: str = ""
 
     def words(self) -> LogRecord:
-        """Gives all that is said, with text and fields."""
+        """Return the complete record, including its message and fields."""
         return self.said if self.glanced is None else in_full(self.glanced, self.said.text)
 
 
 def again(reader: Reader, line: bytes, number: int) -> LogRecord:
-    """Gives all that a line of a file says which its reader has only glanced at."""
+    """Fully parse a raw line that took the fast path."""
     text = clean(line.decode("utf-8", "surrogateescape"), number)
-    return in_full(reader, text[prefix.end() :] if (prefix := CRI.match(text)) else text)
+    prefix = CRI.match(text)
+    return in_full(reader, text[prefix.end() :] if prefix else text)
 
 
 def in_full(reader: Reader, text: str) -> LogRecord:
-    """Gives what `again` does, for a line as it is read."""
+    """Fully parse a decoded, unwrapped line that took the fast path."""
     item = json_object(text)
-    said = reader.line(text) if item is None else next(iter(reader.item(item) or ()), None)
-    assert said is not None
-    return _unpainted(said)
+    record = reader.line(text) if item is None else next(iter(reader.item(item) or ()), None)
+    assert record is not None
+    return _unpainted(record)
 
 
 @dataclass
 class LineCounts:
-    """What became of the lines of a file: ``lines == rows + blank + not_understood``."""
+    """Line statistics of a file: ``lines == rows + blank + not_understood``."""
 
     lines: int = 0
     rows: int = 0
@@ -93,17 +110,17 @@ class LineCounts:
     not_understood: int = 0
     formats: set[str] = field(default_factory=set)
     listed: list[tuple[int, str]] = field(default_factory=list)
-    """The first lines that were not understood: number and beginning."""
+    """The line number and opening text of the first unparsed lines."""
     cut: int = 0
-    """Lines of which only the beginning was read."""
+    """The number of truncated lines."""
 
 
 Found = tuple[LogRecord, tuple[LogRecord, ...], str]
-"""What a line says, the layers around it, and who read it."""
+"""A record, its wrappers and the name of its parser."""
 
 
 class _Part(NamedTuple):
-    """What there is so far of a line that a wrapper has cut: its text, the layers around it, and its first line."""
+    """The text received so far of a line that a wrapper split into fragments."""
 
     text: str
     outer: tuple[LogRecord, ...]
@@ -112,7 +129,7 @@ class _Part(NamedTuple):
 
 
 class Run(NamedTuple):
-    """Lines of a block that follow each other and have one record each, of which a glance was enough."""
+    """Consecutive single-line records of a block that all took the fast path."""
 
     block: Lines
     glances: Glances
@@ -122,40 +139,47 @@ class Run(NamedTuple):
 
     @property
     def some(self) -> slice:
-        """Their places in the block."""
+        """The range of the run within its block."""
         return slice(self.begin, self.end)
 
     def piece(self, place: int) -> Piece:
-        """Gives one of them by itself, by its place in the block."""
+        """Build the record for the line at an index of the block."""
         line = self.block.line(place)
-        glances = self.glances
-        shape = glances.shapes[glances.codes.item(place)]
+        matches = self.glances
+        shape = matches.shapes[matches.codes.item(place)]
         text = clean(line.text, line.number)
-        outer: tuple[LogRecord, ...] = ()
+        wrappers: tuple[LogRecord, ...] = ()
         if shape.outer:
             fields = {"stream": text.split(" ", 2)[1]}
             text = text[shape.prefix :]
-            stamp = Stamp(glances.outer_seconds.item(place), shape.outer.resolution)
-            outer = (LogRecord(text, stamp, fields=fields, inner=text),)
-        stamp = Stamp(glances.seconds.item(place), shape.resolution, shape.lacks)
-        took = glances.took.item(place)
-        said = LogRecord(text, stamp, shape.level, shape.program, shape.about(text), shape.kind, took=took)
+            stamp = Stamp(matches.outer_seconds.item(place), shape.outer.resolution)
+            wrappers = (LogRecord(text, stamp, fields=fields, inner=text),)
+        stamp = Stamp(matches.seconds.item(place), shape.resolution, shape.lacks)
+        took = matches.took.item(place)
+        record = LogRecord(text, stamp, shape.level, shape.program, shape.about(text), shape.kind, took=took)
         return Piece(
-            said, outer, shape.reader, line.number, 1, line.offset, line.length, self.readers[shape.reader]
+            record,
+            wrappers,
+            shape.reader,
+            line.number,
+            1,
+            line.offset,
+            line.length,
+            self.readers[shape.reader],
         )
 
 
 class Pieces:
-    """Reads one file with a table of readers. `tally` is complete when the last piece was given."""
+    """Parses one file with a list of parsers. `counts` is complete after the last record is yielded."""
 
     def __init__(self, readers: Sequence[Reader], max_listed: int = MOST_LISTED) -> None:
         self.tally = LineCounts()
         self._max_listed = max_listed
         self._readers: tuple[Reader, ...] = tuple(TolerantReader(reader.afresh()) for reader in readers)
-        glancing = {reader.name for reader in readers if type(reader).glance is not Family.glance}
-        self._glancing = {reader.name: reader for reader in self._readers if reader.name in glancing}
+        fast_path_names = {reader.name for reader in readers if type(reader).glance is not Family.glance}
+        self._glancing = {reader.name: reader for reader in self._readers if reader.name in fast_path_names}
         self._shapes = Shapes([reader.glance for reader in self._glancing.values()])
-        self._before = [self._readers[0]] * (DEEPEST + 2)  # who read the line before, layer by layer
+        self._before = [self._readers[0]] * (DEEPEST + 2)  # one per wrapper depth
         self._last: Piece | None = None
         self._text = ""
         self._indent = ""
@@ -167,39 +191,39 @@ class Pieces:
 
     def read(self, stream: BinaryIO) -> Iterator[Piece]:
         """Yield the parsed records of a stream in line order."""
-        for one in self.runs(stream):
-            if isinstance(one, Run):
-                yield from map(one.piece, range(one.begin, one.end))
-            elif one.form != UNPARSED:
-                yield one
+        for result in self.runs(stream):
+            if isinstance(result, Run):
+                yield from map(result.piece, range(result.begin, result.end))
+            elif result.form != UNPARSED:
+                yield result
 
     def runs(self, stream: BinaryIO) -> Iterator[Piece | Run]:
-        """Yield all records, including unparsed lines. Consecutive lines of known shapes form one `Run`."""
+        """Yield all records, including unparsed lines. Consecutive lines of known shapes form one `LineRun`."""
         for block in blocks(stream):
             self.tally.lines += block.count
             self.tally.cut += block.cut
-            glances = self._shapes.glance(block)
-            ends = chain((glances.codes < 0).nonzero()[0].tolist(), (block.count,))
-            place = 0
-            end = next(ends)
-            while place < block.count:
-                if place < end and self._begins_anew():
-                    yield from self._run(Run(block, glances, place, end, self._glancing))
-                    place = end
+            matches = self._shapes.glance(block)
+            run_ends = chain((matches.codes < 0).nonzero()[0].tolist(), (block.count,))
+            index = 0
+            end = next(run_ends)
+            while index < block.count:
+                if index < end and self._begins_anew():
+                    yield from self._run(Run(block, matches, index, end, self._glancing))
+                    index = end
                     continue
-                line = block.line(place)
+                line = block.line(index)
                 yield from self._take(line, clean(line.text, line.number))
-                place += 1
-                if place > end:
-                    end = next(ends)
+                index += 1
+                if index > end:
+                    end = next(run_ends)
         yield from self._close()
         yield from self._let_go()
         for part in self._parts.values():
-            said, outer, reader = self._within(part.text, part.outer, part.reader)
-            yield Piece(said, outer, reader, part.first.number, 1, part.first.offset, part.first.length)
+            record, wrappers, reader = self._within(part.text, part.outer, part.reader)
+            yield Piece(record, wrappers, reader, part.first.number, 1, part.first.offset, part.first.length)
 
     def _begins_anew(self) -> bool:
-        """Tells whether a line that is known at a glance has nothing to do with those above it."""
+        """Return whether a fast-path line here is certain not to continue the pending record."""
         last = self._last
         return (
             last is not None
@@ -210,7 +234,7 @@ class Pieces:
         )
 
     def _run(self, run: Run) -> Iterator[Piece | Run]:
-        """Gives lines that were glanced at, but for the last, to which the next may belong."""
+        """Yield a run except for its last line, which stays pending because the next line may continue it."""
         yield from self._let_go()
         self.tally.rows += run.end - run.begin
         shapes = run.glances.shapes
@@ -253,16 +277,16 @@ class Pieces:
         if not text.strip() or _FENCE.match(text):
             self.tally.blank += 1
             return
-        if self._indent:  # a text that is indented as a whole, as in Markdown
+        if self._indent:  # the whole log is indented, as in a Markdown code block
             self._indent = self._indent if text.startswith(self._indent) else ""
             text = text[len(self._indent) :]
         last = self._last
         if last is not None and last.said.more and not last.outer and last.said.more.match(text):
             self._goes_on(line, text)
             return
-        found = self._said(text) or (self._item(_pairs(text)) if alone and text[:1] == "{" else [])
-        if found:
-            yield from self._understood(line, text, found)
+        results = self._said(text) or (self._item(_pairs(text)) if alone and text[:1] == "{" else [])
+        if results:
+            yield from self._understood(line, text, results)
             return
         if self._last is not None and (
             _GOES_ON.match(text) or _ends(self._text, text) or _closes(self._text, text)
@@ -278,63 +302,66 @@ class Pieces:
                 yield from self._close()
             return
         quoted = _QUOTED.match(text)
-        found = self._said(quoted[1]) if quoted else []
-        if not found and self._last is None and text[:1].isspace() and (found := self._said(text.lstrip())):
-            self._indent = text[: -len(text.lstrip())]
-        if not found and (said := error(quoted[1] if quoted else text)):
-            found = [(said, (), "errors")]
-        if found:
-            yield from self._understood(line, text, found)
+        results = self._said(quoted[1]) if quoted else []
+        if not results and self._last is None and text[:1].isspace():
+            results = self._said(text.lstrip())
+            if results:
+                self._indent = text[: -len(text.lstrip())]
+        if not results and (record := error(quoted[1] if quoted else text)):
+            results = [(record, (), "errors")]
+        if results:
+            yield from self._understood(line, text, results)
             return
-        yield from self._let_go()  # what goes on after this line is of this line
+        yield from self._let_go()  # later lines must not continue the record above this one
         self.tally.not_understood += 1
         if len(self.tally.listed) < self._max_listed:
             self.tally.listed.append((line.number, text[:200]))
         yield Piece(unparsed(text), (), "", line.number, 1, line.offset, line.length, form=UNPARSED)
 
     def _understood(self, line: Line, text: str, found: list[Found]) -> Iterator[Piece]:
-        """Gives what was open, and keeps what a line says until the next shows whether it goes on."""
-        first, (said, outer, reader) = line, found[-1]
-        if not said.text and not said.kind and len(found) == 1:
+        """Flush the pending record, and hold this line's record until the next line shows whether it continues."""
+        first = line
+        record, wrappers, reader = found[-1]
+        if not record.text and not record.kind and len(found) == 1:
             self.tally.blank += 1
             return
-        layers = (*outer, said) if said.inner else outer
+        layers = (*wrappers, record) if record.inner else wrappers
         if layers:
             if self._parts or layers[0].cut or (len(layers) > 1 and any(layer.cut for layer in layers)):
-                whole = self._put_together(layers, reader, line)
-                if whole is None:
+                joined = self._put_together(layers, reader, line)
+                if joined is None:
                     self.tally.rows += 1
                     return
-                first = whole.first
-                found = [self._within(whole.text, whole.outer, whole.reader)]
-                layers = whole.outer
-                text = whole.text
-            elif said.inner and self._goes_on_from(layers) and self._belongs(said.inner):
-                self._goes_on(line, said.inner)
+                first = joined.first
+                found = [self._within(joined.text, joined.outer, joined.reader)]
+                layers = joined.outer
+                text = joined.text
+            elif record.inner and self._goes_on_from(layers) and self._belongs(record.inner):
+                self._goes_on(line, record.inner)
                 return
             else:
                 text = layers[-1].inner
         yield from self._let_go()
         self.tally.rows += 1
-        place = (first.number, line.number - first.number + 1)
+        position = (first.number, line.number - first.number + 1)
         length = line.offset + line.length - first.offset
-        for one in found[:-1]:
-            yield Piece(*one, *place, first.offset, length)
-        self._last = Piece(*found[-1], *place, first.offset, length)
+        for result in found[:-1]:
+            yield Piece(*result, *position, first.offset, length)
+        self._last = Piece(*found[-1], *position, first.offset, length)
         self._text = text
         self._around = layers
 
     def _belongs(self, text: str) -> bool:
-        """Tells whether a line within layers goes on from the one before."""
-        more = self._last.said.more if self._last else None
-        return bool(_GOES_ON.match(text) or (more and more.match(text)))
+        """Return whether an unwrapped line continues the pending record."""
+        pattern = self._last.said.more if self._last else None
+        return bool(_GOES_ON.match(text) or (pattern and pattern.match(text)))
 
     def _goes_on_from(self, layers: tuple[LogRecord, ...]) -> bool:
-        """Tells whether the record that is open is of the same source."""
+        """Return whether the wrappers identify the same source as those of the pending record."""
         return self._last is not None and _source(layers) == _source(self._around)
 
     def _put_together(self, layers: tuple[LogRecord, ...], reader: str, line: Line) -> _Part | None:
-        """Gives a line that a wrapper had cut, with its last part; None where more of it is to come."""
+        """Add a fragment of a split line. Return the complete line, or None if more fragments follow."""
         for depth, layer in enumerate(layers, 1):
             source = _source(layers[:depth])
             part = self._parts.pop(source, None)
@@ -348,12 +375,11 @@ class Pieces:
         return _Part(layers[-1].inner, layers, reader, line)
 
     def _within(self, text: str, outer: tuple[LogRecord, ...], reader: str) -> Found:
-        """Gives what a line within its layers says; where nobody knows it, the innermost layer says it."""
-        found = self._said(text, outer)
-        return found[-1] if found else (outer[-1]._replace(text=text), outer[:-1], reader)
+        """Parse an unwrapped line. If no parser accepts it, the innermost wrapper becomes the record."""
+        results = self._said(text, outer)
+        return results[-1] if results else (outer[-1]._replace(text=text), outer[:-1], reader)
 
     def _goes_on(self, line: Line, text: str) -> None:
-        """Adds a line to the record above it."""
         last = self._last
         assert last is not None
         self.tally.rows += 1
@@ -365,129 +391,135 @@ class Pieces:
         self._last = last._replace(lines=line.number - last.line + 1, length=length)
 
     def _let_go(self) -> Iterator[Piece]:
-        """Gives the record that was open for more lines; one that got some is read again, as a whole."""
+        """Yield the pending record, parsing it again if it gained continuation lines."""
         last, self._last = self._last, None
         if last is None:
             return
         if "\n" in self._text:
             last = last._replace(said=last.words(), glanced=None)
-            whole = "\n".join((self._text, *self._end))
+            full_text = "\n".join((self._text, *self._end))
             self._end.clear()
             if self._around:
-                said, outer, _ = self._within(whole, self._around, last.reader)
-                last = last._replace(said=said, outer=outer)
-            elif found := self._said(whole):
-                said, outer, _ = found[-1]
-                last = last._replace(said=said, outer=outer)
+                record, wrappers, _ = self._within(full_text, self._around, last.reader)
+                last = last._replace(said=record, outer=wrappers)
+            elif results := self._said(full_text):
+                record, wrappers, _ = results[-1]
+                last = last._replace(said=record, outer=wrappers)
         yield last
 
     def _close(self) -> Iterator[Piece]:
-        """Gives what the open block holds; lines of it that no record has are tried by themselves."""
+        """Yield the records of the open multi-line block. Its leftover lines are parsed individually."""
         block = self._block
-        held = self._held
+        block_lines = self._held
         self._block = None
         self._held = []
         if block is None:
             return
-        taken: set[int] = set()
+        consumed: set[int] = set()
         for record in block.records():
-            found = list(self._of_record(record, held))
-            if found or (record.item is None and record.cells is None) or is_empty_list(record.item):
-                taken.update(range(record.first, record.first + record.lines))
-            yield from (piece._replace(form=OBJECT) for piece in found)
-        for place, line in enumerate(held):
-            if place in taken and (line.length > 1 or line.text.strip() or block.raw):
+            results = list(self._of_record(record, block_lines))
+            if results or (record.item is None and record.cells is None) or is_empty_list(record.item):
+                consumed.update(range(record.first, record.first + record.lines))
+            yield from (located._replace(form=OBJECT) for located in results)
+        for index, line in enumerate(block_lines):
+            if index in consumed and (line.length > 1 or line.text.strip() or block.raw):
                 self.tally.rows += 1
             else:
                 yield from self._single(line, clean(line.text, line.number), alone=True)
 
     def _of_record(self, record: Record, held: list[Line]) -> Iterator[Piece]:
-        """Gives what a record of a block says; of a document that no reader knows, what the objects in it say."""
+        """Parse a table row or document. If no parser accepts a document, parse the objects that it lists."""
         first = held[record.first]
         last = held[record.first + record.lines - 1]
         begin, end = record.span or (
             first.offset - held[0].offset,
             last.offset + last.length - held[0].offset,
         )
-        place = (first.number, record.lines, held[0].offset + begin, end - begin)
+        position = (first.number, record.lines, held[0].offset + begin, end - begin)
         if record.cells is not None:
-            taken = next(((r, said) for r in self._readers if (said := r.row(record.cells))), None)
-            if taken:
-                yield from (Piece(*one, *place) for one in self._inside(taken[1], (), taken[0].name))
+            for parser in self._readers:
+                if row := parser.row(record.cells):
+                    yield from (Piece(*result, *position) for result in self._inside(row, (), parser.name))
+                    break
         elif record.item is not None:
-            found = self._item(record.item)
-            yield from (Piece(said, outer, reader, *place) for said, outer, reader in found)
-            if not found and record.span is None:
-                within = held[record.first : record.first + record.lines]
-                for one in items(record.item, "\n".join(line.text for line in within)):
-                    yield from self._of_record(_moved(one, record.first, begin), held)
+            results = self._item(record.item)
+            yield from (
+                Piece(log_record, wrappers, reader, *position) for log_record, wrappers, reader in results
+            )
+            if not results and record.span is None:
+                document_lines = held[record.first : record.first + record.lines]
+                for result in items(record.item, "\n".join(line.text for line in document_lines)):
+                    yield from self._of_record(_moved(result, record.first, begin), held)
 
     def _said(self, text: str, outer: tuple[LogRecord, ...] = ()) -> list[Found]:
-        """Gives what a line says, with the layers around it: several things where it is a document."""
+        """Parse a line, trying the previous line's parser first. A JSON line can produce several records."""
         start = text[:1]
         if start == "{" or (start == " " and text.lstrip()[:1] == "{"):
             item = _object(text)
             return self._item(item, outer) if item is not None else []
         depth = len(outer)
-        before = self._before[depth]
-        said = before.line(text)
-        if said is not None:
-            return self._inside(said, outer, before.name)
+        previous_reader = self._before[depth]
+        record = previous_reader.line(text)
+        if record is not None:
+            return self._inside(record, outer, previous_reader.name)
         for reader in self._readers:
-            if reader is not before and (said := reader.line(text)) is not None:
+            if reader is not previous_reader and (record := reader.line(text)) is not None:
                 self._before[depth] = reader
-                return self._inside(said, outer, reader.name)
+                return self._inside(record, outer, reader.name)
         return []
 
     def _item(self, item: dict[str, object], outer: tuple[LogRecord, ...] = ()) -> list[Found]:
         for reader in (self._before[len(outer)], *self._readers):
-            found = reader.item(item)
-            if found is not None:
+            results = reader.item(item)
+            if results is not None:
                 self._before[len(outer)] = reader
-                return [one for said in found for one in self._inside(said, outer, reader.name)]
+                return [result for record in results for result in self._inside(record, outer, reader.name)]
         return []
 
     def _inside(self, said: LogRecord, outer: tuple[LogRecord, ...], reader: str) -> list[Found]:
-        """Gives what the line within says, where a reader knows it; else what the layer itself says."""
+        """Parse the line that a record wraps. Fall back to the record itself."""
         self.tally.formats.add(reader)
         said = _unpainted(said)
         if said.inner and len(outer) < DEEPEST:
-            found = self._said(said.inner, (*outer, said))
-            if found:
-                return found
+            results = self._said(said.inner, (*outer, said))
+            if results:
+                return results
         return [(said, outer, reader)]
 
 
 def _unpainted(said: LogRecord) -> LogRecord:
-    """Gives what is said without colours, which may have been hidden in a quoted text."""
+    """Remove ANSI escapes that were hidden inside a quoted string."""
     if "\x1b" in said.text or "#033[" in said.text:
         return said._replace(text=ANSI.sub("", said.text), inner=ANSI.sub("", said.inner))
     return said
 
 
 def _ends(begun: str, text: str) -> bool:
-    """Tells whether a line is the rest of an object that a terminal broke, maybe behind the name of who wrote it."""
+    """Return whether a line ends a JSON object that a terminal wrapped. The object may follow a source prefix."""
     return text[-1:] == "}" and begun[-1:] != "}" and _BEGUN.match(begun) is not None
 
 
 def _closes(begun: str, text: str) -> bool:
-    """Tells whether a line is the rest of a quoted text that a terminal broke."""
+    """Return whether a line ends a quoted string that a terminal wrapped."""
     return text[-1:] == '"' and text.count('"') % 2 == 1 == begun.count('"') % 2
 
 
 def _source(layers: tuple[LogRecord, ...]) -> object:
-    """Gives what tells the lines of one writer from those of others between them."""
+    """Return a key that separates the interleaved lines of different writers."""
     return tuple((layer.program, layer.of, layer.fields.get("stream")) for layer in layers)
 
 
 def _moved(record: Record, lines: int, offset: int) -> Record:
-    """Gives a record counted from the block's beginning in place of its document's."""
+    """Convert a record's position from document-relative to block-relative."""
     begin, end = record.span or (0, 0)
     return record._replace(first=record.first + lines, span=(begin + offset, end + offset))
 
 
 def _object(text: str) -> dict[str, object] | None:
-    """Gives the object of a line; of one that was cut, the pairs that are whole. None where it only begins here."""
+    """Parse a JSON object, salvaging the complete pairs if it is truncated.
+
+    Return None if the line only opens a multi-line document.
+    """
     try:
         item = orjson.loads(text)
     except (ValueError, RecursionError):
@@ -498,15 +530,15 @@ def _object(text: str) -> dict[str, object] | None:
 
 
 def _pairs(text: str) -> dict[str, object]:
-    """Gives the pairs of a cut object, and of those within it, whose value is a plain one and is there to its end."""
+    """Extract the complete scalar key-value pairs, at any depth, from truncated JSON."""
     if text.count('"') < 6:
         return {}
     tokens = _TOKEN.findall(text)
-    found = {}
-    for place in range(len(tokens) - 2):
-        if tokens[place + 1] == ":" and tokens[place][0] == '"':
+    pairs = {}
+    for index in range(len(tokens) - 2):
+        if tokens[index + 1] == ":" and tokens[index][0] == '"':
             try:
-                found[orjson.loads(tokens[place])] = orjson.loads(tokens[place + 2])
-            except ValueError:  # an object, or no text that can be
+                pairs[orjson.loads(tokens[index])] = orjson.loads(tokens[index + 2])
+            except ValueError:  # a nested object or an invalid token
                 continue
-    return found
+    return pairs

@@ -1,4 +1,4 @@
-"""Time stamps as programs write them, with what each leaves out: the zone, the year, the date."""
+"""Parse log timestamps and durations, tracking whether the time zone, year or date is missing."""
 
 from __future__ import annotations
 
@@ -10,21 +10,25 @@ from typing import NamedTuple
 from meshlab.model.units import DURATION_TERM, GO_UNITS, sum_duration
 
 LEAP_YEAR = 2000
-"""Stamps without a year are reckoned in this one, which has a 29 February, until the year is known."""
+"""The placeholder for an unknown year. It is a leap year so that 29 February is valid."""
 
 DAY_S = 86400.0
 EARLIEST, LATEST = -70 * 365 * DAY_S, 1000 * 365 * DAY_S
-"""Unix seconds between which a clock may stand, however wrong it is: about 1900 and 2970."""
+"""The range of plausible Unix times, even for a wrong clock: about 1900 to 2970."""
 LONGEST_S = 100 * 365 * DAY_S
-"""Nothing took longer."""
 
 
 class Stamp(NamedTuple):
-    """An instant as it was written.
+    """A timestamp as written in a log.
 
-    `seconds` are Unix seconds as if the missing parts were UTC, `LEAP_YEAR` and 1 January of it; `resolution` is
-    the last place that was written, in seconds (stamps are cut, not rounded); `lacks` says what is missing:
-    nothing, ``zone``, ``year`` (and zone) or ``date`` (and year and zone).
+    Attributes
+    ----------
+    seconds
+        Unix time. Missing parts default to UTC, `LEAP_YEAR` and 1 January.
+    resolution
+        The value of the last digit in seconds. Loggers truncate rather than round.
+    lacks
+        What is missing: nothing, ``zone``, ``year`` (and zone) or ``date`` (and year and zone).
     """
 
     seconds: float
@@ -40,12 +44,12 @@ _MONTH_NAMES = (
     "Jul/Lug Aug/Ago Sep/Set Oct/Okt/Ott/Out Nov Dec/Dic/Dez"
 )
 _MONTHS = {name: month for month, names in enumerate(_MONTH_NAMES.split(), 1) for name in names.split("/")}
-"""journalctl writes months in the language of who asks: German, Spanish, Italian and Portuguese are short in three."""
+"""journalctl localizes month names. German, Spanish, Italian and Portuguese also use three letters."""
 _REMEMBERED = 5_000
 
 
 def slashed(text: str) -> Stamp | None:
-    """Parse a timestamp like `full`, also accepting the ``2026/03/04`` of Go's log package."""
+    """Like `parse_iso_timestamp`, but also accept the ``2026/03/04`` of Go's log package."""
     return full(text.replace("/", "-"))
 
 
@@ -55,16 +59,18 @@ def unix(text: str) -> Stamp:
 
 
 def full(text: str, at: int = 0) -> Stamp | None:
-    """Gives the stamp that begins at a place of a text: ``2026-02-11T10:33:14.302Z``, ``… 10:33:14.302038``,
-    ``…+0800``, ``… +0000 UTC``; None where none begins there, or where no such day or time exists."""
+    """Parse the timestamp at `position`, or return None if it is absent or invalid.
+
+    Accepts ``2026-02-11T10:33:14.302Z``, ``… 10:33:14.302038``, ``…+0800`` and ``… +0000 UTC``.
+    """
     match = _FULL.match(text, at)
     if match is None:
         return None
     hour, minute, second, fraction, zone = match.groups()
-    begun = _hour(hour)
-    if begun is None:
+    start_s = _hour(hour)
+    if start_s is None:
         return None
-    seconds = begun + int(minute) * 60 + int(second)
+    seconds = start_s + int(minute) * 60 + int(second)
     resolution = 1.0
     if fraction:
         seconds = seconds + float("." + fraction)
@@ -82,13 +88,13 @@ def _hour(text: str) -> float | None:
 
 
 def rfc3339(text: str) -> Stamp | None:
-    """Gives the stamp that a text begins with, of any date; None where it is the year 1, which means never."""
+    """Parse a leading RFC 3339 timestamp. Return None for Go's zero time (year 1), which means "never"."""
     return None if text.startswith("0001-") else full(text)
 
 
 @lru_cache(_REMEMBERED)
 def midnight(day: str) -> float | None:
-    """Gives the Unix seconds at which a day begins in UTC (``2026-02-11``); None where there is no such day."""
+    """Return the Unix time of midnight UTC on a date such as ``2026-02-11``, or None if it is invalid."""
     try:
         return (date.fromisoformat(day) - date(1970, 1, 1)).days * DAY_S
     except ValueError:
@@ -96,20 +102,20 @@ def midnight(day: str) -> float | None:
 
 
 def time_of_day(hours: str, minutes: str, seconds: str, fraction: str | None = None) -> float | None:
-    """Gives the seconds since midnight; None where there is no such time. A leap second is the one after :59."""
+    """Return the seconds since midnight, or None if the time is invalid. Leap seconds (:60) are accepted."""
     hour = int(hours)
     minute = int(minutes)
     second = int(seconds)
     if hour > 23 or minute > 59 or second > 60:
         return None
-    whole = hour * 3600 + minute * 60 + second
-    return whole + float("0." + fraction) if fraction else float(whole)
+    whole_seconds = hour * 3600 + minute * 60 + second
+    return whole_seconds + float("0." + fraction) if fraction else float(whole_seconds)
 
 
 def yearless(month: str, day: str, clock: float | None, fraction: str | None = None) -> Stamp | None:
-    """Gives the stamp of a month (``Jan`` or ``01``), a day of it and a time of day."""
-    begun = _day_of_year(month.strip(" 月"), day)
-    return None if begun is None or clock is None else Stamp(begun + clock, _place(fraction), "year")
+    """Build a timestamp from a month (``Jan`` or ``01``), a day and a time of day."""
+    start_s = _day_of_year(month.strip(" 月"), day)
+    return None if start_s is None or clock is None else Stamp(start_s + clock, _place(fraction), "year")
 
 
 @lru_cache(1_000)
@@ -119,20 +125,20 @@ def _day_of_year(month: str, day: str) -> float | None:
 
 
 def dateless(clock: float | None, fraction: str | None = None) -> Stamp | None:
-    """Gives the stamp of a time of day alone."""
-    begun = midnight(f"{LEAP_YEAR}-01-01")
-    return None if clock is None or begun is None else Stamp(begun + clock, _place(fraction), "date")
+    """Build a timestamp from a time of day alone."""
+    start_s = midnight(f"{LEAP_YEAR}-01-01")
+    return None if clock is None or start_s is None else Stamp(start_s + clock, _place(fraction), "date")
 
 
 def in_year(seconds: float, year: int) -> float:
-    """Gives the instant of a stamp without a year, in that year (29 February is 1 March where there is none)."""
+    """Move a yearless timestamp into `year`. 29 February becomes 1 March outside leap years."""
     moment = datetime.fromtimestamp(seconds, UTC)
-    first = datetime(year, 1, 1, tzinfo=UTC).timestamp()
+    year_start_s = datetime(year, 1, 1, tzinfo=UTC).timestamp()
     try:
-        begun = moment.replace(year=year, hour=0, minute=0, second=0, microsecond=0).timestamp()
+        start_s = moment.replace(year=year, hour=0, minute=0, second=0, microsecond=0).timestamp()
     except ValueError:
-        begun = first + 59 * DAY_S
-    return begun + seconds % DAY_S
+        start_s = year_start_s + 59 * DAY_S
+    return start_s + seconds % DAY_S
 
 
 _CTIME = re.compile(
@@ -141,17 +147,17 @@ _CTIME = re.compile(
 
 
 def ctime(text: str, at: int = 0) -> Stamp | None:
-    """Gives a stamp as C writes it: ``Tue Jul 14 08:09:05 2026``, also ``… 08:09:05 UTC 2026`` and ``… 2026 UTC``."""
+    """Parse ``Tue Jul 14 08:09:05 2026``, with an optional time zone before or after the year."""
     match = _CTIME.match(text, at)
     if match is None:
         return None
-    known = yearless(match[1], match[2], time_of_day(match[3], match[4], match[5]))
-    lacks = "" if (match[6] or match[8]) in ("UTC", "GMT") else "zone"
-    return None if known is None else Stamp(in_year(known.seconds, int(match[7])), 1.0, lacks)
+    stamp = yearless(match[1], match[2], time_of_day(match[3], match[4], match[5]))
+    missing = "" if (match[6] or match[8]) in ("UTC", "GMT") else "zone"
+    return None if stamp is None else Stamp(in_year(stamp.seconds, int(match[7])), 1.0, missing)
 
 
 def offset(zone: str) -> float:
-    """Gives the seconds by which a zone (``Z``, ``+02:00``, ``-0500``) is ahead of UTC."""
+    """Return the UTC offset in seconds of ``Z``, ``+02:00`` or ``-0500``."""
     if zone in ("Z", "UTC"):
         return 0.0
     return (-1 if zone[0] == "-" else 1) * (int(zone[1:3]) * 3600.0 + int(zone[-2:]) * 60.0)
@@ -168,7 +174,7 @@ _UNITS = GO_UNITS | {"d": DAY_S, "w": 7 * DAY_S, "mo": 30 * DAY_S, "y": 365 * DA
 
 
 def span(text: str) -> float | None:
-    """Gives the seconds of a length of time as Go and kubectl write it: ``2.903117442s``, ``1m8.5s``, ``4d4h41m``."""
+    """Return the seconds of a Go or kubectl duration: ``2.903117442s``, ``1m8.5s``, ``4d4h41m``."""
     return sum_duration(text, _UNITS)
 
 
@@ -185,6 +191,6 @@ def spelled_span(text: str) -> float | None:
 
 
 def unit(text: str) -> tuple[int, float] | None:
-    """Gives of a length of time that has one part (``271.5ms``) how long its number is, and the seconds of its unit."""
+    """For a single-term duration such as ``271.5ms``, return the length of the number and the unit in seconds."""
     match = DURATION_TERM.fullmatch(text)
     return (match.end(1), _UNITS[match[2]]) if match and match[2] in _UNITS else None

@@ -1,4 +1,4 @@
-"""No line is fatal: one over which its reader falls is not understood, and a time that no calendar has is none."""
+"""Treat lines that raise parser errors as unparsed, and discard implausible timestamps and durations."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.timestamps import EARLIEST, LATEST, LONGEST_S
 
 _SPOILED = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
-"""What comes of a number of 5,000 digits, a key that is missing, a list in the place of a text."""
+"""Raised by input such as a 5,000-digit number, a missing key, or a list in place of a string."""
 
 
 class TolerantReader(Reader):
-    """A reader that leaves what is too spoiled for it to the others, or to the list of lines not understood."""
+    """Wraps a parser so that it declines malformed input instead of raising."""
 
     def __init__(self, reader: Reader) -> None:
         self.name = reader.name
@@ -24,22 +24,22 @@ class TolerantReader(Reader):
 
     def line(self, text: str) -> LogRecord | None:
         try:
-            said = self._reader.line(text)
-            return said and _possible(said)
+            record = self._reader.line(text)
+            return record and _possible(record)
         except _SPOILED:
             return None
 
     def item(self, item: Item) -> list[LogRecord] | None:
         try:
-            found = self._reader.item(item)
-            return None if found is None else [_possible(said) for said in found]
+            records = self._reader.item(item)
+            return None if records is None else [_possible(record) for record in records]
         except _SPOILED:
             return None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         try:
-            said = self._reader.row(cells)
-            return said and _possible(said)
+            record = self._reader.row(cells)
+            return record and _possible(record)
         except _SPOILED:
             return None
 

@@ -1,4 +1,4 @@
-"""AWS tells who changed what in four ways, and which machine an instance is in three."""
+"""Parsing of CloudTrail, Auto Scaling, EC2 and VPC flow log formats."""
 
 from __future__ import annotations
 
@@ -54,10 +54,10 @@ def read(text: str) -> list[Piece]:
     ],
 )
 def test_a_service_that_acts_by_itself_is_named_as_the_actor(event):
-    (said,) = of(event)
-    assert (said.kind, said.of, said.stamp) == ("instance", INSTANCE, (SEVEN, 1.0, ""))
-    assert said.text == f"AutoScaling: TerminateInstances {INSTANCE} (running to shutting-down)"
-    assert (said.fields["actor"], said.fields["service"]) == ("AutoScaling", True)
+    (record,) = of(event)
+    assert (record.kind, record.of, record.stamp) == ("instance", INSTANCE, (SEVEN, 1.0, ""))
+    assert record.text == f"AutoScaling: TerminateInstances {INSTANCE} (running to shutting-down)"
+    assert (record.fields["actor"], record.fields["service"]) == ("AutoScaling", True)
 
 
 @pytest.mark.parametrize(
@@ -77,8 +77,8 @@ def test_a_service_that_acts_by_itself_is_named_as_the_actor(event):
     ],
 )
 def test_only_what_was_done_is_a_change(changed, kind, actor):
-    (said,) = of({**ENDED, **changed})
-    assert (said.kind, said.fields["actor"]) == (kind, actor)
+    (record,) = of({**ENDED, **changed})
+    assert (record.kind, record.fields["actor"]) == (kind, actor)
 
 
 ACTIVITY = {
@@ -102,7 +102,7 @@ def test_a_group_says_when_it_decided_and_when_it_was_done():
 
 
 @pytest.mark.parametrize(
-    ("cause", "why"),
+    ("cause", "reason"),
     [
         ("an instance was launched to aid in balancing the group's zones.", "rebalance"),
         (
@@ -127,9 +127,9 @@ def test_a_group_says_when_it_decided_and_when_it_was_done():
         ("an instance was started in response to a difference between desired and actual capacity.", None),
     ],
 )
-def test_a_group_says_what_made_it_act(cause, why):
+def test_a_group_says_what_made_it_act(cause, reason):
     done = of({**ACTIVITY, "Cause": f"At 2026-03-05T07:00:09Z {cause}"})[-1]
-    assert (done.fields.get("why"), done.fields["became"]) == (why, "ended")
+    assert (done.fields.get("why"), done.fields["became"]) == (reason, "ended")
 
 
 def test_what_a_group_did_is_the_same_on_the_event_bus():
@@ -143,8 +143,10 @@ def test_what_a_group_did_is_the_same_on_the_event_bus():
 
 
 def test_a_group_that_gets_no_instance_says_why():
-    *_, said = of({**ACTIVITY, "StatusCode": "Failed", "StatusMessage": "We do not have sufficient capacity"})
-    assert (said.kind, said.level) == ("overload", "error")
+    *_, record = of(
+        {**ACTIVITY, "StatusCode": "Failed", "StatusMessage": "We do not have sufficient capacity"}
+    )
+    assert (record.kind, record.level) == ("overload", "error")
 
 
 STATE = {
@@ -175,8 +177,8 @@ CHECKED = {
 
 
 def test_the_state_of_an_instance_changes_at_a_time():
-    (said,) = of(STATE)
-    assert (said.kind, said.of, said.fields["state"], said.stamp) == (
+    (record,) = of(STATE)
+    assert (record.kind, record.of, record.fields["state"], record.stamp) == (
         "instance",
         INSTANCE,
         "terminated",
@@ -185,9 +187,9 @@ def test_the_state_of_an_instance_changes_at_a_time():
 
 
 def test_an_instance_says_which_machine_it_is_and_what_became_of_it():
-    known, launched, stopped = of(RESERVATION)
-    assert (known.kind, known.stamp) == ("state", None)
-    assert known.fields == {
+    identity, launched, stopped = of(RESERVATION)
+    assert (identity.kind, identity.stamp) == ("state", None)
+    assert identity.fields == {
         "instance": INSTANCE,
         "address": "10.7.0.9",
         "name": "master-7",
@@ -221,8 +223,8 @@ def test_a_failed_check_has_a_time_and_a_passed_one_has_none():
     ],
 )
 def test_a_table_says_which_machine_an_instance_is(table):
-    (piece,) = read(table)
-    assert {name: piece.said.fields[name] for name in ("instance", "address", "name")} == {
+    (located,) = read(table)
+    assert {name: located.said.fields[name] for name in ("instance", "address", "name")} == {
         "instance": INSTANCE,
         "address": "10.7.0.9",
         "name": "master-7",
@@ -239,22 +241,26 @@ TEXTS = [
 
 
 @pytest.mark.parametrize(
-    ("place", "kind"), [(0, "state"), (1, "unhealthy"), (2, "instance"), (3, "instance")]
+    ("index", "kind"), [(0, "state"), (1, "unhealthy"), (2, "instance"), (3, "instance")]
 )
-def test_output_as_text_has_no_names_and_is_known_by_its_looks(place, kind):
-    _, piece = read("RESERVATIONS\t123456789012\tr-1\n" + TEXTS[place])
-    assert (piece.said.kind, piece.said.of, piece.lines) == (kind, INSTANCE, TEXTS[place].count("\n") + 1)
-    if place == 0:
-        assert (piece.said.fields["name"], piece.said.fields["address"]) == ("master-7", "10.7.0.9")
+def test_output_as_text_has_no_names_and_is_known_by_its_looks(index, kind):
+    _, located = read("RESERVATIONS\t123456789012\tr-1\n" + TEXTS[index])
+    assert (located.said.kind, located.said.of, located.lines) == (
+        kind,
+        INSTANCE,
+        TEXTS[index].count("\n") + 1,
+    )
+    if index == 0:
+        assert (located.said.fields["name"], located.said.fields["address"]) == ("master-7", "10.7.0.9")
 
 
 FLOW = "2 123456789012 eni-0a1b 10.7.0.9 10.7.0.8 43210 2380 6 20 4249 1772694009 1772694069 REJECT OK"
 
 
 def test_a_flow_that_was_rejected_was_kept_out():
-    (piece,) = read(FLOW)
-    assert (piece.said.kind, piece.said.stamp, piece.said.took) == ("blocked", (SEVEN, 1.0, ""), 60.0)
-    assert piece.said.fields["port"] == 2380
+    (located,) = read(FLOW)
+    assert (located.said.kind, located.said.stamp, located.said.took) == ("blocked", (SEVEN, 1.0, ""), 60.0)
+    assert located.said.fields["port"] == 2380
     assert read(FLOW.replace("REJECT", "ACCEPT"))[0].said.kind == ""
     assert read(FLOW.replace("REJECT OK", "- SKIPDATA"))[0].said.kind == "gap"
 
@@ -264,8 +270,8 @@ def test_lines_that_aws_carries_are_read_by_themselves():
     console = {"InstanceId": INSTANCE, "Output": f"hm\r\n{line}\r\n", "Timestamp": "2026-03-05T08:00:00Z"}
     logged = {"logStreamName": "a", "timestamp": 1_772_694_069_250, "message": line, "ingestionTime": 1}
     for item in (console, logged):
-        *_, piece = read(json.dumps(item))
-        assert (piece.said.kind, piece.reader, len(piece.outer)) == ("election", "etcd", 1)
+        *_, located = read(json.dumps(item))
+        assert (located.said.kind, located.reader, len(located.outer)) == ("election", "etcd", 1)
 
 
 @given(spoiled([*TEXTS, FLOW, f"{INSTANCE}\t10.7.0.9\tmaster-7", f"a  {INSTANCE}  b"]))

@@ -1,4 +1,4 @@
-"""What commands print has no time of its own, and says what it found out at its end."""
+"""Parsing of network, disk and memory command output."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ REPORT = "HOST: m1  Loss%   Snt   Last   Avg  Best  Wrst StDev\n  1.|-- 10.7.0.9
 
 
 def read(text: str) -> list[Piece]:
-    """Gives the pieces of a text of which every line must be understood."""
-    pieces = Pieces([Commands()])
-    found = list(pieces.read(io.BytesIO(text.encode())))
-    assert pieces.tally.listed == []
-    return found
+    """Parse a text and assert that no line is left unparsed."""
+    parser = Pieces([Commands()])
+    records = list(parser.read(io.BytesIO(text.encode())))
+    assert parser.tally.listed == []
+    return records
 
 
 def fields(piece: Piece, *names: str) -> dict[str, object]:
@@ -40,16 +40,20 @@ def test_pings_of_two_sizes_say_what_passes():
 
 
 @pytest.mark.parametrize(
-    "said",
+    "error_line",
     [
         "ping: local error: message too long, mtu=1355\n",
         "From 10.7.0.1 icmp_seq=1 Frag needed and DF set (mtu = 1355)\n",
         "From fd00::1 icmp_seq=1 Packet too big: mtu=1355\n",
     ],
 )
-def test_a_ping_may_be_told_what_the_path_takes(said):
-    (piece,) = read(PING.format(1400, 1428) + said + LOST)
-    assert (piece.said.kind, piece.said.fields["mtu"], piece.said.fields["passed"]) == ("mtu", 1355, False)
+def test_a_ping_may_be_told_what_the_path_takes(error_line):
+    (located,) = read(PING.format(1400, 1428) + error_line + LOST)
+    assert (located.said.kind, located.said.fields["mtu"], located.said.fields["passed"]) == (
+        "mtu",
+        1355,
+        False,
+    )
 
 
 @pytest.mark.parametrize(
@@ -74,18 +78,18 @@ def test_a_ping_may_be_told_what_the_path_takes(said):
     ],
 )  # fmt: skip
 def test_whether_something_is_reached(text, kind):
-    (piece,) = read(text)
-    assert (piece.said.kind, piece.said.stamp) == (kind, None)
+    (located,) = read(text)
+    assert (located.said.kind, located.said.stamp) == (kind, None)
 
 
 def test_a_report_that_says_when_it_began_has_a_time():
-    for when, lacks in (("2026-03-05T08:01:09+0100", ""), ("Thu Mar  5 07:01:09 2026", "zone")):
-        (piece,) = read(f"Start: {when}\n{REPORT.format(0.0)}")
-        assert piece.said.stamp == (1_772_694_069.0, 1.0, lacks)
+    for timestamp, lacks in (("2026-03-05T08:01:09+0100", ""), ("Thu Mar  5 07:01:09 2026", "zone")):
+        (located,) = read(f"Start: {timestamp}\n{REPORT.format(0.0)}")
+        assert located.said.stamp == (1_772_694_069.0, 1.0, lacks)
 
 
 @pytest.mark.parametrize(
-    ("text", "kind", "told"),
+    ("text", "kind", "expected"),
     [
         ("eth1: mtu 1450   mesh0: mtu 1355", "mtu", {"mtu": 1355, "interfaces": {"eth1": 1450, "mesh0": 1355}}),
         ("2: eth0@if5: <UP,LOWER_UP> mtu 1500 state UP\n    inet 10.7.0.9/24 scope global eth0\n", "mtu",
@@ -101,14 +105,14 @@ def test_a_report_that_says_when_it_began_has_a_time():
         ("07:01:09.250000 IP 10.7.0.1.99 > 10.7.0.9.2380: Flags [R.], seq 0, length 0\n", "refused", {}),
     ],
 )  # fmt: skip
-def test_what_stands_between_a_machine_and_the_network(text, kind, told):
-    *_, piece = read(text)
-    assert piece.said.kind == kind
-    assert fields(piece, *told) == told
+def test_what_stands_between_a_machine_and_the_network(text, kind, expected):
+    *_, located = read(text)
+    assert located.said.kind == kind
+    assert fields(located, *expected) == expected
 
 
 @pytest.mark.parametrize(
-    ("text", "kind", "told"),
+    ("text", "kind", "expected"),
     [
         ("vm.max_map_count = 65530\n", "state", {"limit": "vm.max_map_count", "current": 65_530}),
         ("net.ipv4.tcp_mem = 1 2 3\n", "", {"limit": "net.ipv4.tcp_mem", "current": "1 2 3"}),
@@ -120,9 +124,9 @@ def test_what_stands_between_a_machine_and_the_network(text, kind, told):
         ("max locked memory       (kbytes, -l) unlimited\n", "", {"current": "unlimited"}),
     ],
 )
-def test_what_a_system_allows_its_processes(text, kind, told):
-    (piece,) = read(text)
-    assert (piece.said.kind, fields(piece, *told)) == (kind, told)
+def test_what_a_system_allows_its_processes(text, kind, expected):
+    (located,) = read(text)
+    assert (located.said.kind, fields(located, *expected)) == (kind, expected)
 
 
 @pytest.mark.parametrize(
@@ -138,9 +142,9 @@ def test_what_a_system_allows_its_processes(text, kind, told):
     ],
 )
 def test_a_packet_that_wants_an_answer_says_so(packet):
-    (asked,) = read(f"07:01:09.250000 {packet}\n")
-    assert asked.said.kind == "packet"
-    assert fields(asked, "source", "target", "asks") == {
+    (request,) = read(f"07:01:09.250000 {packet}\n")
+    assert request.said.kind == "packet"
+    assert fields(request, "source", "target", "asks") == {
         "source": "10.7.0.1",
         "target": "10.7.0.9",
         "asks": True,
@@ -148,7 +152,7 @@ def test_a_packet_that_wants_an_answer_says_so(packet):
 
 
 @pytest.mark.parametrize(
-    ("text", "kind", "told"),
+    ("text", "kind", "expected"),
     [
         ("Filesystem      Size  Used Avail Use% Mounted on\n/dev/sda2       9.8G  9.8G     0 100% /var\n", "nospace",
          {"mount": "/var", "used_percent": 100, "what": "space"}),
@@ -173,10 +177,10 @@ def test_a_packet_that_wants_an_answer_says_so(packet):
          "state", {"critical_warning": 0, "used_percent": 3}),
     ],
 )  # fmt: skip
-def test_how_full_fast_and_sound_disks_and_memory_are(text, kind, told):
-    (piece,) = read(text)
-    assert piece.said.kind == kind
-    assert fields(piece, *told) == told
+def test_how_full_fast_and_sound_disks_and_memory_are(text, kind, expected):
+    (located,) = read(text)
+    assert located.said.kind == kind
+    assert fields(located, *expected) == expected
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""What stands around the lines of containers is taken off, and says whose line it is and when it was written."""
+"""Container log wrappers are removed, and their source and timestamp are kept."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def when(said: LogRecord) -> tuple[str, str] | None:
 
 
 @pytest.mark.parametrize(
-    ("line", "program", "of", "stamp"),
+    ("line", "program", "subject", "stamp"),
     [
         (f"{NANO} stderr F {LINE}", "", "", ("2026-03-05 07:01:09", "")),
         (f"{NANO} {LINE}", "", "", ("2026-03-05 07:01:09", "")),
@@ -50,16 +50,16 @@ def when(said: LogRecord) -> tuple[str, str] | None:
         (f"3/5/2026, 12:01:09 AM {LINE}", "", "", ("2026-03-05 00:01:09", "zone")),
     ],
 )
-def test_the_line_within_counts_and_what_is_around_it_is_kept(line, program, of, stamp):
-    (piece,) = read(line)
-    assert (piece.said.kind, piece.reader, len(piece.outer)) == ("election", "etcd", 1)
-    around = piece.outer[0]
-    assert (around.program, around.of, when(around)) == (program, of, stamp)
+def test_the_line_within_counts_and_what_is_around_it_is_kept(line, program, subject, stamp):
+    (located,) = read(line)
+    assert (located.said.kind, located.reader, len(located.outer)) == ("election", "etcd", 1)
+    wrapper = located.outer[0]
+    assert (wrapper.program, wrapper.of, when(wrapper)) == (program, subject, stamp)
 
 
 def test_the_layers_of_layers_are_all_taken_off():
-    (piece,) = read(f"etcd-1  | {NANO} {json.dumps({'log': LINE, 'stream': 'stdout'})}")
-    assert (piece.said.kind, [layer.of for layer in piece.outer]) == (
+    (located,) = read(f"etcd-1  | {NANO} {json.dumps({'log': LINE, 'stream': 'stdout'})}")
+    assert (located.said.kind, [layer.of for layer in located.outer]) == (
         "election",
         ["container/etcd-1", "", ""],
     )
@@ -68,18 +68,20 @@ def test_the_layers_of_layers_are_all_taken_off():
 def test_a_line_in_parts_is_put_together_per_stream():
     first = LINE[:30]
     last = LINE[30:]
-    pieces = read(f"{NANO} stderr P {first}\n{NANO} stdout F {LINE}\n{NANO} stderr F {last}\n{NANO} stderr F")
-    assert [(piece.line, piece.lines, piece.said.kind) for piece in pieces] == [
+    records = read(
+        f"{NANO} stderr P {first}\n{NANO} stdout F {LINE}\n{NANO} stderr F {last}\n{NANO} stderr F"
+    )
+    assert [(located.line, located.lines, located.said.kind) for located in records] == [
         (2, 1, "election"),
         (1, 3, "election"),
     ]
 
 
 def test_docker_cuts_a_long_line_without_ending_it():
-    whole = json.dumps({"level": "warn", "ts": "2026-03-05T07:01:09Z", "msg": "slow fdatasync", "took": "2s"})
-    parts = [{"log": whole[:40], "stream": "stderr"}, {"log": whole[40:] + "\n", "stream": "stderr"}]
-    (piece,) = read("\n".join(map(json.dumps, parts)))
-    assert (piece.said.kind, piece.said.took, piece.lines) == ("slow-disk", 2.0, 2)
+    line = json.dumps({"level": "warn", "ts": "2026-03-05T07:01:09Z", "msg": "slow fdatasync", "took": "2s"})
+    parts = [{"log": line[:40], "stream": "stderr"}, {"log": line[40:] + "\n", "stream": "stderr"}]
+    (located,) = read("\n".join(map(json.dumps, parts)))
+    assert (located.said.kind, located.said.took, located.lines) == ("slow-disk", 2.0, 2)
 
 
 @pytest.mark.parametrize(
@@ -104,19 +106,19 @@ def test_docker_cuts_a_long_line_without_ending_it():
     ],
 )
 def test_what_the_runtimes_say_has_a_kind(line, kind, level, text):
-    said = Containers().line(line)
-    assert said is not None
-    assert (said.kind, said.level, said.text) == (kind, level, text)
+    record = Containers().line(line)
+    assert record is not None
+    assert (record.kind, record.level, record.text) == (kind, level, text)
 
 
 def test_the_same_line_may_be_written_as_json():
-    (said,) = (
+    (record,) = (
         Containers().item(
             {"time": NANO, "level": "error", "msg": "cannot write", "err": "no space left on device"}
         )
         or ()
     )
-    assert (said.kind, said.text, when(said)) == (
+    assert (record.kind, record.text, when(record)) == (
         "nospace",
         "cannot write: no space left on device",
         ("2026-03-05 07:01:09", ""),
@@ -124,18 +126,18 @@ def test_the_same_line_may_be_written_as_json():
 
 
 def test_an_error_names_who_did_not_answer():
-    said = Containers().line(
+    record = Containers().line(
         f'time="{NANO}" level=warning msg=pull error="dial tcp 192.0.2.1:443: connect: connection refused"'
     )
-    assert said is not None
-    assert (said.kind, said.fields["peer"]) == ("refused", "192.0.2.1:443")
+    assert record is not None
+    assert (record.kind, record.fields["peer"]) == ("refused", "192.0.2.1:443")
 
 
 def test_a_table_of_containers_says_how_each_ended():
-    (piece,) = read(
+    (located,) = read(
         "CONTAINER ID   IMAGE   STATUS                       NAMES\n0a1b   reth:1   Exited (137) 5 minutes ago   reth"
     )
-    assert (piece.said.of, piece.said.kind, piece.said.fields["code"], piece.said.stamp) == (
+    assert (located.said.of, located.said.kind, located.said.fields["code"], located.said.stamp) == (
         "reth",
         "state",
         137,

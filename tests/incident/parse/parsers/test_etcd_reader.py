@@ -1,4 +1,4 @@
-"""etcd in its own words, as text and as JSON: who is a member, what alarms say, how slow a disk was."""
+"""Parsing of membership changes, alarms and slow-disk warnings in etcd's text and JSON logs."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ STORED = (
 
 
 def read(text: str) -> LogRecord:
-    pieces = Pieces(READERS)
-    (piece,) = pieces.read(io.BytesIO(text.encode()))
-    return piece.said
+    parser = Pieces(READERS)
+    (located,) = parser.read(io.BytesIO(text.encode()))
+    return located.said
 
 
 def old(text: str, level: str = "W") -> LogRecord:
@@ -39,7 +39,7 @@ def new(message: str, **fields: Any) -> LogRecord:
 
 
 @pytest.mark.parametrize(
-    ("said", "change", "learner"),
+    ("record", "change", "learner"),
     [
         (
             old(f"etcdserver/membership: added member {OTHER} [https://192.0.2.7:2380] to cluster 1f"),
@@ -67,9 +67,13 @@ def new(message: str, **fields: Any) -> LogRecord:
     ],
     ids=lambda value: value.text[:40] if isinstance(value, LogRecord) else str(value),
 )
-def test_a_change_of_the_members_says_who_became_what(said: LogRecord, change: str, learner: bool) -> None:
-    assert said.kind == "membership"
-    assert (said.fields["change"], said.fields["member"], said.fields["learner"]) == (change, OTHER, learner)
+def test_a_change_of_the_members_says_who_became_what(record: LogRecord, change: str, learner: bool) -> None:
+    assert record.kind == "membership"
+    assert (record.fields["change"], record.fields["member"], record.fields["learner"]) == (
+        change,
+        OTHER,
+        learner,
+    )
 
 
 def test_a_member_that_is_found_in_the_store_is_told_with_name_and_address() -> None:
@@ -78,7 +82,7 @@ def test_a_member_that_is_found_in_the_store_is_told_with_name_and_address() -> 
 
 
 @pytest.mark.parametrize(
-    ("said", "kind"),
+    ("record", "kind"),
     [
         (old(f"etcdserver: alarm NOSPACE raised by peer {OTHER}"), "nospace"),
         (new("alarm raised", alarm="NOSPACE", **{"from": OTHER}), "nospace"),
@@ -88,9 +92,9 @@ def test_a_member_that_is_found_in_the_store_is_told_with_name_and_address() -> 
     ],
     ids=lambda value: value.text[:40] if isinstance(value, LogRecord) else str(value),
 )
-def test_an_alarm_is_told_by_what_it_is_for_and_whose_it_is(said: LogRecord, kind: str) -> None:
-    assert said.kind == kind
-    assert said.fields["member"] == OTHER
+def test_an_alarm_is_told_by_what_it_is_for_and_whose_it_is(record: LogRecord, kind: str) -> None:
+    assert record.kind == kind
+    assert record.fields["member"] == OTHER
 
 
 def test_a_slow_sync_lasted_and_a_late_heartbeat_says_by_how_much() -> None:
@@ -105,7 +109,7 @@ def test_a_slow_sync_lasted_and_a_late_heartbeat_says_by_how_much() -> None:
 
 
 @pytest.mark.parametrize(
-    "said",
+    "record",
     [
         old(f"rafthttp: peer {OTHER} became inactive (message send to peer failed)"),
         old(f"rafthttp: lost the TCP streaming connection with peer {OTHER} (stream Message reader)"),
@@ -113,10 +117,10 @@ def test_a_slow_sync_lasted_and_a_late_heartbeat_says_by_how_much() -> None:
         new("peer became inactive (message send to peer failed)", **{"peer-id": OTHER}),
         old(f"rafthttp: health check for peer {OTHER} could not connect: EOF"),
     ],
-    ids=lambda said: said.text[:40],
+    ids=lambda record: record.text[:40],
 )
-def test_a_lost_peer_is_named(said: LogRecord) -> None:
-    assert (said.kind, said.fields["peer"]) == ("peer-lost", OTHER)
+def test_a_lost_peer_is_named(record: LogRecord) -> None:
+    assert (record.kind, record.fields["peer"]) == ("peer-lost", OTHER)
 
 
 def test_a_refused_certificate_says_which_side_of_its_time_it_is_on() -> None:
@@ -143,8 +147,8 @@ def test_a_refused_certificate_says_which_side_of_its_time_it_is_on() -> None:
     ],
 )
 def test_raft_says_the_same_in_every_log_that_etcd_ever_wrote(line: str) -> None:
-    said = read(line + "\n")
-    assert (said.program, said.kind, said.fields["term"]) == ("etcd", "election", 7)
+    record = read(line + "\n")
+    assert (record.program, record.kind, record.fields["term"]) == ("etcd", "election", 7)
 
 
 LINES = [
@@ -168,5 +172,5 @@ ITEMS = [
 
 @given(misfitting(ITEMS))
 def test_values_of_another_type_never_raise(item: dict[str, Any]) -> None:
-    found = Etcd().item(item)
-    assert found is None or all(isinstance(said.text, str) for said in found)
+    records = Etcd().item(item)
+    assert records is None or all(isinstance(record.text, str) for record in records)

@@ -1,4 +1,4 @@
-"""Ethereum's clients say the same things in ten formats; they are read as the same things."""
+"""The log formats of all Ethereum clients map to the same event kinds and fields."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from meshlab.incident.parse.records import Pieces
 
 
 def said(line: str) -> LogRecord:
-    found = Ethereum().line(line)
-    assert found is not None
-    return found
+    record = Ethereum().line(line)
+    assert record is not None
+    return record
 
 
 @pytest.mark.parametrize(
-    ("line", "program", "when", "lacks", "level"),
+    ("line", "program", "timestamp", "lacks", "level"),
     [
         ("WARN [03-05|07:01:09.250] hm", "geth", "2000-03-05 07:01:09.25", "year", "warning"),
         ("ERROR[03-05|07:01:09] hm", "geth", "2000-03-05 07:01:09.00", "year", "error"),
@@ -64,12 +64,12 @@ def said(line: str) -> LogRecord:
         ("NTC 2026-03-05 08:01:09.250+01:00 hm", "nimbus", "2026-03-05 07:01:09.25", "", "notice"),
     ],
 )
-def test_each_client_has_its_own_way_to_write_a_time(line, program, when, lacks, level):
-    found = said(line)
-    assert (found.program, found.level, found.text) == (program, level, "hm")
-    assert found.stamp is not None
-    assert f"{datetime.fromtimestamp(found.stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:22] == when
-    assert found.stamp.lacks == lacks
+def test_each_client_has_its_own_way_to_write_a_time(line, program, timestamp, lacks, level):
+    record = said(line)
+    assert (record.program, record.level, record.text) == (program, level, "hm")
+    assert record.stamp is not None
+    assert f"{datetime.fromtimestamp(record.stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:22] == timestamp
+    assert record.stamp.lacks == lacks
 
 
 GETH = "WARN [03-05|07:01:09.250] "
@@ -159,24 +159,24 @@ LINES = {
 }
 
 
-@pytest.mark.parametrize(("line", "kind", "fields"), [(line, *told) for line, told in LINES.items()])
+@pytest.mark.parametrize(("line", "kind", "fields"), [(line, *expected) for line, expected in LINES.items()])
 def test_what_decides_has_a_kind_and_its_numbers(line, kind, fields):
-    found = said(line)
-    assert found.kind == kind
-    assert {name: found.fields.get(name) for name in fields} == fields
+    record = said(line)
+    assert record.kind == kind
+    assert {name: record.fields.get(name) for name in fields} == fields
 
 
 @pytest.mark.parametrize("comma", ["  ", ", "])
 def test_a_file_of_lighthouse_has_a_comma_where_a_terminal_has_blanks(comma):
-    found = said(f"{LIGHTHOUSE}Syncing{comma}est_time: --, distance: 9 slots (1 min), peers: 3")
-    assert (found.kind, found.fields["behind"], found.fields["peers"]) == ("chain-behind", 9, 3)
+    record = said(f"{LIGHTHOUSE}Syncing{comma}est_time: --, distance: 9 slots (1 min), peers: 3")
+    assert (record.kind, record.fields["behind"], record.fields["peers"]) == ("chain-behind", 9, 3)
 
 
 def test_what_reth_was_at_stands_in_front_of_a_message():
-    found = said(
+    record = said(
         "2026-03-05T07:01:09.250000Z  WARN a{b=1 c=0x2}:d e{f=3}: engine::tree: Encountered invalid block number=7"
     )
-    assert (found.program, found.kind, found.fields) == ("reth", "bad-block", {"block": 7})
+    assert (record.program, record.kind, record.fields) == ("reth", "bad-block", {"block": 7})
 
 
 def test_an_imported_block_is_of_note_only_while_it_is_old():
@@ -221,7 +221,7 @@ JSON_LINES = [
 
 
 @pytest.mark.parametrize(
-    ("place", "program", "kind"),
+    ("index", "program", "kind"),
     [
         (0, "geth", "rewind"),
         (1, "nimbus", "chain-behind"),
@@ -230,27 +230,27 @@ JSON_LINES = [
         (4, "reth", "bad-block"),
     ],
 )
-def test_a_log_as_json_says_the_same(place, program, kind):
-    (found,) = Ethereum().item(JSON_LINES[place]) or ()
-    assert (found.program, found.kind) == (program, kind)
-    assert found.stamp is not None
-    assert int(found.stamp.seconds) == 1_772_694_069
+def test_a_log_as_json_says_the_same(index, program, kind):
+    (record,) = Ethereum().item(JSON_LINES[index]) or ()
+    assert (record.program, record.kind) == (program, kind)
+    assert record.stamp is not None
+    assert int(record.stamp.seconds) == 1_772_694_069
 
 
 def test_the_json_of_lighthouse_is_not_taken_for_that_of_etcd():
-    (piece,) = Pieces(READERS).read(io.BytesIO(json.dumps(JSON_LINES[2]).encode()))
-    assert piece.said.program == "lighthouse"
+    (located,) = Pieces(READERS).read(io.BytesIO(json.dumps(JSON_LINES[2]).encode()))
+    assert located.said.program == "lighthouse"
 
 
 def test_an_answer_of_the_api_says_where_the_node_is_and_has_no_time():
-    def answer(result: object) -> LogRecord:
-        (found,) = Ethereum().item({"jsonrpc": "2.0", "id": 1, "result": result}) or ()
-        assert found.stamp is None
-        return found
+    def parse_response(result: object) -> LogRecord:
+        (record,) = Ethereum().item({"jsonrpc": "2.0", "id": 1, "result": result}) or ()
+        assert record.stamp is None
+        return record
 
-    syncing = answer({"startingBlock": "0x0", "currentBlock": "0x10", "highestBlock": "0x30"})
+    syncing = parse_response({"startingBlock": "0x0", "currentBlock": "0x10", "highestBlock": "0x30"})
     assert (syncing.kind, syncing.fields) == ("chain-behind", {"block": 16, "head": 48, "behind": 32})
-    assert answer("0x30").fields == {"result": 48}
+    assert parse_response("0x30").fields == {"result": 48}
     (beacon,) = Ethereum().item({"data": {"head_slot": "7", "sync_distance": "3", "is_syncing": True}}) or ()
     assert (beacon.kind, beacon.fields["slot"], beacon.fields["behind"]) == ("chain-behind", 7, 3)
 
@@ -273,7 +273,7 @@ def test_no_object_is_too_spoiled_to_be_read(item):
 
 def test_a_call_of_the_other_client_says_whom_it_asked() -> None:
     url = 'Url { scheme: "http", host: Some(Ipv4(192.0.2.7)), port: Some(8551), path: "/" }'
-    found = said(
+    record = said(
         f"Mar 05 07:01:09.250 ERRO Execution engine call failed  error: Error {{ url: {url}, source: TimedOut }}"
     )
-    assert (found.kind, found.fields["peer"]) == ("timeout", "192.0.2.7:8551")
+    assert (record.kind, record.fields["peer"]) == ("timeout", "192.0.2.7:8551")

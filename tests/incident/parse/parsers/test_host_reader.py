@@ -1,4 +1,4 @@
-"""What a machine says of itself is known in all the ways in which its journal, syslog and kernel log are printed."""
+"""Parsing of journal, syslog and kernel log formats, and of shell prompts."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ OOM = "Out of memory: Killed process 812 (reth) total-vm:2048kB, anon-rss:1024kB
 
 
 def said(line: str) -> LogRecord:
-    found = Host().line(line)
-    assert found is not None
-    return found
+    record = Host().line(line)
+    assert record is not None
+    return record
 
 
 def read(data: bytes) -> list[Piece]:
@@ -49,11 +49,11 @@ def when(found: LogRecord) -> tuple[str, str]:
     ],
 )
 def test_a_kill_for_memory_is_the_same_however_it_is_printed(begin, stamp, lacks):
-    found = said(begin + OOM)
-    assert (found.program, found.kind, found.level, found.text) == ("kernel", "oom-kill", "critical", OOM)
-    assert when(found) == (stamp, lacks)
-    assert found.of == ("node-a" if "node-a" in begin else "")
-    assert {name: found.fields[name] for name in ("pid", "process", "rss")} == {
+    record = said(begin + OOM)
+    assert (record.program, record.kind, record.level, record.text) == ("kernel", "oom-kill", "critical", OOM)
+    assert when(record) == (stamp, lacks)
+    assert record.of == ("node-a" if "node-a" in begin else "")
+    assert {name: record.fields[name] for name in ("pid", "process", "rss")} == {
         "pid": 812,
         "process": "reth",
         "rss": 1 << 20,
@@ -64,8 +64,8 @@ def test_a_kill_for_memory_is_the_same_however_it_is_printed(begin, stamp, lacks
     "begin", ["[  812.000001] ", "kern  :crit  : [  812.000001] ", "<2>[  812.000001][ T9] "]
 )
 def test_an_uptime_is_no_time_of_day(begin):
-    found = said(begin + OOM)
-    assert (found.kind, found.stamp, found.fields["uptime"]) == ("oom-kill", None, 812.000001)
+    record = said(begin + OOM)
+    assert (record.kind, record.stamp, record.fields["uptime"]) == ("oom-kill", None, 812.000001)
     assert said(OOM).kind == "oom-kill"
 
 
@@ -134,9 +134,9 @@ def test_an_uptime_is_no_time_of_day(begin):
     ],
 )
 def test_what_decides_has_a_kind_and_its_fields(program, text, kind, fields):
-    found = said(f"Mar  5 07:01:09 node-a {program}: {text}")
-    assert (found.program, found.kind) == (program, kind)
-    assert {name: found.fields[name] for name in fields} == fields
+    record = said(f"Mar  5 07:01:09 node-a {program}: {text}")
+    assert (record.program, record.kind) == (program, kind)
+    assert {name: record.fields[name] for name in fields} == fields
 
 
 def test_what_lasted_says_how_long():
@@ -146,8 +146,8 @@ def test_what_lasted_says_how_long():
 
 
 def test_the_line_of_another_program_is_left_to_that_program():
-    found = said('Mar  5 07:01:09 node-a etcd[7]: {"msg": "ready"}')
-    assert (found.program, found.of, found.inner, found.fields) == (
+    record = said('Mar  5 07:01:09 node-a etcd[7]: {"msg": "ready"}')
+    assert (record.program, record.of, record.inner, record.fields) == (
         "etcd",
         "node-a",
         '{"msg": "ready"}',
@@ -165,39 +165,39 @@ def test_the_journals_own_lines_say_its_zone_and_its_boots():
 @pytest.mark.parametrize("message", [OOM, list(OOM.encode())])
 def test_an_entry_in_json_may_hold_text_or_bytes(message):
     entry = {"__REALTIME_TIMESTAMP": "1772694069250000", "_HOSTNAME": "node-a", "SYSLOG_IDENTIFIER": "kernel"}
-    (found,) = Host().item({**entry, "PRIORITY": "2", "MESSAGE": message}) or ()
-    assert (found.of, found.kind, when(found)) == ("node-a", "oom-kill", ("2026-03-05 07:01:09.25", ""))
+    (record,) = Host().item({**entry, "PRIORITY": "2", "MESSAGE": message}) or ()
+    assert (record.of, record.kind, when(record)) == ("node-a", "oom-kill", ("2026-03-05 07:01:09.25", ""))
 
 
 def test_an_exported_entry_may_hold_bytes_with_line_ends_of_their_own():
     message = b"one\n\nPRIORITY=two\x1b[0m" + b"\xff"
-    for size in (message, b"x" * 10 + b"\n" + message):  # a length of ten is a line end itself
+    for payload in (message, b"x" * 10 + b"\n" + message):  # a length of 10 encodes as a newline
         entry = b"__REALTIME_TIMESTAMP=1772694069250000\nSYSLOG_IDENTIFIER=reth\n_HOSTNAME=node-a\n"
-        entry += b"MESSAGE\n" + len(size).to_bytes(8, "little") + size + b"\nPRIORITY=3\n"
+        entry += b"MESSAGE\n" + len(payload).to_bytes(8, "little") + payload + b"\nPRIORITY=3\n"
         first, second = read(entry + b"\n" + entry)
-        assert first.said.text == size.decode("utf-8", "replace").replace("\x1b[0m", "")
+        assert first.said.text == payload.decode("utf-8", "replace").replace("\x1b[0m", "")
         assert (first.said.level, first.said.of, second.said.text) == ("error", "node-a", first.said.text)
         assert first.length == second.length == len(entry) - 1
 
 
 def test_an_entry_printed_in_full_is_one_record():
     lines = "Thu 2026-03-05 07:01:09.250000 UTC [s=a;i=1;b=2;m=3;t=4;x=5]\n    _HOSTNAME=node-a\n"
-    (piece,) = read(f"{lines}    SYSLOG_IDENTIFIER=kernel\n    MESSAGE={OOM}\n".encode())
-    assert (piece.said.kind, piece.said.of, piece.lines) == ("oom-kill", "node-a", 4)
-    assert when(piece.said) == ("2026-03-05 07:01:09.25", "")
+    (located,) = read(f"{lines}    SYSLOG_IDENTIFIER=kernel\n    MESSAGE={OOM}\n".encode())
+    assert (located.said.kind, located.said.of, located.lines) == ("oom-kill", "node-a", 4)
+    assert when(located.said) == ("2026-03-05 07:01:09.25", "")
 
 
 def test_systemctl_says_since_when_a_unit_stands_so():
     status = "× reth.service - Reth\n     Loaded: loaded (/etc/reth.service)\n"
-    (piece,) = read(
+    (located,) = read(
         f"{status}     Active: failed (Result: oom-kill) since Thu 2026-03-05 07:01:09 UTC; 3min ago".encode()
     )
-    assert (piece.said.text, piece.said.level) == ("reth.service: failed (Result: oom-kill)", "error")
-    assert when(piece.said) == ("2026-03-05 07:01:09.00", "")
+    assert (located.said.text, located.said.level) == ("reth.service: failed (Result: oom-kill)", "error")
+    assert when(located.said) == ("2026-03-05 07:01:09.00", "")
 
 
 @pytest.mark.parametrize(
-    ("line", "of", "actor", "command"),
+    ("line", "subject", "actor", "command"),
     [
         ("eve@node-a:~$ kubectl drain node-b", "node-a", "eve", "kubectl drain node-b"),
         ("[root@node-a etcd]# ls member", "node-a", "root", "ls member"),
@@ -209,11 +209,11 @@ def test_systemctl_says_since_when_a_unit_stands_so():
         ("$ VAULT_TOKEN=s.secret vault status", "", None, "VAULT_TOKEN=… vault status"),
     ],
 )
-def test_what_somebody_typed_is_known_by_its_prompt(line, of, actor, command):
-    found = said(line)
-    assert (found.kind, found.of, found.fields.get("actor"), found.fields["command"]) == (
+def test_what_somebody_typed_is_known_by_its_prompt(line, subject, actor, command):
+    record = said(line)
+    assert (record.kind, record.of, record.fields.get("actor"), record.fields["command"]) == (
         "command",
-        of,
+        subject,
         actor,
         command,
     )
@@ -279,16 +279,16 @@ def test_no_line_is_too_spoiled_to_be_read(begin, rest):
     )
 )
 def test_no_entry_is_too_spoiled_to_be_read(item):
-    for found in Host().item(item) or ():
-        json.dumps(found.text)
+    for record in Host().item(item) or ():
+        json.dumps(record.text)
 
 
 @pytest.mark.parametrize("month", ["nov", "Nov", "11月"])
 def test_the_journal_speaks_the_language_of_who_asks(month: str) -> None:
-    found = said(f"{month} 07 11:28:34 m-1 web[7]: begins")
-    assert (found.of, found.text, *when(found)) == ("m-1", "begins", "2000-11-07 11:28:34.00", "year")
+    record = said(f"{month} 07 11:28:34 m-1 web[7]: begins")
+    assert (record.of, record.text, *when(record)) == ("m-1", "begins", "2000-11-07 11:28:34.00", "year")
 
 
 def test_a_line_that_was_copied_without_host_and_time_is_its_programs() -> None:
-    found = said("web[7]: begins")
-    assert (found.program, found.inner, found.stamp) == ("web", "begins", None)
+    record = said("web[7]: begins")
+    assert (record.program, record.inner, record.stamp) == ("web", "begins", None)

@@ -1,4 +1,4 @@
-"""Kubernetes' logs, events, audit entries, objects and tables say who, what, when and how bad."""
+"""Parsing of Kubernetes logs, events, audit entries, objects and kubectl output."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ KLOG = "0305 07:01:09.250000       1 a.go:7] "
 
 
 def said(line: str) -> LogRecord:
-    found = Kubernetes().line(line)
-    assert found is not None
-    return found
+    record = Kubernetes().line(line)
+    assert record is not None
+    return record
 
 
 def read(text: str) -> list[Piece]:
@@ -39,7 +39,7 @@ def when(found: LogRecord) -> tuple[str, str] | None:
 
 
 @pytest.mark.parametrize(
-    ("message", "kind", "of", "fields"),
+    ("message", "kind", "subject", "fields"),
     [
         (
             "successfully acquired lease kube-system/kube-scheduler",
@@ -95,27 +95,27 @@ def when(found: LogRecord) -> tuple[str, str] | None:
         ('"Updated" count=3', "", "", {"count": "3"}),
     ],
 )
-def test_what_is_logged_has_a_kind_and_what_it_is_about(message, kind, of, fields):
-    found = said("E" + KLOG + message)
-    assert (found.kind, found.of, when(found)) == (kind, of, ("2000-03-05 07:01:09.250", "year"))
-    assert {name: found.fields[name] for name in fields} == fields
+def test_what_is_logged_has_a_kind_and_what_it_is_about(message, kind, subject, fields):
+    record = said("E" + KLOG + message)
+    assert (record.kind, record.of, when(record)) == (kind, subject, ("2000-03-05 07:01:09.250", "year"))
+    assert {name: record.fields[name] for name in fields} == fields
 
 
 def test_the_error_is_told_with_the_message_and_names_who_refused():
-    found = said(
+    record = said(
         "W"
         + KLOG
         + '"Watch failed" err="Get \\"https://a\\": dial tcp 192.0.2.1:1: connect: connection refused" n=1'
     )
     assert (
-        found.text == 'Watch failed: Get "https://a": dial tcp 192.0.2.1:1: connect: connection refused, n 1'
+        record.text == 'Watch failed: Get "https://a": dial tcp 192.0.2.1:1: connect: connection refused, n 1'
     )
-    assert (found.kind, found.level, found.fields["peer"]) == ("refused", "warning", "192.0.2.1:1")
+    assert (record.kind, record.level, record.fields["peer"]) == ("refused", "warning", "192.0.2.1:1")
 
 
 def test_a_fatal_line_is_a_crash_with_its_cause():
-    found = said("F" + KLOG + "cannot start: open /a: no space left on device")
-    assert (found.kind, found.level, found.fields["cause"]) == ("crash", "critical", "nospace")
+    record = said("F" + KLOG + "cannot start: open /a: no space left on device")
+    assert (record.kind, record.level, record.fields["cause"]) == ("crash", "critical", "nospace")
 
 
 def test_the_source_file_tells_the_program():
@@ -125,20 +125,20 @@ def test_the_source_file_tells_the_program():
 
 def test_a_trace_is_one_record_that_says_how_long_it_took():
     text = 'Trace[77]: "Update" url:/api (05-Mar-2026 07:01:07.250) (total time: 2001ms):\nTrace[77]: ---"Written" 9ms'
-    (piece,) = read(f"I{KLOG}{text}\nTrace[77]: [2.001s] [2.001s] END")
-    assert (piece.said.kind, piece.said.took, piece.lines) == ("slow", 2.001, 3)
+    (located,) = read(f"I{KLOG}{text}\nTrace[77]: [2.001s] [2.001s] END")
+    assert (located.said.kind, located.said.took, located.lines) == ("slow", 2.001, 3)
 
 
 def test_a_value_over_several_lines_is_whole():
-    (piece,) = read(f'I{KLOG}"done" out=<\n\tfirst\n\tsecond\n > pod="x/a-0"')
-    assert (piece.said.fields["out"], piece.said.of) == ("first\nsecond", "pod/a-0")
+    (located,) = read(f'I{KLOG}"done" out=<\n\tfirst\n\tsecond\n > pod="x/a-0"')
+    assert (located.said.fields["out"], located.said.of) == ("first\nsecond", "pod/a-0")
 
 
 @pytest.mark.parametrize("ts", [1772694069250.5, 1772694069.2505, "2026-03-05T07:01:09.250Z"])
 def test_klog_as_json_has_no_level(ts):
     item = {"ts": ts, "caller": "kubelet/kubelet.go:7", "msg": "Failed to update lease", "err": "i/o timeout"}
-    (found,) = items(item)
-    assert (found.program, found.level, found.kind, when(found)) == (
+    (record,) = items(item)
+    assert (record.program, record.level, record.kind, when(record)) == (
         "kubelet",
         "error",
         "lease",
@@ -147,13 +147,17 @@ def test_klog_as_json_has_no_level(ts):
 
 
 def test_lines_of_controllers_are_read_with_their_fields():
-    (piece,) = read(
+    (located,) = read(
         '2026-03-05T07:01:09Z\tERROR\tReconciler error\t{"name": "a", "error": "x509: certificate has expired"}\n'
         "example.io/pkg/controller.(*Controller).Start\n\t/go/controller.go:7\n"
     )
-    assert (piece.said.kind, piece.said.level, piece.said.fields["name"]) == ("certificate", "error", "a")
-    assert piece.said.text == "Reconciler error: x509: certificate has expired, name a"
-    assert piece.lines == 3
+    assert (located.said.kind, located.said.level, located.said.fields["name"]) == (
+        "certificate",
+        "error",
+        "a",
+    )
+    assert located.said.text == "Reconciler error: x509: certificate has expired, name a"
+    assert located.lines == 3
 
 
 @pytest.mark.parametrize(
@@ -193,7 +197,7 @@ ABOUT = {"kind": "Pod", "name": "a-0", "namespace": "x"}
 )
 @pytest.mark.parametrize("family", [("involvedObject", "message"), ("regarding", "note")])
 def test_an_event_is_dated_by_whichever_stamps_it_has(item, stamps, family):
-    found = items(
+    records = items(
         {
             **item,
             family[0]: ABOUT,
@@ -202,9 +206,11 @@ def test_an_event_is_dated_by_whichever_stamps_it_has(item, stamps, family):
             "type": "Warning",
         }
     )
-    assert [str(when(one))[19:25] for one in found] == stamps
-    assert {(one.kind, one.of, one.level) for one in found} == {("unhealthy", "pod/a-0", "warning")}
-    assert found[-1].text.startswith("pod a-0: Unhealthy: Readiness probe failed")
+    assert [str(when(record))[19:25] for record in records] == stamps
+    assert {(record.kind, record.of, record.level) for record in records} == {
+        ("unhealthy", "pod/a-0", "warning")
+    }
+    assert records[-1].text.startswith("pod a-0: Unhealthy: Readiness probe failed")
 
 
 def test_an_event_is_the_same_wherever_it_is_written():
@@ -213,10 +219,10 @@ def test_an_event_is_the_same_wherever_it_is_written():
     logged = f"{reference}: type: 'Normal' reason: 'DeletingNode' {message}"
     structured = f'"Event occurred" object="node-a" kind="Node" type="Normal" reason="DeletingNode" message="{message}"'
     table = f"LAST SEEN   TYPE   REASON   OBJECT   MESSAGE\n3m2s   Normal   DeletingNode   node/node-a   {message}"
-    alone = f"3m2s   Normal   DeletingNode   node/node-a   {message}"
-    for text in (logged, f"I{KLOG}{logged}", f"I{KLOG}{structured}", table, alone):
-        (piece,) = read(text)
-        assert (piece.said.kind, piece.said.of, piece.said.text) == (
+    headerless_row = f"3m2s   Normal   DeletingNode   node/node-a   {message}"
+    for text in (logged, f"I{KLOG}{logged}", f"I{KLOG}{structured}", table, headerless_row):
+        (located,) = read(text)
+        assert (located.said.kind, located.said.of, located.said.text) == (
             "deleted",
             "node-a",
             f"node node-a: DeletingNode: {message}",
@@ -224,12 +230,12 @@ def test_an_event_is_the_same_wherever_it_is_written():
 
 
 def test_a_table_of_events_has_ages_and_no_time():
-    (piece,) = read(
+    (located,) = read(
         "LAST SEEN   TYPE   REASON   OBJECT   MESSAGE\n"
         "2m58s (x3 over 4m28s)   Warning   BackOff   pod/a-0   Back-off restarting"
     )
-    assert (piece.said.kind, piece.said.stamp) == ("crash", None)
-    assert {name: piece.said.fields[name] for name in ("age", "count", "first_age")} == {
+    assert (located.said.kind, located.said.stamp) == ("crash", None)
+    assert {name: located.said.fields[name] for name in ("age", "count", "first_age")} == {
         "age": 178,
         "count": 3,
         "first_age": 268,
@@ -248,14 +254,14 @@ def audit(verb: str, uri: str, code: int = 200, **more: Any) -> LogRecord:
         "requestReceivedTimestamp": "2026-03-05T07:01:09.250000Z",
         "stageTimestamp": "2026-03-05T07:01:09.750000Z",
     }
-    (found,) = items(
+    (record,) = items(
         {**entry, **times, "user": {"username": "eve"}, "responseStatus": {"code": code}, **more}
     )
-    return found
+    return record
 
 
 @pytest.mark.parametrize(
-    ("found", "kind", "of", "text"),
+    ("record", "kind", "subject", "text"),
     [
         (audit("delete", "/api/v1/nodes/node-a"), "deleted", "node-a", "eve deleted node node-a"),
         (
@@ -287,10 +293,10 @@ def audit(verb: str, uri: str, code: int = 200, **more: Any) -> LogRecord:
         ),
     ],
 )
-def test_the_audit_log_says_who_did_what(found, kind, of, text):
-    assert (found.kind, found.of, found.text, found.fields["actor"], found.took) == (
+def test_the_audit_log_says_who_did_what(record, kind, subject, text):
+    assert (record.kind, record.of, record.text, record.fields["actor"], record.took) == (
         kind,
-        of,
+        subject,
         text,
         "eve",
         0.5,
@@ -298,16 +304,16 @@ def test_the_audit_log_says_who_did_what(found, kind, of, text):
 
 
 def test_an_audit_entry_that_was_cut_says_what_is_whole():
-    whole = {
+    entry = {
         "kind": "Event",
         "apiVersion": "audit.k8s.io/v1",
         "auditID": "1",
         "requestURI": "/api/v1/nodes/node-a",
     }
-    (piece,) = read(
-        json.dumps({**whole, "verb": "delete", "user": {"username": "eve", "groups": ["a"]}})[:-15]
+    (located,) = read(
+        json.dumps({**entry, "verb": "delete", "user": {"username": "eve", "groups": ["a"]}})[:-15]
     )
-    assert (piece.said.text, piece.said.stamp) == ("eve asked to delete node node-a", None)
+    assert (located.said.text, located.said.stamp) == ("eve asked to delete node node-a", None)
 
 
 POD = {
@@ -351,32 +357,40 @@ status:
 
 
 def test_a_pod_says_how_it_stands_and_how_it_ended_before():
-    stands, ended = items(POD)
-    assert (stands.kind, stands.stamp, stands.fields["restarts"]) == ("state", None, 4)
-    assert stands.text == "pod a-0 on node-a: Running, CrashLoopBackOff, 0 of 1 ready, 4 restarts"
-    assert (ended.kind, ended.of, when(ended)) == ("oom-kill", "pod/a-0", ("2026-03-05 07:01:09.000", ""))
+    state, terminated = items(POD)
+    assert (state.kind, state.stamp, state.fields["restarts"]) == ("state", None, 4)
+    assert state.text == "pod a-0 on node-a: Running, CrashLoopBackOff, 0 of 1 ready, 4 restarts"
+    assert (terminated.kind, terminated.of, when(terminated)) == (
+        "oom-kill",
+        "pod/a-0",
+        ("2026-03-05 07:01:09.000", ""),
+    )
 
 
 def test_a_node_says_since_when_nobody_has_heard_of_it():
-    stands, since = [piece.said for piece in read(NODE)]
-    assert (stands.kind, stands.fields["ready"], stands.fields["cordoned"]) == ("state", "Unknown", True)
-    assert (since.kind, since.of, when(since)) == ("unhealthy", "node-a", ("2026-03-05 07:01:09.000", ""))
+    state, transition = [located.said for located in read(NODE)]
+    assert (state.kind, state.fields["ready"], state.fields["cordoned"]) == ("state", "Unknown", True)
+    assert (transition.kind, transition.of, when(transition)) == (
+        "unhealthy",
+        "node-a",
+        ("2026-03-05 07:01:09.000", ""),
+    )
 
 
 def test_documents_that_three_dashes_part_are_read_one_by_one():
-    pieces = Pieces([Kubernetes()])
-    found = list(pieces.read(io.BytesIO(f"{NODE}---\n{NODE}".encode())))
-    assert [piece.line for piece in found] == [1, 1, 15, 15]
-    assert pieces.tally.not_understood == 0
+    parser = Pieces([Kubernetes()])
+    records = list(parser.read(io.BytesIO(f"{NODE}---\n{NODE}".encode())))
+    assert [located.line for located in records] == [1, 1, 15, 15]
+    assert parser.tally.not_understood == 0
 
 
 def test_a_lease_is_as_old_as_its_last_renewal():
     spec = {"holderIdentity": "node-a", "renewTime": "2026-03-05T07:01:09.250000Z"}
     meta = {"name": "node-a", "namespace": "kube-node-lease"}
-    (found,) = items(
+    (record,) = items(
         {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": meta, "spec": spec}
     )
-    assert (found.of, found.fields["holder"], when(found)) == (
+    assert (record.of, record.fields["holder"], when(record)) == (
         "node-a",
         "node-a",
         ("2026-03-05 07:01:09.250", ""),
@@ -405,10 +419,10 @@ Events:
 
 
 def test_a_description_says_what_the_object_says():
-    stands, ended, event = read(DESCRIBED)
-    known = [items(POD)[0].text, items(POD)[1].text]
-    assert [stands.said.text, ended.said.text] == known
-    assert when(ended.said) == ("2026-03-05 07:01:09.000", "")
+    state, terminated, event = read(DESCRIBED)
+    expected_texts = [items(POD)[0].text, items(POD)[1].text]
+    assert [state.said.text, terminated.said.text] == expected_texts
+    assert when(terminated.said) == ("2026-03-05 07:01:09.000", "")
     assert (event.said.kind, event.said.of, event.said.fields["count"], event.line) == (
         "crash",
         "pod/a-0",
@@ -418,7 +432,7 @@ def test_a_description_says_what_the_object_says():
 
 
 @pytest.mark.parametrize(
-    ("table", "of", "level", "fields"),
+    ("table", "subject", "level", "fields"),
     [
         (
             "NAME   READY   STATUS   RESTARTS   AGE\na-0   0/1   Running   4 (5m ago)   6d14h",
@@ -440,21 +454,26 @@ def test_a_description_says_what_the_object_says():
         ),
     ],
 )
-def test_a_table_says_how_things_stood_at_a_time_that_it_does_not_say(table, of, level, fields):
-    (piece,) = read(table)
-    assert (piece.said.kind, piece.said.of, piece.said.level, piece.said.stamp) == ("state", of, level, None)
-    assert {name: piece.said.fields[name] for name in fields} == fields
+def test_a_table_says_how_things_stood_at_a_time_that_it_does_not_say(table, subject, level, fields):
+    (located,) = read(table)
+    assert (located.said.kind, located.said.of, located.said.level, located.said.stamp) == (
+        "state",
+        subject,
+        level,
+        None,
+    )
+    assert {name: located.said.fields[name] for name in fields} == fields
 
 
 def test_a_command_under_a_table_is_no_row_of_it():
-    pieces = read(
+    records = read(
         "NAME          STATUS   ROLES   AGE   VERSION\nnode-a        Ready    <none>  6d    v1\n$ kubectl get svc -A"
     )
-    assert [piece.said.kind for piece in pieces] == ["state", "command"]
+    assert [located.said.kind for located in records] == ["state", "command"]
 
 
 @pytest.mark.parametrize(
-    ("line", "kind", "of"),
+    ("line", "kind", "subject"),
     [
         ('node "node-a" deleted', "deleted", "node-a"),
         ("node/node-a cordoned", "change", "node-a"),
@@ -480,8 +499,8 @@ def test_a_command_under_a_table_is_no_row_of_it():
         ),
     ],
 )
-def test_what_is_printed_says_what_was_done_or_why_not(line, kind, of):
-    assert (said(line).kind, said(line).of) == (kind, of)
+def test_what_is_printed_says_what_was_done_or_why_not(line, kind, subject):
+    assert (said(line).kind, said(line).of) == (kind, subject)
 
 
 @pytest.mark.parametrize(
@@ -544,17 +563,17 @@ TREES = st.recursive(
 )
 def test_no_object_is_too_spoiled_to_be_read(kind, item, data):
     key = data.draw(st.sampled_from(["apiVersion", "involvedObject", "auditID", "description", "ts"]))
-    for found in (
+    for record in (
         Kubernetes().item({"kind": kind, "verb": "a", "msg": 1, "caller": 2, **item, key: data.draw(TREES)})
         or ()
     ):
-        assert isinstance(found.text, str)
+        assert isinstance(record.text, str)
 
 
 @pytest.mark.parametrize(("word", "level"), [("ERROR", "error"), (" WARN", "warning"), ("INF", "info")])
 def test_the_level_may_stand_behind_the_time(word: str, level: str) -> None:
-    found = said(f"2026/05/02 03:04:05 {word} hm")
-    assert (found.text, found.level) == ("hm", level)
+    record = said(f"2026/05/02 03:04:05 {word} hm")
+    assert (record.text, record.level) == ("hm", level)
 
 
 def test_a_controller_may_log_json_with_a_level() -> None:
@@ -564,10 +583,10 @@ def test_a_controller_may_log_json_with_a_level() -> None:
         "logger": "controller",
         "message": "no machine",
     }
-    (found,) = Kubernetes().item({**line, "error": "none left"}) or ()
-    assert (found.text, found.level, found.program) == (
+    (record,) = Kubernetes().item({**line, "error": "none left"}) or ()
+    assert (record.text, record.level, record.program) == (
         "no machine: none left",
         "error",
         "controller-runtime",
     )
-    assert found.stamp
+    assert record.stamp

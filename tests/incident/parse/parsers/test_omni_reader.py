@@ -1,4 +1,4 @@
-"""Omni: what it did to a cluster, who asked for it, and what its pages show of the machines' logs."""
+"""Parsing of Omni's server log, audit log, web UI text and omnictl output."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from meshlab.incident.parse.records import Piece, Pieces
 
 
 def pieces(text: str) -> list[Piece]:
-    reading = Pieces(READERS)
-    found = list(reading.read(io.BytesIO(text.encode())))
-    assert reading.tally.listed == []
-    return found
+    parser = Pieces(READERS)
+    records = list(parser.read(io.BytesIO(text.encode())))
+    assert parser.tally.listed == []
+    return records
 
 
 def read(text: str) -> list[LogRecord]:
-    return [piece.said for piece in pieces(text)]
+    return [located.said for located in pieces(text)]
 
 
 def logged(msg: str, **more: object) -> str:
@@ -39,36 +39,38 @@ def logged(msg: str, **more: object) -> str:
 
 
 def test_a_member_that_omni_removes_is_the_gravest_thing_it_can_say() -> None:
-    (said,) = read(logged("etcd audit: removed orphan", cluster="prod", id="5d00ab"))
-    assert (said.kind, said.level, said.fields["member"]) == ("membership", "critical", "5d00ab")
-    assert said.stamp is not None and said.stamp.seconds == 1777691045.25
+    (record,) = read(logged("etcd audit: removed orphan", cluster="prod", id="5d00ab"))
+    assert (record.kind, record.level, record.fields["member"]) == ("membership", "critical", "5d00ab")
+    assert record.stamp is not None and record.stamp.seconds == 1777691045.25
 
 
 def test_omnis_own_etcd_is_not_the_clusters() -> None:
     line = logged("5d became leader at term 4").replace('"component":', '"component": "server", "component":')
-    (said,) = read(line.replace("omni_runtime", "embedded_etcd"))
-    assert (said.program, said.kind) == ("omni", "")
+    (record,) = read(line.replace("omni_runtime", "embedded_etcd"))
+    assert (record.program, record.kind) == ("omni", "")
 
 
 def test_a_line_behind_the_name_of_its_container_is_read() -> None:
-    (piece,) = pieces(
+    (located,) = pieces(
         "omni  | " + logged("peer(aB3x) - Failed to send handshake initiation: no known endpoint")
     )
-    assert (piece.said.kind, piece.outer[0].program) == ("peer-lost", "omni")
+    assert (located.said.kind, located.outer[0].program) == ("peer-lost", "omni")
 
 
 def test_an_object_that_a_terminal_broke_is_one() -> None:
     line = logged("teardown cluster machine", machine="m-1")
-    (piece,) = pieces(line[:70] + "\n" + line[70:] + "\n")
-    assert (piece.said.kind, piece.said.of, piece.lines) == ("change", "m-1", 2)
+    (located,) = pieces(line[:70] + "\n" + line[70:] + "\n")
+    assert (located.said.kind, located.said.of, located.lines) == ("change", "m-1", 2)
 
 
 def test_a_service_line_as_a_page_shows_it_is_that_services_own() -> None:
     gone = "the member has been permanently removed from the cluster"
-    (piece,) = pieces(f"[warn] server error caller=etcdserver/server.go:9 error={gone}")
-    assert (piece.said.program, piece.said.kind, piece.said.stamp) == ("etcd", "membership", None)
-    (said,) = read("[error] controller failed controller=k8s.NodeApplyController error=dial tcp: i/o timeout")
-    assert (said.program, said.kind) == ("talos", "timeout")
+    (located,) = pieces(f"[warn] server error caller=etcdserver/server.go:9 error={gone}")
+    assert (located.said.program, located.said.kind, located.said.stamp) == ("etcd", "membership", None)
+    (record,) = read(
+        "[error] controller failed controller=k8s.NodeApplyController error=dial tcp: i/o timeout"
+    )
+    assert (record.program, record.kind) == ("talos", "timeout")
 
 
 @pytest.mark.parametrize(
@@ -84,15 +86,15 @@ def test_a_service_line_as_a_page_shows_it_is_that_services_own() -> None:
 def test_a_pages_date_counts_as_far_as_it_can_be_told(
     date: str, seconds: float, lacks: str, between: str
 ) -> None:
-    (piece,) = pieces(f"{date}{between}[talos] service[etcd](Running): Health check successful\n")
-    assert piece.said.kind == "healthy"
-    assert piece.outer[0].stamp is not None
-    assert piece.outer[0].stamp[::2] == (seconds, lacks)
+    (located,) = pieces(f"{date}{between}[talos] service[etcd](Running): Health check successful\n")
+    assert located.said.kind == "healthy"
+    assert located.outer[0].stamp is not None
+    assert located.outer[0].stamp[::2] == (seconds, lacks)
 
 
 def test_a_date_of_1970_is_none() -> None:
-    (piece,) = pieces("01/01/1970 00:01:05\n[talos] setting hostname\n")
-    assert (piece.said.stamp, piece.outer[0].stamp) == (None, None)
+    (located,) = pieces("01/01/1970 00:01:05\n[talos] setting hostname\n")
+    assert (located.said.stamp, located.outer[0].stamp) == (None, None)
 
 
 def audited(kind: str, **more: object) -> str:
@@ -132,9 +134,9 @@ DELETE = {"full_method_name": "DELETE /api/v1/nodes/m1", "command": "kubectl del
     ],
 )
 def test_the_audit_log_says_who_did_what(line: str, kind: str, text: str) -> None:
-    (said,) = read(line)
-    assert (said.kind, said.text) == (kind, text)
-    assert said.stamp is not None and said.stamp.seconds == 1777691045.25
+    (record,) = read(line)
+    assert (record.kind, record.text) == (kind, text)
+    assert record.stamp is not None and record.stamp.seconds == 1777691045.25
 
 
 STATUS = """\
@@ -155,8 +157,8 @@ spec:
 
 
 def test_a_machines_status_is_told_in_words_where_omni_has_numbers() -> None:
-    (said,) = read(STATUS)
-    assert (said.of, said.fields["stage"], said.fields["cluster"], said.level) == (
+    (record,) = read(STATUS)
+    assert (record.of, record.fields["stage"], record.fields["cluster"], record.level) == (
         "master-2",
         "rebooting",
         "prod",
@@ -170,7 +172,7 @@ def test_the_tree_of_a_cluster_says_what_is_not_ready() -> None:
         "├── Load Balancer Ready\n"
         '│   └── Machine "m-1" "master-2" REBOOTING Not Ready\n'
     )
-    assert [said.level for said in (cluster, balancer, machine)] == ["warning", "info", "warning"]
+    assert [record.level for record in (cluster, balancer, machine)] == ["warning", "info", "warning"]
     assert cluster.fields == {"cluster": "prod", "phase": "RUNNING"}
 
 

@@ -1,4 +1,4 @@
-"""What meshlab wrote itself: read by the same readers as everything else, written here by what writes it."""
+"""Parsing of the samples, journals and Talos events that meshlab writes."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from meshlab.incident.parse.records import Piece, Pieces
 
 
 def pieces(data: bytes) -> list[Piece]:
-    reading = Pieces(READERS)
-    found = list(reading.read(io.BytesIO(data)))
-    assert reading.tally.listed == []
-    return found
+    parser = Pieces(READERS)
+    records = list(parser.read(io.BytesIO(data)))
+    assert parser.tally.listed == []
+    return records
 
 
 def test_samples_count_from_the_moment_that_their_file_names(tmp_path: Path) -> None:
@@ -28,8 +28,8 @@ def test_samples_count_from_the_moment_that_their_file_names(tmp_path: Path) -> 
         with SampleLog(tmp_path / "s", epoch=epoch, interval=0.5, topology="hybrid") as log:
             log.append(Sample("etcd", "master-1", 1.0, 3.5, "silent", error="no answer within 2 s"))
             log.close(9.0)
-        begun, sample, ended = (piece.said for piece in pieces((tmp_path / "s").read_bytes()))
-        assert [said.stamp and said.stamp.seconds - epoch for said in (begun, sample, ended)] == [
+        started, sample, ended = (located.said for located in pieces((tmp_path / "s").read_bytes()))
+        assert [record.stamp and record.stamp.seconds - epoch for record in (started, sample, ended)] == [
             0.0,
             3.5,
             9.0,
@@ -47,8 +47,8 @@ def test_a_sample_without_its_files_first_line_has_no_time() -> None:
         "outcome": "answered",
         "answer": {"term": 4},
     }
-    (piece,) = pieces(json.dumps(line).encode())
-    assert (piece.said.stamp, piece.said.text) == (None, "etcd of a answered: term 4")
+    (located,) = pieces(json.dumps(line).encode())
+    assert (located.said.stamp, located.said.text) == (None, "etcd of a answered: term 4")
 
 
 def record(kind: str, time: float, text: str = "") -> dict[str, Any]:
@@ -64,11 +64,11 @@ def record(kind: str, time: float, text: str = "") -> dict[str, Any]:
 
 def test_steps_of_the_journal_stand_at_their_own_lines() -> None:
     records = [record("intent", 5.25), record("progress", 6.0, "waiting"), record("failed", 7.0, "no quorum")]
-    begun, waiting, failed = pieces(json.dumps(records, indent=0).encode())
-    assert (begun.said.text, begun.said.kind, begun.line) == ("step reboot/master-1 begun", "step", 2)
+    started, waiting, failed = pieces(json.dumps(records, indent=0).encode())
+    assert (started.said.text, started.said.kind, started.line) == ("step reboot/master-1 begun", "step", 2)
     assert (waiting.said.kind, waiting.line) == ("", 10)
     assert (failed.said.level, failed.said.text) == ("error", "step reboot/master-1 failed: no quorum")
-    assert begun.said.stamp is not None and begun.said.stamp.seconds == 5.25
+    assert started.said.stamp is not None and started.said.stamp.seconds == 5.25
 
 
 def event(kind: str, data: object) -> dict[str, Any]:
@@ -80,10 +80,10 @@ def test_collected_events_of_a_machine_are_known_to_the_second_of_their_id() -> 
     status = {"stage": "RUNNING", "status": {"ready": False, "unmet_conditions": conditions}}
     service = {"service": "etcd", "action": "FAILED", "message": "exit code 2", "health": {}}
     items = [event("MachineStatusEvent", status), event("ServiceStateEvent", service)]
-    stands, failed = (piece.said for piece in pieces(json.dumps({"items": items}, indent=1).encode()))
-    assert stands.stamp is not None
-    assert (stands.stamp.seconds, stands.stamp.resolution) == (0x4D88E15B, 1.0)
-    assert stands.text == (
+    state, failed = (located.said for located in pieces(json.dumps({"items": items}, indent=1).encode()))
+    assert state.stamp is not None
+    assert (state.stamp.seconds, state.stamp.resolution) == (0x4D88E15B, 1.0)
+    assert state.text == (
         "MachineStatus stage RUNNING status ready False, unmet conditions name services, reason etcd not healthy;"
         " name time, asked for by 0c1d"
     )

@@ -1,4 +1,4 @@
-"""A series is told in stretches; where samples are missing, nothing is known."""
+"""Prometheus series are summarized as segments, and missing samples as gaps."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ NAN = math.nan
 
 
 def series(name: str, *values: float | str, **labels: str) -> list[LogRecord]:
-    """Gives what a series says that has a sample every 10 s from 1000 s on; ``None`` is a missing one."""
-    samples = [[1000 + 10 * place, str(value)] for place, value in enumerate(values) if value != "-"]
-    answer = {"metric": {"__name__": name, "instance": "m1:2381", **labels}, "values": samples}
-    data = {"resultType": "matrix", "result": [answer]}
+    """Parse a series with one sample every 10 s from 1000 s. A dash marks a missing sample."""
+    samples = [[1000 + 10 * index, str(value)] for index, value in enumerate(values) if value != "-"]
+    result = {"metric": {"__name__": name, "instance": "m1:2381", **labels}, "values": samples}
+    data = {"resultType": "matrix", "result": [result]}
     return list(Prometheus().item({"status": "success", "data": data}) or ())
 
 
 @pytest.mark.parametrize(
-    ("values", "told"),
+    ("values", "expected"),
     [
         ((7, 7, 7), [(0, 2, "same")]),
         ((7, 7, 8, 8), [(0, 1, "same"), (2, 3, "same")]),
@@ -36,16 +36,16 @@ def series(name: str, *values: float | str, **labels: str) -> list[LogRecord]:
         ((1, NAN, NAN, 1), [(0, 0, ""), (1, 2, "same"), (3, 3, "")]),
     ],
 )
-def test_a_stretch_lasts_as_long_as_the_value_or_its_direction(values, told):
-    found = stretches([(float(place), float(value)) for place, value in enumerate(values)])
-    assert [(one.begin, one.end, one.way) for one in found] == told
+def test_a_stretch_lasts_as_long_as_the_value_or_its_direction(values, expected):
+    segments = stretches([(float(index), float(value)) for index, value in enumerate(values)])
+    assert [(segment.begin, segment.end, segment.way) for segment in segments] == expected
 
 
 @given(st.lists(st.integers(0, 3).map(float) | st.just(NAN), min_size=1, max_size=40))
 def test_stretches_hold_every_sample_and_follow_one_another(values):
-    found = list(stretches([(float(place), value) for place, value in enumerate(values)]))
-    assert (found[0].begin, found[-1].end) == (0.0, len(values) - 1.0)
-    assert all(0 <= after.begin - one.end <= 1 for one, after in pairwise(found))
+    segments = list(stretches([(float(index), value) for index, value in enumerate(values)]))
+    assert (segments[0].begin, segments[-1].end) == (0.0, len(values) - 1.0)
+    assert all(0 <= after.begin - segment.end <= 1 for segment, after in pairwise(segments))
 
 
 def test_missing_samples_are_a_gap_and_not_a_change():
@@ -57,7 +57,7 @@ def test_missing_samples_are_a_gap_and_not_a_change():
 
 
 def test_one_sample_that_is_late_is_no_gap():
-    assert [said.kind for said in series("etcd_server_has_leader", 1, 1, "-", 1, 1)] == ["sample"]
+    assert [record.kind for record in series("etcd_server_has_leader", 1, 1, "-", 1, 1)] == ["sample"]
 
 
 @pytest.mark.parametrize(
@@ -83,12 +83,12 @@ def test_one_sample_that_is_late_is_no_gap():
     ],
 )
 def test_metrics_that_decide_say_what_they_mean(name, values, kinds):
-    assert [said.kind for said in series(name, *values)] == kinds
+    assert [record.kind for record in series(name, *values)] == kinds
 
 
 def test_a_metric_whose_value_is_a_time_says_when_it_was():
-    (said,) = series("process_start_time_seconds", 777.25, 777.25)
-    assert (said.kind, said.stamp, said.of) == ("started", (777.25, 1.0, ""), "m1:2381")
+    (record,) = series("process_start_time_seconds", 777.25, 777.25)
+    assert (record.kind, record.stamp, record.of) == ("started", (777.25, 1.0, ""), "m1:2381")
 
 
 def test_an_alert_that_is_silent_is_no_gap():
@@ -107,9 +107,9 @@ def test_an_alert_that_is_silent_is_no_gap():
     ],
 )
 def test_text_has_a_time_only_where_one_is_written(line, value, seconds):
-    said = Prometheus().line(line)
-    assert said is not None
-    assert (said.fields["value"], said.stamp and said.stamp.seconds) == (value, seconds)
+    record = Prometheus().line(line)
+    assert record is not None
+    assert (record.fields["value"], record.stamp and record.stamp.seconds) == (value, seconds)
 
 
 def test_two_words_are_no_metric():
@@ -136,10 +136,10 @@ ANSWERS = [
 ]
 
 
-@pytest.mark.parametrize(("place", "kind"), [(3, "unhealthy"), (4, "unhealthy")])
-def test_alerts_and_targets_are_read_too(place, kind):
-    (said,) = Prometheus().item(ANSWERS[place]) or ()
-    assert said.kind == kind
+@pytest.mark.parametrize(("index", "kind"), [(3, "unhealthy"), (4, "unhealthy")])
+def test_alerts_and_targets_are_read_too(index, kind):
+    (record,) = Prometheus().item(ANSWERS[index]) or ()
+    assert record.kind == kind
 
 
 @given(spoiled(['node_memory_free{instance="m1:9100"} 9.6e+09 1772694069250', "# HELP up Whether", "up 1"]))

@@ -11,10 +11,13 @@ RECORDS = [
     system_record("KubeSpanPeer", "worker-1", Health("down", "down"), "Talos", node="master-1"),
     system_record("EtcdMember", "master-1", Health("up", "voter"), "Talos", node="master-1", **MEMBER),
 ]
-LINES = [{"kind": one.kind, "file": one.file, "line": 0, "detail": 3, "data": one.data} for one in RECORDS]
+LINES = [
+    {"kind": record.kind, "file": record.file, "line": 0, "detail": 3, "data": record.data}
+    for record in RECORDS
+]
 
 
 @pytest.mark.parametrize(("line", "kinds"), [(0, ["sealed"]), (1, ["mesh"]), (2, ["state", "membership"])])
 def test_a_saved_record_has_the_kind_of_its_original_output(line, kinds):
-    [reader] = [one for one in READERS if one.name == "snapshot"]
+    [reader] = [parser for parser in READERS if parser.name == "snapshot"]
     assert [record.kind for record in reader.item(LINES[line])] == kinds

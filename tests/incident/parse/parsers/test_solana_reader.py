@@ -1,4 +1,4 @@
-"""A validator's log is mostly measurements; what stops it stands between them, often without a time."""
+"""Parsing of Solana validator messages, datapoints, panics and RPC responses."""
 
 from __future__ import annotations
 
@@ -54,29 +54,29 @@ LINES = {
 
 
 def said(line: str) -> LogRecord:
-    found = Solana().line(line)
-    assert found is not None
-    return found
+    record = Solana().line(line)
+    assert record is not None
+    return record
 
 
-@pytest.mark.parametrize(("line", "kind", "fields"), [(line, *told) for line, told in LINES.items()])
+@pytest.mark.parametrize(("line", "kind", "fields"), [(line, *expected) for line, expected in LINES.items()])
 def test_what_decides_has_a_kind_and_its_numbers(line, kind, fields):
-    found = said(line)
-    assert found.kind == kind
-    assert {name: found.fields.get(name) for name in fields} == fields
+    record = said(line)
+    assert record.kind == kind
+    assert {name: record.fields.get(name) for name in fields} == fields
 
 
 def test_a_measurement_of_no_note_still_says_where_the_node_is():
-    found = said(BEGIN + 'datapoint: bank_frozen slot=1000i hash="ab"')
-    assert (found.kind, found.fields, found.program) == ("", {"slot": 1000}, "solana")
-    assert found.stamp == (1_772_694_069.250000001, 1e-9, "")
+    record = said(BEGIN + 'datapoint: bank_frozen slot=1000i hash="ab"')
+    assert (record.kind, record.fields, record.program) == ("", {"slot": 1000}, "solana")
+    assert record.stamp == (1_772_694_069.250000001, 1e-9, "")
 
 
 def test_what_took_long_began_so_long_before():
-    found = said(
+    record = said(
         BEGIN + "ledger processed in 2 minutes, 3 seconds, 500 ms and 9 ns. root slot is 1000, 2 banks: 1"
     )
-    assert (found.took, found.fields["slot"]) == (123.5, 1000)
+    assert (record.took, record.fields["slot"]) == (123.5, 1000)
 
 
 @pytest.mark.parametrize(
@@ -89,12 +89,12 @@ def test_what_took_long_began_so_long_before():
 )
 def test_a_panic_is_one_record_without_a_time(panic):
     text = f"{BEGIN}hm\n\n{panic}stack backtrace:\n   0: rust_begin_unwind\n             at /rustc/x\n{BEGIN}hm\n"
-    pieces = Pieces([Solana()])
-    before, crash, after = pieces.read(io.BytesIO(text.encode()))
+    parser = Pieces([Solana()])
+    before, crash, after = parser.read(io.BytesIO(text.encode()))
     assert (before.said.text, after.said.text) == ("hm", "hm")
     assert (crash.said.kind, crash.said.text, crash.said.stamp) == ("crash", "panic in solPoh: no luck", None)
     assert crash.said.fields["place"] == "core/src/poh.rs:7:9"
-    assert pieces.tally.not_understood == 0
+    assert parser.tally.not_understood == 0
 
 
 def test_memory_that_cannot_be_mapped_is_a_limit_on_maps():
@@ -129,8 +129,8 @@ ANSWERS = [
 
 @pytest.mark.parametrize(("answer", "kind"), ANSWERS)
 def test_an_answer_of_the_api_has_no_time(answer, kind):
-    (found,) = Solana().item({"jsonrpc": "2.0", "id": 1, **answer}) or ()
-    assert (found.kind, found.stamp) == (kind, None)
+    (record,) = Solana().item({"jsonrpc": "2.0", "id": 1, **answer}) or ()
+    assert (record.kind, record.stamp) == (kind, None)
 
 
 @given(spoiled([*LINES, "thread 'a' panicked at b.rs:1:2:\nc\nnote: d"]))

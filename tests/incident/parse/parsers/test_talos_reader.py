@@ -1,4 +1,4 @@
-"""Talos machines in their own words, and what talosctl prints of them."""
+"""Parsing of Talos logs and talosctl output."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ KERNEL = f"{NODE}: user: warning: [2026-05-02T03:04:05.250118Z]: [talos] "
 
 
 def pieces(text: str) -> list[Piece]:
-    reading = Pieces(READERS)
-    found = list(reading.read(io.BytesIO(text.encode())))
-    assert reading.tally.listed == []
-    return found
+    parser = Pieces(READERS)
+    records = list(parser.read(io.BytesIO(text.encode())))
+    assert parser.tally.listed == []
+    return records
 
 
 def read(text: str) -> list[LogRecord]:
-    return [piece.said for piece in pieces(text)]
+    return [located.said for located in pieces(text)]
 
 
 @pytest.mark.parametrize(
@@ -54,19 +54,19 @@ def read(text: str) -> list[LogRecord]:
     ],
 )
 def test_what_talos_says_is_known_by_kind(message: str, kind: str) -> None:
-    (said,) = read(KERNEL + message)
-    assert (said.kind, said.of, said.program) == (kind, NODE, "talos")
+    (record,) = read(KERNEL + message)
+    assert (record.kind, record.of, record.program) == (kind, NODE, "talos")
 
 
 def test_all_of_talos_words_have_the_priority_warning_so_it_says_nothing() -> None:
-    (said,) = read(KERNEL + "phase var (9/16): 1 tasks(s)")
-    assert said.level == "info"
+    (record,) = read(KERNEL + "phase var (9/16): 1 tasks(s)")
+    assert record.level == "info"
 
 
 def test_the_out_of_memory_controller_kills_what_the_kernel_does_not() -> None:
-    own = '{"component": "controller-runtime", "controller": "runtime.OOMController", "cgroup": "/kubepods/podx"}'
+    fields = '{"component": "controller-runtime", "controller": "runtime.OOMController", "cgroup": "/kubepods/podx"}'
     killed, kernel = read(
-        f"{KERNEL}Sending SIGKILL to cgroup {own}\n"
+        f"{KERNEL}Sending SIGKILL to cgroup {fields}\n"
         "kern:     err: [2026-05-02T03:04:09.1Z]: Out of memory: Killed process 311 (validator) total-vm:9kB, "
         "anon-rss:8kB\n"
     )
@@ -76,20 +76,20 @@ def test_the_out_of_memory_controller_kills_what_the_kernel_does_not() -> None:
 
 
 def test_the_kernels_escapes_are_undone() -> None:
-    (said,) = read(KERNEL + r'controller failed {"error": "Get \x5c"https://127.0.0.1:7445\x5c": EOF"}')
-    assert said.fields["error"] == 'Get "https://127.0.0.1:7445": EOF'
+    (record,) = read(KERNEL + r'controller failed {"error": "Get \x5c"https://127.0.0.1:7445\x5c": EOF"}')
+    assert record.fields["error"] == 'Get "https://127.0.0.1:7445": EOF'
 
 
 def test_a_message_cut_by_the_kernel_keeps_what_there_is_of_its_error() -> None:
-    (said,) = read(
+    (record,) = read(
         KERNEL + 'controller failed {"controller": "x", "error": "x509: certificate has expired or...'
     )
-    assert (said.kind, said.fields["controller"]) == ("certificate", "x")
+    assert (record.kind, record.fields["controller"]) == ("certificate", "x")
 
 
 def test_a_machine_without_a_clock_has_no_time_in_1970() -> None:
-    (said,) = read("user: warning: [1970-01-01T00:00:09.25Z]: [talos] setting hostname")
-    assert said.stamp is None
+    (record,) = read("user: warning: [1970-01-01T00:00:09.25Z]: [talos] setting hostname")
+    assert record.stamp is None
 
 
 def test_a_phase_that_is_done_began_as_long_ago_as_it_took() -> None:
@@ -106,24 +106,24 @@ def test_a_phase_that_is_done_began_as_long_ago_as_it_took() -> None:
     ],
 )
 def test_machineds_log_has_the_time_that_it_has(line: str, lacks: str | None) -> None:
-    (said,) = read(line)
-    assert said.kind == "healthy"
-    assert (said.stamp.lacks if said.stamp else None) == lacks
+    (record,) = read(line)
+    assert record.kind == "healthy"
+    assert (record.stamp.lacks if record.stamp else None) == lacks
 
 
 def test_a_controllers_own_log_is_read_with_its_level() -> None:
-    (said,) = read(
+    (record,) = read(
         '2026-05-02T03:04:05.250Z ERROR controller failed {"controller": "x", "error": "no such file"}'
     )
-    assert (said.level, said.text) == ("error", "controller failed: no such file, controller x")
+    assert (record.level, record.text) == ("error", "controller failed: no such file, controller x")
 
 
 @pytest.mark.parametrize("node", [NODE, "fd00:a:b:2::9", "master-3"])
 def test_the_node_before_a_line_is_a_layer_around_it(node: str) -> None:
-    (piece,) = pieces(
+    (located,) = pieces(
         f'{node}: {{"level":"info","ts":"2026-05-02T03:04:05Z","msg":"5d became leader at term 4"}}   '
     )
-    assert (piece.said.program, piece.said.kind, piece.outer[0].of) == ("etcd", "election", node)
+    assert (located.said.program, located.said.kind, located.outer[0].of) == ("etcd", "election", node)
 
 
 def test_a_time_of_day_is_no_node() -> None:
@@ -133,15 +133,15 @@ def test_a_time_of_day_is_no_node() -> None:
 def test_a_services_line_in_the_log_delivery_is_put_together_again() -> None:
     item = {"msg": "slow fdatasync", "caller": "wal/wal.go:805", "took": "2.5s"}
     item |= {"talos-level": "warn", "talos-service": "etcd", "talos-time": "2026-05-02T03:04:05.25Z"}
-    (said,) = read(json.dumps(item))
-    assert (said.program, said.kind, said.took) == ("etcd", "slow-disk", 2.5)
-    assert said.stamp is not None and said.stamp.seconds == 1777691045.25
+    (record,) = read(json.dumps(item))
+    assert (record.program, record.kind, record.took) == ("etcd", "slow-disk", 2.5)
+    assert record.stamp is not None and record.stamp.seconds == 1777691045.25
 
 
 def test_a_call_of_the_api_says_who_asked() -> None:
     call = "2026/05/02 03:04:05 OK [/machine.MachineService/Reset] 12ms unary Success"
-    (said,) = read(f"{call} (:authority=a;x-forwarded-for=10.9.0.7)")
-    assert (said.kind, said.fields["method"], said.fields["from"]) == ("change", "Reset", "10.9.0.7")
+    (record,) = read(f"{call} (:authority=a;x-forwarded-for=10.9.0.7)")
+    assert (record.kind, record.fields["method"], record.fields["from"]) == ("change", "Reset", "10.9.0.7")
 
 
 def test_talosctl_time_measures_a_clock() -> None:
@@ -187,11 +187,11 @@ def test_a_tunnel_that_never_shook_hands_says_never() -> None:
 
 
 def test_the_table_of_tunnels_says_the_same_without_a_time() -> None:
-    (said,) = read(
+    (record,) = read(
         "NODE       NAMESPACE   TYPE                 ID     VERSION   LABEL      ENDPOINT          STATE     RX   TX\n"
         "10.8.0.4   kubespan    KubeSpanPeerStatus   a2V5   12        worker-9   10.8.0.9:51820    unknown   0    148\n"
     )
-    assert (said.stamp, said.fields["state"], said.fields["sent"]) == (None, "unknown", 148)
+    assert (record.stamp, record.fields["state"], record.fields["sent"]) == (None, "unknown", 148)
 
 
 def test_wireguard_tells_how_long_ago_and_no_key() -> None:
@@ -212,18 +212,18 @@ def test_wireguard_tells_how_long_ago_and_no_key() -> None:
 
 
 def test_the_rules_say_which_addresses_go_into_the_mesh() -> None:
-    (said,) = read(
+    (record,) = read(
         'table inet talos {\n\tchain kubespan_outgoing {\n\t\toifname "lo" accept\n'
         "\t\tip daddr { 10.8.0.2, 10.8.0.4-10.8.0.6 } meta mark set 0x40 accept\n\t}\n}\n"
     )
-    assert (said.kind, said.fields["addresses"]) == ("mesh", ["10.8.0.2", "10.8.0.4-10.8.0.6"])
+    assert (record.kind, record.fields["addresses"]) == ("mesh", ["10.8.0.2", "10.8.0.4-10.8.0.6"])
 
 
 def test_a_secret_resource_tells_nothing_of_its_contents() -> None:
-    (said,) = read(
+    (record,) = read(
         "metadata:\n    type: EtcdRootSecrets.secrets.talos.dev\n    id: etcd\nspec:\n    etcdCA: hush\n    key: hush\n"
     )
-    assert "hush" not in f"{said}"
+    assert "hush" not in f"{record}"
 
 
 def test_events_over_two_lines_are_one_each_and_known_to_the_second() -> None:
@@ -240,12 +240,12 @@ def test_events_over_two_lines_are_one_each_and_known_to_the_second() -> None:
 
 
 def test_a_services_form_tells_how_it_stands_and_what_happened() -> None:
-    stands, failed, started = read(
+    state, failed, started = read(
         "NODE     10.8.0.4\nID       etcd\nSTATE    Running\nHEALTH   Fail\n"
         "EVENTS   [Running]: Health check failed: rpc not supported for learner (1m3s ago)\n"
         "         [Running]: Started task etcd (PID 71) for container etcd (2m ago)\n"
     )
-    assert (stands.kind, stands.of, stands.fields["service"]) == ("unhealthy", NODE, "etcd")
+    assert (state.kind, state.of, state.fields["service"]) == ("unhealthy", NODE, "etcd")
     assert (failed.kind, failed.fields["ago"]) == ("unhealthy", 63.0)
     assert (started.kind, started.fields["pid"]) == ("started", 71)
 

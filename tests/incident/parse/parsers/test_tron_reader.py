@@ -1,4 +1,4 @@
-"""java-tron writes times of day only, and much that has no time at all."""
+"""Parsing of java-tron messages, stack traces, peer lists and API responses."""
 
 from __future__ import annotations
 
@@ -40,26 +40,26 @@ def read(text: str) -> list[Piece]:
     return list(Pieces([Tron()]).read(io.BytesIO(text.encode())))
 
 
-@pytest.mark.parametrize(("text", "kind", "fields"), [(text, *told) for text, told in LINES.items()])
+@pytest.mark.parametrize(("text", "kind", "fields"), [(text, *expected) for text, expected in LINES.items()])
 def test_what_decides_has_a_kind_and_its_numbers(text, kind, fields):
-    ((said, *_),) = read(BEGIN + text)
-    assert (said.kind, said.text) == (kind, text)
-    assert {name: said.fields.get(name) for name in fields} == fields
+    ((record, *_),) = read(BEGIN + text)
+    assert (record.kind, record.text) == (kind, text)
+    assert {name: record.fields.get(name) for name in fields} == fields
 
 
 def test_a_line_has_a_time_of_day_and_no_date():
-    ((said, *_),) = read(BEGIN + "hm")
-    assert said.stamp is not None
-    assert (said.stamp.seconds % 86400, said.stamp.lacks) == (7 * 3600 + 69.25, "date")
+    ((record, *_),) = read(BEGIN + "hm")
+    assert record.stamp is not None
+    assert (record.stamp.seconds % 86400, record.stamp.lacks) == (7 * 3600 + 69.25, "date")
 
 
 def test_the_cause_of_an_error_stands_in_its_stack_trace():
     trace = "java.lang.RuntimeException: a\r\n\tat b.C.d(C.java:1)\r\nCaused by: e.F: g\r\n\t... 2 more\r\n"
-    piece, after = read(f"{BEGIN}hm\r\n{trace}07:01:10.250 INFO  [main] [net](A.java:7) next\r\n")
-    assert (piece.lines, piece.said.fields["cause"], after.said.text) == (5, "e.F: g", "next")
-    assert "C.java" not in piece.said.text
-    ((said, *_),) = read(BEGIN + "hm\njava.lang.OutOfMemoryError: Java heap space\n\tat b.C.d(C.java:1)")
-    assert (said.kind, said.level) == ("overload", "critical")
+    located, after = read(f"{BEGIN}hm\r\n{trace}07:01:10.250 INFO  [main] [net](A.java:7) next\r\n")
+    assert (located.lines, located.said.fields["cause"], after.said.text) == (5, "e.F: g", "next")
+    assert "C.java" not in located.said.text
+    ((record, *_),) = read(BEGIN + "hm\njava.lang.OutOfMemoryError: Java heap space\n\tat b.C.d(C.java:1)")
+    assert (record.kind, record.level) == ("overload", "critical")
 
 
 def test_the_list_of_peers_is_one_record_that_says_how_far_the_node_is_behind():
@@ -69,8 +69,8 @@ def test_the_list_of_peers_is_one_record_that_says_how_far_the_node_is_behind():
         "============ Peer stats: all 2, active 1, passive 1\n\n\n"
         f"{peer.format(1)}{peer.format(3)}"
     )
-    (piece,) = read(text)
-    assert (piece.said.kind, piece.said.fields) == ("chain-behind", {"peers": 2, "behind": 300})
+    (located,) = read(text)
+    assert (located.said.kind, located.said.fields) == ("chain-behind", {"peers": 2, "behind": 300})
 
 
 NODE = {
@@ -86,10 +86,10 @@ HEAD = {"blockID": "00ab", "block_header": {"raw_data": {"number": 600, "timesta
 
 
 def test_a_node_says_when_it_was_asked():
-    (said,) = Tron().item(NODE) or ()
-    assert said.stamp is not None
-    assert (said.kind, said.stamp.seconds) == ("chain-behind", 1_772_694_069.25)
-    assert {name: said.fields[name] for name in ("block", "behind", "peers", "version")} == {
+    (record,) = Tron().item(NODE) or ()
+    assert record.stamp is not None
+    assert (record.kind, record.stamp.seconds) == ("chain-behind", 1_772_694_069.25)
+    assert {name: record.fields[name] for name in ("block", "behind", "peers", "version")} == {
         "block": 600,
         "behind": 40,
         "peers": 9,
@@ -98,8 +98,8 @@ def test_a_node_says_when_it_was_asked():
 
 
 def test_the_time_of_a_block_is_not_that_of_the_question():
-    (said,) = Tron().item(HEAD) or ()
-    assert (said.stamp, said.fields) == (None, {"block": 600, "block_time_s": 1_772_694_066})
+    (record,) = Tron().item(HEAD) or ()
+    assert (record.stamp, record.fields) == (None, {"block": 600, "block_time_s": 1_772_694_066})
 
 
 @given(spoiled([BEGIN + text for text in LINES]))

@@ -1,4 +1,4 @@
-"""Vault and OpenBao in their own words: who leads, who is a member, what is sealed, what cannot be audited."""
+"""Parsing of Vault and OpenBao server logs, audit logs and CLI output."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ PEER = "7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10"
 
 
 def read(text: str) -> list[LogRecord]:
-    pieces = Pieces(READERS)
-    found = [piece.said for piece in pieces.read(io.BytesIO(text.encode()))]
-    assert pieces.tally.listed == []
-    return found
+    parser = Pieces(READERS)
+    records = [located.said for located in parser.read(io.BytesIO(text.encode()))]
+    assert parser.tally.listed == []
+    return records
 
 
 def logged(rest: str, level: str = "INFO ") -> LogRecord:
-    (said,) = read(f"2026-05-02T03:04:05.250Z [{level.strip()}]{' ' * (6 - len(level.strip()))}{rest}")
-    return said
+    (record,) = read(f"2026-05-02T03:04:05.250Z [{level.strip()}]{' ' * (6 - len(level.strip()))}{rest}")
+    return record
 
 
 @pytest.mark.parametrize("fraction", ["", ".2", ".250", ".250123456"])
 def test_a_line_is_understood_with_as_much_of_a_second_as_its_collector_left(fraction: str) -> None:
-    (said,) = read(f"2026-05-02T03:04:05{fraction}Z [INFO]  core: vault is sealed\n")
-    assert said.kind == "sealed" and said.stamp is not None
-    whole = datetime(2026, 5, 2, 3, 4, 5, tzinfo=UTC).timestamp()
-    assert said.stamp.seconds == pytest.approx(whole + float(f"0{fraction}"), abs=1e-6)
+    (record,) = read(f"2026-05-02T03:04:05{fraction}Z [INFO]  core: vault is sealed\n")
+    assert record.kind == "sealed" and record.stamp is not None
+    base_s = datetime(2026, 5, 2, 3, 4, 5, tzinfo=UTC).timestamp()
+    assert record.stamp.seconds == pytest.approx(base_s + float(f"0{fraction}"), abs=1e-6)
 
 
 @pytest.mark.parametrize(
@@ -81,16 +81,21 @@ def test_a_server_is_named_by_id_and_address_however_raft_writes_it() -> None:
     )
     as_json = {"@level": "error", "@module": "storage.raft", "@message": "failed to appendEntries to"}
     as_json |= {"@timestamp": "2026-05-02T05:04:05.250000+02:00", "error": "EOF"}
-    (said,) = read(json.dumps(as_json | {"peer": {"Suffrage": 1, "ID": PEER, "Address": "v2:8201"}}))
-    for one in (as_text, said):
-        assert (one.kind, one.fields["server"], one.fields["address"], one.fields["suffrage"]) == (
+    (record,) = read(json.dumps(as_json | {"peer": {"Suffrage": 1, "ID": PEER, "Address": "v2:8201"}}))
+    for parsed in (as_text, record):
+        assert (
+            parsed.kind,
+            parsed.fields["server"],
+            parsed.fields["address"],
+            parsed.fields["suffrage"],
+        ) == (
             "peer-lost",
             PEER,
             "v2:8201",
             "Nonvoter",
         )
-    assert as_text.stamp is not None and said.stamp is not None
-    assert as_text.stamp.seconds == said.stamp.seconds
+    assert as_text.stamp is not None and record.stamp is not None
+    assert as_text.stamp.seconds == record.stamp.seconds
 
 
 def test_who_was_not_reached_for_so_long_was_lost_so_long_ago() -> None:
@@ -101,21 +106,21 @@ def test_who_was_not_reached_for_so_long_was_lost_so_long_ago() -> None:
         "@message": "failed to contact",
         "server-id": PEER,
     }
-    (said,) = read(json.dumps(as_json | {"@timestamp": "2026-05-02T03:04:05.250000Z", "time": 19750000000}))
-    assert said.took == 19.75
+    (record,) = read(json.dumps(as_json | {"@timestamp": "2026-05-02T03:04:05.250000Z", "time": 19750000000}))
+    assert record.took == 19.75
 
 
 def test_a_server_that_autopilot_removes_is_said_to_be_removed() -> None:
     servers = "[{Suffrage:Voter ID:a Address:v1:8201} {Suffrage:Voter ID:b Address:v3:8201}]"
-    said = logged(
+    record = logged(
         f'storage.raft: updating configuration: command=RemoveServer server-id=c server-addr= servers="{servers}"'
     )
-    assert (said.kind, said.fields["change"], said.fields["server"]) == ("membership", "removed", "c")
-    assert [server["id"] for server in said.fields["servers"]] == ["a", "b"]
-    said = logged(
+    assert (record.kind, record.fields["change"], record.fields["server"]) == ("membership", "removed", "c")
+    assert [server["id"] for server in record.fields["servers"]] == ["a", "b"]
+    record = logged(
         "storage.raft.autopilot: Attempting removal of failed server node: id=c name=c address=v2:8201"
     )
-    assert (said.fields["change"], said.fields["server"], said.fields["address"]) == (
+    assert (record.fields["change"], record.fields["server"], record.fields["address"]) == (
         "removed",
         "c",
         "v2:8201",
@@ -123,7 +128,7 @@ def test_a_server_that_autopilot_removes_is_said_to_be_removed() -> None:
 
 
 def test_an_error_of_several_lines_is_told_whole() -> None:
-    (said,) = read(
+    (record,) = read(
         "2026-05-02T03:04:05.250Z [ERROR] core: failed to audit request: path=kv/data/app\n"
         "  error=\n"
         "  | 2 errors occurred:\n"
@@ -132,8 +137,8 @@ def test_an_error_of_several_lines_is_told_whole() -> None:
         "  | \n"
         "  \n"
     )
-    assert (said.kind, said.level, said.fields["path"]) == ("audit-blocked", "critical", "kv/data/app")
-    assert said.text.endswith("'sink' nodes; write /audit/log: no space left on device")
+    assert (record.kind, record.level, record.fields["path"]) == ("audit-blocked", "critical", "kv/data/app")
+    assert record.text.endswith("'sink' nodes; write /audit/log: no space left on device")
 
 
 def test_the_banner_is_no_event_and_has_no_time() -> None:
@@ -165,9 +170,9 @@ def audited(kind: str, operation: str, path: str, **more: object) -> str:
 
 
 def test_the_audit_log_says_who_did_what_and_no_hash() -> None:
-    (said,) = read(audited("request", "read", "kv/data/app"))
-    assert said.text == "kubernetes-app asked: read kv/data/app"
-    assert "hmac" not in f"{said.text}{said.fields}"
+    (record,) = read(audited("request", "read", "kv/data/app"))
+    assert record.text == "kubernetes-app asked: read kv/data/app"
+    assert "hmac" not in f"{record.text}{record.fields}"
 
 
 @pytest.mark.parametrize(
@@ -185,10 +190,10 @@ def test_a_change_of_vault_counts_once_and_only_when_it_was_made(line: str, kind
 
 
 def test_an_audit_line_that_the_full_disk_has_cut_still_says_who() -> None:
-    (said,) = read(
+    (record,) = read(
         audited("request", "read", "kv/data/app").partition('"accessor"')[0] + '"display_name":"app","x":['
     )
-    assert said.text == "app asked: unknown request (truncated line)"
+    assert record.text == "app asked: unknown request (truncated line)"
 
 
 def test_a_status_table_says_whether_vault_is_sealed() -> None:
@@ -200,9 +205,9 @@ def test_a_status_table_says_whether_vault_is_sealed() -> None:
 
 
 def test_a_secret_that_somebody_printed_is_not_told() -> None:
-    (said,) = read("Key         Value\n---         -----\npassword    correct horse\n")
-    assert "password" in said.text
-    assert "horse" not in f"{said.text}{said.fields}"
+    (record,) = read("Key         Value\n---         -----\npassword    correct horse\n")
+    assert "password" in record.text
+    assert "horse" not in f"{record.text}{record.fields}"
 
 
 def test_the_peers_are_listed_alike_as_a_table_and_as_json() -> None:
@@ -212,20 +217,24 @@ def test_the_peers_are_listed_alike_as_a_table_and_as_json() -> None:
         "vault-0    vault-0.int:8201     follower    true\n"
     )
     server = {"node_id": "vault-0", "address": "vault-0.int:8201", "leader": False, "voter": True}
-    (answer,) = read(json.dumps({"request_id": "1", "data": {"config": {"servers": [server]}}}, indent=2))
-    assert table == answer
+    (from_json,) = read(json.dumps({"request_id": "1", "data": {"config": {"servers": [server]}}}, indent=2))
+    assert table == from_json
     assert table.kind == "membership"
 
 
 def test_autopilot_says_who_is_unhealthy() -> None:
-    whole, good, bad = read(
+    cluster, good, bad = read(
         "Healthy:                         false\nFailure Tolerance:               0\n"
         "Leader:                          v1\nVoters:\n   v1\n   v2\nServers:\n"
         "   v1\n      Name:              v1\n      Address:           v1:8201\n      Healthy:           true\n"
         "   v2\n      Name:              v2\n      Address:           v2:8201\n      Healthy:           false\n"
         "      Last Contact:      35.5s\n"
     )
-    assert (whole.kind, whole.fields["tolerance"], whole.fields["voters"]) == ("unhealthy", 0, ["v1", "v2"])
+    assert (cluster.kind, cluster.fields["tolerance"], cluster.fields["voters"]) == (
+        "unhealthy",
+        0,
+        ["v1", "v2"],
+    )
     assert (good.kind, bad.kind, bad.fields["last_contact"]) == ("healthy", "unhealthy", 35.5)
 
 
@@ -269,11 +278,11 @@ def test_no_object_breaks_the_reader(item: dict[str, Any]) -> None:
     list(Vault().item(item) or ())
 
 
-@pytest.mark.parametrize("doing", ["Error reading the raft cluster configuration: ", ""])
-def test_a_standby_that_knows_no_leader_refuses_in_words_that_say_so(doing: str) -> None:
+@pytest.mark.parametrize("prefix", ["Error reading the raft cluster configuration: ", ""])
+def test_a_standby_that_knows_no_leader_refuses_in_words_that_say_so(prefix: str) -> None:
     """`operator raft list-peers` and `operator members` of HashiCorp Vault 2.0.1, without a quorum."""
-    (said,) = read(
-        f"{doing}Error making API request.\n\nURL: GET https://127.0.0.1:8200/v1/sys/ha-status\nCode: 500. Errors:\n\n"
+    (record,) = read(
+        f"{prefix}Error making API request.\n\nURL: GET https://127.0.0.1:8200/v1/sys/ha-status\nCode: 500. Errors:\n\n"
         "* local node not active but active cluster node not found\n"
     )
-    assert said.kind == "leader-lost"
+    assert record.kind == "leader-lost"

@@ -1,1 +1,4 @@
-"""Layouts: records that take several lines - documents, tables, exports - whoever wrote them."""
+"""Program-independent layouts of multi-line records: documents, tables and exports.
+
+`interface` defines the base class, and `table` lists the layouts.
+"""

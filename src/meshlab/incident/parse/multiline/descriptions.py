@@ -21,22 +21,26 @@ class Description(Block):
 
     def records(self) -> Iterator[Record]:
         """Yield the text of the object, then each of its events with the object's name."""
-        events = next((n for n, line in enumerate(self._lines) if _EVENTS.match(line)), len(self._lines))
-        yield Record(0, events, item={"description": "\n".join(self._lines[:events])})
-        if events + 1 >= len(self._lines):
+        events_start = next(
+            (index for index, line in enumerate(self._lines) if _EVENTS.match(line)), len(self._lines)
+        )
+        yield Record(0, events_start, item={"description": "\n".join(self._lines[:events_start])})
+        if events_start + 1 >= len(self._lines):
             return
-        yield Record(events, min(3, len(self._lines) - events))  # the key, the headings and their underlines
-        heads = [head.lower() for head in split_cells(self._lines[events + 1])]
+        yield Record(
+            events_start, min(3, len(self._lines) - events_start)
+        )  # the key, the headings and their underlines
+        headings = [heading.lower() for heading in split_cells(self._lines[events_start + 1])]
         subject = {"object": self._lines[0].removeprefix("Name:").strip(), "of": _kind(self._lines)}
-        for number in range(events + 3, len(self._lines)):
-            cells = split_cells(self._lines[number], maxsplit=len(heads) - 1)
-            if len(cells) == len(heads):
-                named = dict(zip(heads, cells, strict=True))
-                yield Record(number, 1, cells=named | subject)
+        for number in range(events_start + 3, len(self._lines)):
+            cells = split_cells(self._lines[number], maxsplit=len(headings) - 1)
+            if len(cells) == len(headings):
+                row = dict(zip(headings, cells, strict=True))
+                yield Record(number, 1, cells=row | subject)
 
 
 def begin_description(text: str) -> Description | None:
-    """Gives the description that a line begins."""
+    """Start a block if the line opens ``kubectl describe`` output."""
     return Description(text) if _BEGIN.match(text) else None
 
 

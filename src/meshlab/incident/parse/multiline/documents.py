@@ -1,6 +1,6 @@
-"""JSON over several lines: read when its last bracket closes, item by item, each with its own lines.
+"""Collect a multi-line JSON document up to its closing bracket, and locate the items in it.
 
-A terminal breaks a long line anywhere: a string that is still open at a line's end goes on in the next.
+Terminals wrap long lines anywhere, so a string that is open at the end of a line continues on the next.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ _LINE = re.compile(r"\s*(?:$|[\"{}\[\],:\d-]|true|false|null)")
 _SPECIAL = re.compile(r"[][{}\\]")
 _STRING = re.compile(r'"(?>[^"\\]++|\\.)*+"|(").*', re.S)
 _MOST_BROKEN = 20
-"""Lines over which an object may be broken; one that was only cut must not take what comes after it."""
+"""Keeps a truncated object, which looks like a wrapped one, from swallowing the rest of the file."""
 
 
 class Document(Block):
-    """A JSON document that begins with the line it was made of."""
+    """The lines of one JSON document."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
@@ -38,10 +38,15 @@ class Document(Block):
             return False
         self._size += len(text) + 1
         if self._quoted or _SPECIAL.search(text) or text.count('"') % 2:
-            bare, unclosed, _ = _STRING.sub(r"\1", '"' * self._quoted + text).partition('"')
+            outside_strings, unclosed, _ = _STRING.sub(r"\1", '"' * self._quoted + text).partition('"')
             self._quoted = bool(unclosed)
             self._broken |= self._quoted
-            self._open += bare.count("{") + bare.count("[") - bare.count("}") - bare.count("]")
+            self._open += (
+                outside_strings.count("{")
+                + outside_strings.count("[")
+                - outside_strings.count("}")
+                - outside_strings.count("]")
+            )
             self.closed = self._open <= 0
         return True
 
@@ -52,53 +57,57 @@ class Document(Block):
 
     def records(self) -> Iterator[Record]:
         try:
-            whole = orjson.loads(("" if self._broken else "\n").join(self._lines))
+            document = orjson.loads(("" if self._broken else "\n").join(self._lines))
         except (ValueError, RecursionError):
             return
-        yield Record(0, len(self._lines), item=whole if isinstance(whole, dict) else {"items": whole})
+        yield Record(
+            0, len(self._lines), item=document if isinstance(document, dict) else {"items": document}
+        )
 
 
 def begin_document(text: str) -> Document | None:
-    """Gives the document that a line begins, be it the whole of it."""
+    """Start a block if the line opens a JSON object or array."""
     return Document(text) if text.lstrip()[:1] in ("{", "[") else None
 
 
 def items(whole: dict[str, Any], text: str) -> Iterator[Record]:
-    """Gives the objects of the longest list in a document (``items``, ``Events`` …), each where it stands."""
-    lists = [name for name, value in whole.items() if isinstance(value, list) and _objects(value)]
-    if not lists:
+    """Yield the objects of a document's longest list, such as ``items`` or ``Events``, with their positions."""
+    list_keys = [name for name, value in whole.items() if isinstance(value, list) and _objects(value)]
+    if not list_keys:
         return
     start = text.lstrip()[:1]
-    name = max(lists, key=lambda name: len(whole[name]))
-    if start not in ("{", "["):  # YAML: its objects are known by their document only
+    name = max(list_keys, key=lambda name: len(whole[name]))
+    if start not in ("{", "["):  # YAML items share the position of their document
         yield from (
-            Record(0, text.count("\n") + 1, item=one, span=(0, _bytes(text)))
-            for one in whole[name]
-            if isinstance(one, dict)
+            Record(0, text.count("\n") + 1, item=entry, span=(0, _bytes(text)))
+            for entry in whole[name]
+            if isinstance(entry, dict)
         )
         return
-    at = text.find("[", 0 if start == "[" else text.find(json.dumps(name)))
-    line = size = counted = 0
-    at += 1
-    while 0 < at < len(text):
-        while at < len(text) and text[at] in " \t\r\n,":
-            at += 1
-        if at >= len(text) or text[at] == "]":
+    position = text.find("[", 0 if start == "[" else text.find(json.dumps(name)))
+    line = offset_bytes = previous_end = 0
+    position += 1
+    while 0 < position < len(text):
+        while position < len(text) and text[position] in " \t\r\n,":
+            position += 1
+        if position >= len(text) or text[position] == "]":
             return
         try:
-            value, end = _DECODER.raw_decode(text, at)
+            value, end = _DECODER.raw_decode(text, position)
         except (ValueError, RecursionError):
             return
-        line += text.count("\n", counted, at)
-        size += _bytes(text[counted:at])
-        length = _bytes(text[at:end])
-        lines = text.count("\n", at, end)
+        line += text.count("\n", previous_end, position)
+        offset_bytes += _bytes(text[previous_end:position])
+        length = _bytes(text[position:end])
+        lines = text.count("\n", position, end)
         if isinstance(value, dict):
-            yield Record(line, lines + 1, item=with_kind(value, whole), span=(size, size + length))
+            yield Record(
+                line, lines + 1, item=with_kind(value, whole), span=(offset_bytes, offset_bytes + length)
+            )
         line = line + lines
-        size = size + length
-        counted = end
-        at = end
+        offset_bytes = offset_bytes + length
+        previous_end = end
+        position = end
 
 
 def with_kind(item: dict[str, Any], parent: dict[str, Any]) -> dict[str, Any]:

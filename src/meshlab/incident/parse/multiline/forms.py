@@ -1,4 +1,4 @@
-"""Forms: one thing told in lines of a label and a value, as vault and talosctl print a single thing."""
+"""Label-value listings, which vault and talosctl print for a single object."""
 
 from __future__ import annotations
 
@@ -16,14 +16,17 @@ _LABEL = re.compile(r"([^:]+):(?: +(.*))?$")
 
 
 class Sheet(Block):
-    """Labels and values in two columns. What is indented goes on with the value above; the first label begins anew."""
+    """Labels and values in two columns.
+
+    An indented line continues the previous value. A repeat of the first label starts a new record.
+    """
 
     def _continues(self, text: str) -> object:
         return _SHEET_LINE.match(text)
 
     def records(self) -> Iterator[Record]:
-        opening = self._lines[0].split("  ")[0]
-        starts = [n for n, line in enumerate(self._lines) if line.split("  ")[0] == opening]
+        first_label = self._lines[0].split("  ")[0]
+        starts = [index for index, line in enumerate(self._lines) if line.split("  ")[0] == first_label]
         for start, end in zip(starts, [*starts[1:], len(self._lines)], strict=True):
             item: dict[str, Any] = {}
             label = ""
@@ -34,7 +37,7 @@ class Sheet(Block):
                     item[label] = value.strip()
                 else:
                     item[label] = f"{item[label]}\n{line.strip()}"
-            if opening == "ID" and label == "EVENTS":  # a .state file: each event keeps its line number
+            if first_label == "ID" and label == "EVENTS":  # a .state file: each event keeps its line number
                 events = item.pop(label).split("\n")
                 yield Record(start, end - start - len(events), item=item)
                 for number, event in enumerate(events, end - len(events)):
@@ -44,29 +47,29 @@ class Sheet(Block):
 
 
 class Outline(Block):
-    """Labels with a colon, and below them, indented, what they hold. A line without a colon is a name."""
+    """``Label: value`` lines nested by indentation. A line without a colon is a key without a value."""
 
     def _continues(self, text: str) -> object:
         return _OUTLINE_LINE.match(text)
 
     def records(self) -> Iterator[Record]:
-        top: dict[str, Any] = {}
-        above: list[tuple[int, dict[str, Any]]] = [(-1, top)]
+        root: dict[str, Any] = {}
+        ancestors: list[tuple[int, dict[str, Any]]] = [(-1, root)]
         for line in self._lines:
             indent = len(line) - len(line.lstrip())
-            while above[-1][0] >= indent:
-                above.pop()
+            while ancestors[-1][0] >= indent:
+                ancestors.pop()
             match = _LABEL.match(line.strip())
             name, value = (match[1], match[2]) if match else (line.strip(), None)
-            below: dict[str, Any] = {}
-            above[-1][1][name] = value if value else below
-            above.append((indent, below))
+            children: dict[str, Any] = {}
+            ancestors[-1][1][name] = value if value else children
+            ancestors.append((indent, children))
         if len(self._lines) > 1:
-            yield Record(0, len(self._lines), item=top)
+            yield Record(0, len(self._lines), item=root)
 
 
 def begin_form(text: str) -> Sheet | Outline | None:
-    """Gives the form that a line begins; only lines that nothing else begins with do."""
+    """Start a block if the line unambiguously opens a label-value listing."""
     if _SHEET.match(text):
         return Sheet(text)
     return Outline(text) if _OUTLINE.match(text) else None

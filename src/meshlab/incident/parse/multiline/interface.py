@@ -1,4 +1,4 @@
-"""What a layout offers: where it begins, which lines are still of it, and the records within."""
+"""The interface of multi-line layouts: detect the first line, collect the rest, and yield records."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from typing import Any, NamedTuple
 
 
 class Record(NamedTuple):
-    """One record of a block: its first line and how many it has (counted from the block's first), and what it is.
+    """One record of a multi-line block.
 
-    `item` is a JSON object or YAML document, `cells` a row of a table by its headings; a record that has neither
-    only belongs to the others, as headings do. `span` is where it begins and ends, in bytes from the block's
-    beginning, where that is not where its lines do.
+    `first` is the index of its first line in the block, and `lines` is its line count. `item` holds a JSON
+    object or YAML document, and `cells` a table row keyed by heading. Structural lines such as headings have
+    neither. `span` is the byte range within the block, if that differs from the range of the lines.
     """
 
     first: int
@@ -35,9 +35,10 @@ class Block(ABC):
 
     def take(self, text: str) -> bool:
         """Add the next line if it belongs to the block, and return whether it does."""
-        if taken := not self.closed and bool(self._continues(text)):
-            self._lines.append(text)
-        return taken
+        if self.closed or not self._continues(text):
+            return False
+        self._lines.append(text)
+        return True
 
     @abstractmethod
     def _continues(self, text: str) -> object:
@@ -49,4 +50,4 @@ class Block(ABC):
 
 
 Begin = Callable[[str], Block | None]
-"""Gives the block that a line begins, or None."""
+"""Returns a new block if the line starts one, otherwise None."""

@@ -1,7 +1,7 @@
-"""The journal's export format: an entry is lines of ``KEY=value``, up to an empty one; a value may be binary.
+"""The systemd journal export format: entries of ``KEY=value`` lines, separated by empty lines.
 
-After systemd's docs/JOURNAL_EXPORT_FORMATS.md: a value with line ends or unprintable bytes stands behind a line with
-its key alone, as a little-endian 64-bit length, the bytes and a line end.
+See systemd's docs/JOURNAL_EXPORT_FORMATS.md. A value with newlines or unprintable bytes follows a line that
+holds only its key. It consists of a little-endian 64-bit length, the bytes and a newline.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _CONTROL = bytes(range(32))
 
 
 class Entry(Block):
-    """An entry of the journal, from its first line."""
+    """The lines of one journal entry."""
 
     raw = True
 
@@ -44,7 +44,7 @@ class Entry(Block):
 
     def _end_binary(self) -> None:
         size = int.from_bytes(self._bytes[:8], "little")
-        if len(self._bytes) > 8 and size > _MOST:  # no length: an editor or a terminal has spoiled it
+        if len(self._bytes) > 8 and size > _MOST:  # an editor or terminal corrupted the length
             value = self._bytes.lstrip(_CONTROL).rstrip(b"\n")
         elif len(self._bytes) > 8 + size:
             value = self._bytes[8 : 8 + size]
@@ -58,5 +58,5 @@ class Entry(Block):
 
 
 def begin_entry(text: str) -> Entry | None:
-    """Gives the entry that a line begins: its first field is the journal's own."""
+    """Start a block if the line holds a standard journal field."""
     return Entry(text) if _BEGIN.match(text) else None

@@ -1,4 +1,4 @@
-"""The layouts of records that take several lines, in the order in which a line is offered to them."""
+"""The registry of multi-line layouts, in the order in which they are tried."""
 
 from __future__ import annotations
 

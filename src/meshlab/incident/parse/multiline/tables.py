@@ -1,4 +1,4 @@
-"""Tables of a terminal: columns under headings, as kubectl prints them, or in a box, as etcdctl and the AWS CLI do."""
+"""Terminal tables: aligned columns (kubectl) and boxed tables (etcdctl, AWS CLI)."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from meshlab.model.parsing.columns import ColumnHeader, split_cells
 _HEADING = re.compile(r"(?:[A-Z][A-Za-z0-9()%/-]*(?: [A-Z][A-Za-z0-9()%/-]*)*|\*)$")
 
 _UNDERLINE = re.compile(r"--+(?: +--+)+$")
-"""What vault prints below its headings."""
+"""The dashes that vault prints below its headings."""
 
 
 class Columns(Block):
-    """Rows under a line of headings that at least two blanks part."""
+    """Rows under headings that are separated by at least two spaces."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
@@ -34,10 +34,10 @@ class Columns(Block):
                 yield Record(number, 1, cells=None if self._is_heading(text) else self._cells(text))
 
     def _cells(self, text: str) -> dict[str, str]:
-        """Gives a row's cells: as many as headings where the gaps tell, else what stands under each heading."""
+        """Split a row at its gaps, or by heading position if that gives the wrong number of cells."""
         names = self._names
         parts = split_cells(text)
-        if "*" in names and len(parts) == len(names) - 1:  # talosctl get -w: no mark is a blank
+        if "*" in names and len(parts) == len(names) - 1:  # talosctl get -w leaves this column blank
             parts.insert(names.index("*"), "")
         if len(parts) == len(names):
             return dict(zip(names, parts, strict=True))
@@ -51,7 +51,10 @@ class Columns(Block):
 
 
 class Narrow(Block):
-    """Rows whose cells only one blank may part, as ``df`` and ``iostat`` print them; the last cell may have blanks."""
+    """Rows with as little as one space between cells, as in ``df`` and ``iostat``.
+
+    Only the last cell may contain spaces.
+    """
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
@@ -69,53 +72,58 @@ class Narrow(Block):
 
 
 class Box(Block):
-    """A table in a box of ``+``, ``-`` and ``|``; a cell may go on in the next row.
+    """A table drawn with ``+``, ``-`` and ``|``. A cell may continue in the next row.
 
-    The AWS CLI begins it with a line of dashes and a title. Where the columns have no headings (its query gave a
-    list), their places are the names: ``0``, ``1`` …
+    The AWS CLI starts with a line of dashes and a title. If its query returns a list, the columns have no
+    headings and are named ``0``, ``1`` and so on.
     """
 
     def _continues(self, text: str) -> object:
         return text[:1] in ("+", "|")
 
     def records(self) -> Iterator[Record]:
-        heads: list[str] = []
+        headings: list[str] = []
         rows: list[tuple[int, int, list[str]]] = []
         start = 2 if self._lines[0][:1] == "-" else 0
         if start:
-            if len(self._lines) < 4:  # a line of dashes alone is no table
+            if len(self._lines) < 4:  # just a separator line
                 return
             yield from (Record(0, 1), Record(1, 1))
             if sum(line[:1] == "+" for line in self._lines) == 2:
-                heads = [str(place) for place in range(self._lines[3].count("|") - 1)]
+                headings = [str(index) for index in range(self._lines[3].count("|") - 1)]
         for number, line in enumerate(self._lines[start:], start):
             if line[:1] != "|":
                 yield Record(number, 1)
                 continue
             cells = [cell.strip() for cell in line.strip().strip("|").split("|")]
-            if not heads:
-                heads = [cell.lower() for cell in cells]
+            if not headings:
+                headings = [cell.lower() for cell in cells]
                 yield Record(number, 1)
-            elif not cells[0] and rows and len(cells) == len(heads):
-                first, lines, before = rows[-1]
-                rows[-1] = first, lines + 1, [f"{a} {b}".strip() for a, b in zip(before, cells, strict=True)]
-            elif len(cells) == len(heads):
+            elif not cells[0] and rows and len(cells) == len(headings):
+                first, lines, previous_cells = rows[-1]
+                merged = [
+                    f"{upper} {lower}".strip() for upper, lower in zip(previous_cells, cells, strict=True)
+                ]
+                rows[-1] = first, lines + 1, merged
+            elif len(cells) == len(headings):
                 rows.append((number, 1, cells))
         for first, lines, cells in rows:
-            yield Record(first, lines, cells=dict(zip(heads, cells, strict=True)))
+            yield Record(first, lines, cells=dict(zip(headings, cells, strict=True)))
 
 
 def begin_columns(text: str) -> Columns | None:
-    """Gives the table whose headings a line holds: at least two, each beginning with a capital."""
-    heads = split_cells(text)
-    return Columns(text) if len(heads) > 1 and all(_HEADING.match(head) for head in heads) else None
+    """Start a block if the line has at least two capitalized headings."""
+    headings = split_cells(text)
+    return (
+        Columns(text) if len(headings) > 1 and all(_HEADING.match(heading) for heading in headings) else None
+    )
 
 
 def begin_box(text: str) -> Box | None:
-    """Gives the box whose upper edge a line is."""
+    """Start a block if the line is the top border of a table."""
     return Box(text) if re.match(r"(?:\+-[-+]+\+|-{6,})\s*$", text) else None
 
 
 def begin_narrow(text: str) -> Narrow | None:
-    """Gives the table of file systems or disks whose headings a line holds."""
+    """Start a block if the line is a ``df`` or ``iostat`` header."""
     return Narrow(text) if re.match(r"Filesystem +.* Mounted on$|Device:? .*(?:/s|%util)", text) else None

@@ -1,4 +1,4 @@
-"""Records of two lines: a date above what it dates, as Omni's pages are copied, and the events of talosctl."""
+"""Two-line records: log lines copied from the Omni web UI, and the output of ``talosctl events``."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ class Dated(Block):
 
 
 class Events(Block):
-    """What ``talosctl events`` prints: node, id and type, and below them who asked, the source and the message.
+    """The output of ``talosctl events``: node, ID and type, then a line with actor, source and message.
 
-    Until Talos 1.1 all of it was on one line.
+    Up to Talos 1.1, each event was a single line.
     """
 
     def _continues(self, text: str) -> object:
@@ -41,18 +41,18 @@ class Events(Block):
                 if _HEADINGS.match(line):
                     yield Record(number, 1)
                 continue
-            below = self._lines[number + 1] if number + 1 < len(self._lines) else ""
-            two = not event[4] and bool(below) and not _EVENT.match(below)
-            rest = below if two else event[4] or ""
+            next_line = self._lines[number + 1] if number + 1 < len(self._lines) else ""
+            has_second_line = not event[4] and bool(next_line) and not _EVENT.match(next_line)
+            rest = next_line if has_second_line else event[4] or ""
             parts = [part for part in _GAP.split(rest.strip()) if part]
-            actor = parts.pop(0) if two and not rest.startswith(" ") and len(parts) > 1 else ""
+            actor = parts.pop(0) if has_second_line and not rest.startswith(" ") and len(parts) > 1 else ""
             cells = {"node": event[1] or "", "id": event[2], "event": event[3], "actor": actor}
             cells |= {"source": parts[0] if parts else "", "message": "  ".join(parts[1:])}
-            yield Record(number, 1 + two, cells=cells)
+            yield Record(number, 1 + has_second_line, cells=cells)
 
 
 def begin_two_lines(text: str) -> Dated | Events | None:
-    """Gives the record whose first line this is."""
+    """Start a block if the line is a date, a Talos event or the header of the events."""
     if _DATE.match(text):
         return Dated(text)
     return Events(text) if _EVENT.match(text) or _HEADINGS.match(text) else None

@@ -1,4 +1,4 @@
-"""YAML as talosctl and kubectl print it: documents that ``---`` parts, each an item."""
+"""YAML output of talosctl and kubectl. Each ``---``-separated document becomes an item."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from meshlab.model.parsing import Limits, parse_yaml
 _BEGIN = re.compile(r"(?:node|apiVersion|kind|metadata|spec|items|machine|cluster|version): ?[^{]*$")
 _WITHIN = re.compile(r"\s|#|-|[\w./\"'-]+:(?: |$)")
 _MANAGED_FIELDS = re.compile(r"^( +)managedFields:\n(?:\1[ -].*\n)+", re.M)
-"""Often half of a Kubernetes object, and no evidence."""
+"""Often half of a Kubernetes object, and irrelevant to diagnosis."""
 _MOST = 1_000_000
 
 
 class Documents(Block):
-    """YAML documents, from the line that begins the first."""
+    """The lines of consecutive YAML documents."""
 
     def _continues(self, text: str) -> object:
         last = self._lines[-1]
@@ -42,7 +42,7 @@ class Documents(Block):
 
 
 def begin_documents(text: str) -> Documents | None:
-    """Gives the documents that a line begins; an indented line begins none."""
+    """Start a block if the line holds a known, unindented top-level key."""
     return Documents(text) if _BEGIN.match(text) else None
 
 
@@ -85,4 +85,4 @@ def _parse(lines: list[str]) -> Any:
 
 
 _LIMITS = Limits(values=5_000_000)
-"""Bundles hold lists of everything that a cluster has."""
+"""Raised because support bundles list every object in a cluster."""

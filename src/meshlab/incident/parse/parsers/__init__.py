@@ -1,1 +1,4 @@
-"""Readers of evidence: a file per family of formats, listed in `table`; what each offers is in `interface`."""
+"""Log parsers, one module or package per family of formats.
+
+`interface` defines `LogParser` and `LogRecord`, and `table` lists the parsers.
+"""

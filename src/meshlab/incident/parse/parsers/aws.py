@@ -1,8 +1,8 @@
-"""AWS: who changed what (CloudTrail), what a group of instances did by itself, and which machine is which instance.
+"""Parse AWS audit events, Auto Scaling activities and instance descriptions.
 
-Shapes are those that the AWS CLI prints and the services deliver: CloudTrail record contents 1.08 to 1.11,
-``describe-scaling-activities``, EventBridge, ``describe-instances``, ``describe-instance-status``,
-``get-console-output``, CloudWatch Logs, VPC flow logs version 2 to 5.
+Supported formats: CloudTrail records 1.08 to 1.11, ``describe-scaling-activities``, EventBridge,
+``describe-instances``, ``describe-instance-status``, ``get-console-output``, CloudWatch Logs, and VPC flow logs
+version 2 to 5.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _BY = {
     "Server.SpotInstanceTermination": "aws",
     "Server.SpotInstanceShutdown": "aws",
 }
-"""Who ended an instance, by the reason that it gives (StateReason in the EC2 API)."""
+"""The initiator of a stop or termination, by the StateReason of the EC2 API."""
 _STATES = ("pending", "running", "stopping", "stopped", "shutting-down", "terminated")
 _STATUSES = ("Successful", "InProgress", "Failed", "Cancelled", "PreInService", "WaitingForInstanceId")
 _LIFE = re.compile(r"(?:Run|Start|Stop|Reboot|Terminate)Instances?|BidEvicted|SpotInstance|CreateFleet")
@@ -50,11 +50,11 @@ _WHY = (
     ("policy", re.compile(r"triggered policy")),
     ("request", re.compile(r"user request")),
 )
-"""Why a group launches or ends an instance, by the words of its cause; the first that is found is what began it.
+"""Why an Auto Scaling group launched or terminated an instance. The first match is the trigger.
 
-``gone``: somebody else had ended the instance, and the group only saw it. What all causes say, "a difference between
-desired and actual capacity", is no reason: it is what the reason led to. Words as the service writes them (user guide:
-"View the reason for health check failures", and activities that people posted).
+``gone`` means that the group only noticed an instance that someone else had terminated. Every cause mentions "a
+difference between desired and actual capacity", which is a consequence and is ignored. The wording comes from
+the user guide ("View the reason for health check failures") and from publicly posted activities.
 """
 _BECAME = {
     **dict.fromkeys(("terminated", "shutting-down", "TerminateInstances", "BidEvictedEvent"), "ended"),
@@ -63,7 +63,7 @@ _BECAME = {
     **dict.fromkeys(("running", "pending", "RunInstances", "StartInstances", "Launching"), "launched"),
     "RebootInstances": "rebooted",
 }
-"""What became of an instance, by its state, by the call that was made, or by what a group did."""
+"""The lifecycle transition that an instance state, API call or scaling activity implies."""
 _REASON = re.compile(r"(.*?) \((\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) (?:GMT|UTC)\)")
 _FLOW = re.compile(
     r"[2-9] (?:\d{12}|unknown) (eni-\w+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\d{9,11}) (\d{9,11}) "
@@ -73,7 +73,7 @@ _TEXT = re.compile(r"(RESERVATIONS|INSTANCES|ACTIVITIES|EVENTS|INSTANCESTATUSES)
 _TEXT_MORE = re.compile(
     r"(?!INSTANCES\t|ACTIVITIES\t|EVENTS\t|INSTANCESTATUSES\t|RESERVATIONS\t)[A-Z]{3,}(?:\t|$)"
 )
-"""``--output text``: a line per object, what is in it on lines of its own below, and no names of the columns."""
+"""``--output text`` prints one line per object, then its nested objects, without column names."""
 _PROTOCOLS = {"1": "ICMP", "6": "TCP", "17": "UDP"}
 _ABOUT = (
     "autoScalingGroupName",
@@ -89,17 +89,17 @@ _ABOUT = (
     "userName",
     "roleName",
 )
-"""What a request names, where it names no instance."""
+"""Request parameters that identify the subject of a call that names no instance."""
 
 
 class Aws(Family):
-    """What AWS recorded, and what it says of the instances."""
+    """Parses AWS CLI output and AWS service logs."""
 
     name = "aws"
 
     def line(self, text: str) -> LogRecord | None:
-        if "Terminating EC2 instance: " in text and (named := _INSTANCE.search(text)):
-            return _copied(text, named[0])
+        if "Terminating EC2 instance: " in text and (instance_match := _INSTANCE.search(text)):
+            return _copied(text, instance_match[0])
         if text[1:2] == " " and (match := _FLOW.match(text)):
             return _flow(*match.groups())
         if "\t" in text and (match := _TEXT.match(text)):
@@ -107,7 +107,7 @@ class Aws(Family):
         if text[:2] == "i-" or "\ti-" in text or "  i-" in text:
             parts = re.split(r"\t+| {2,}", text.strip())
             if len(parts) < 12 and any(_INSTANCE.fullmatch(part) for part in parts):
-                return _listed({str(place): part for place, part in enumerate(parts)})
+                return _listed({str(index): part for index, part in enumerate(parts)})
         return None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
@@ -116,30 +116,30 @@ class Aws(Family):
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         for key, read in _ITEMS.items():
             if key in item:
-                found = list(read(item))
-                if found:
-                    return found
+                records = list(read(item))
+                if records:
+                    return records
         return None
 
 
 def _lookup(item: Item) -> Iterator[LogRecord]:
-    """Reads an event of ``cloudtrail lookup-events``: the record is in it, as text."""
+    """Parse an event of ``cloudtrail lookup-events``, which embeds the record as a JSON string."""
     try:
         record = orjson.loads(str(item["CloudTrailEvent"]))
     except ValueError:
         record = {"eventName": item.get("EventName", ""), "readOnly": item.get("ReadOnly") == "true"}
     if not isinstance(record, dict):
         return
-    named = [
-        str(one.get("ResourceName"))
-        for one in objects(item.get("Resources"))
-        if one.get("ResourceType") == "AWS::EC2::Instance"
+    instance_ids = [
+        str(entry.get("ResourceName"))
+        for entry in objects(item.get("Resources"))
+        if entry.get("ResourceType") == "AWS::EC2::Instance"
     ]
-    yield from _event(record, str(item.get("Username") or ""), named, _when(item.get("EventTime")))
+    yield from _event(record, str(item.get("Username") or ""), instance_ids, _when(item.get("EventTime")))
 
 
 def _record(item: Item) -> Iterator[LogRecord]:
-    """Reads a record of CloudTrail as its files hold it."""
+    """Parse a record of a CloudTrail log file."""
     if "eventSource" in item and "eventTime" in item:
         yield from _event(item)
 
@@ -151,7 +151,7 @@ def _event(
     actor, service = _actor(record.get("userIdentity"), user)
     stamp = _when(record.get("eventTime")) or when
     error = str(record.get("errorCode") or "")
-    told = {
+    fields = {
         "event": name,
         "actor": actor,
         "service": service,
@@ -163,108 +163,116 @@ def _event(
         kind = "instance"
     level = "notice" if kind else "info"
     if error:
-        told["error"] = " ".join(filter(None, (error, str(record.get("errorMessage") or ""))))
-        kind = "overload" if _CAPACITY.search(told["error"]) else ""
+        fields["error"] = " ".join(filter(None, (error, str(record.get("errorMessage") or ""))))
+        kind = "overload" if _CAPACITY.search(fields["error"]) else ""
         level = "warning"
     states = _touched(record)
-    for one in named:
-        states.setdefault(one, {})
-    failed = f", refused: {told['error']}" if error else ""
+    for instance_id in named:
+        states.setdefault(instance_id, {})
+    error_suffix = f", refused: {fields['error']}" if error else ""
     if not states:
-        about = within(record.get("requestParameters"))
-        of = next((str(about[key]) for key in _ABOUT if key in about), "")
-        yield LogRecord(f"{actor}: {name} {of}".rstrip() + failed, stamp, level, "cloudtrail", of, kind, told)
+        parameters = within(record.get("requestParameters"))
+        subject = next((str(parameters[key]) for key in _ABOUT if key in parameters), "")
+        yield LogRecord(
+            f"{actor}: {name} {subject}".rstrip() + error_suffix,
+            stamp,
+            level,
+            "cloudtrail",
+            subject,
+            kind,
+            fields,
+        )
     if name in _BECAME and not error:
-        told["became"] = _BECAME[name]
+        fields["became"] = _BECAME[name]
     for instance, state in states.items():
         change = f" ({state['before']} to {state['state']})" if "before" in state and "state" in state else ""
-        text = f"{actor}: {name} {instance}{change}{failed}"
+        text = f"{actor}: {name} {instance}{change}{error_suffix}"
         yield LogRecord(
-            text, stamp, level, "cloudtrail", instance, kind, {**told, "instance": instance, **state}
+            text, stamp, level, "cloudtrail", instance, kind, {**fields, "instance": instance, **state}
         )
 
 
 def _actor(identity: object, user: str) -> tuple[str, bool]:
-    """Gives who did it, and whether that was a service of AWS by itself."""
-    who = within(identity)
-    invoked = str(who.get("invokedBy") or "")
-    arn = str(who.get("arn") or "")
-    service = invoked.endswith(".amazonaws.com") or "/AWSServiceRoleFor" in arn
-    if service:
-        name = user or arn.rpartition("/")[2] or invoked.partition(".")[0]
+    """Return the caller's name, and whether it is an AWS service."""
+    principal = within(identity)
+    invoked_by = str(principal.get("invokedBy") or "")
+    arn = str(principal.get("arn") or "")
+    is_service = invoked_by.endswith(".amazonaws.com") or "/AWSServiceRoleFor" in arn
+    if is_service:
+        name = user or arn.rpartition("/")[2] or invoked_by.partition(".")[0]
         return ("AutoScaling" if name.lower() == "autoscaling" else name), True
-    if who.get("type") == "Root":
+    if principal.get("type") == "Root":
         return "root", False
-    return user or str(who.get("userName") or "") or arn.partition("/")[2] or "somebody", False
+    return user or str(principal.get("userName") or "") or arn.partition("/")[2] or "somebody", False
 
 
 def _touched(record: Mapping[str, Any]) -> dict[str, dict[str, str]]:
-    """Gives the instances that a record names, each with its states before and after, and its address."""
-    found: dict[str, dict[str, str]] = {}
+    """Return the previous state, new state and address of each instance in a record."""
+    instances: dict[str, dict[str, str]] = {}
     for part in (record.get("requestParameters"), record.get("responseElements")):
         if not isinstance(part, dict):
             continue
         if _INSTANCE.fullmatch(str(part.get("instanceId", ""))):
-            found.setdefault(part["instanceId"], {})
-        for one in objects(within(part.get("instancesSet")).get("items")):
-            if "instanceId" not in one:
+            instances.setdefault(part["instanceId"], {})
+        for entry in objects(within(part.get("instancesSet")).get("items")):
+            if "instanceId" not in entry:
                 continue
-            state = found.setdefault(str(one["instanceId"]), {})
+            state = instances.setdefault(str(entry["instanceId"]), {})
             for key, name in (
                 ("previousState", "before"),
                 ("currentState", "state"),
                 ("instanceState", "state"),
             ):
-                if told := within(one.get(key)).get("name"):
-                    state[name] = str(told)
-            if one.get("privateIpAddress"):
-                state["address"] = str(one["privateIpAddress"])
-    return found
+                if state_name := within(entry.get(key)).get("name"):
+                    state[name] = str(state_name)
+            if entry.get("privateIpAddress"):
+                state["address"] = str(entry["privateIpAddress"])
+    return instances
 
 
 def _activity(item: Item) -> Iterator[LogRecord]:
-    """Reads what an Auto Scaling group did: the activity, and each decision that its cause tells with a time."""
+    """Yield each timestamped decision in an activity's cause, then the activity itself."""
     if "AutoScalingGroupName" not in item or "StartTime" not in item:
         return
     group = str(item["AutoScalingGroupName"])
     cause = str(item.get("Cause", ""))
-    told = {"actor": "AutoScaling", "service": True, "group": group}
-    for when, what in _SAID.findall(cause):
-        named = _INSTANCE.search(what)
-        of = named[0] if named else group
-        text = f"AutoScaling, {group}: {' '.join(what.split()).rstrip('.')}"
-        fields = {**told, "reason": what, **_why(what)}
-        yield LogRecord(text, full(when), "notice", "autoscaling", of, "change", fields)
-    begun = _when(item["StartTime"])
-    ended = _when(item.get("EndTime"))
-    said = str(item.get("Description", ""))
-    named = _INSTANCE.search(said)
+    common_fields = {"actor": "AutoScaling", "service": True, "group": group}
+    for timestamp, decision in _SAID.findall(cause):
+        instance_match = _INSTANCE.search(decision)
+        subject = instance_match[0] if instance_match else group
+        text = f"AutoScaling, {group}: {' '.join(decision.split()).rstrip('.')}"
+        fields = {**common_fields, "reason": decision, **_why(decision)}
+        yield LogRecord(text, full(timestamp), "notice", "autoscaling", subject, "change", fields)
+    start = _when(item["StartTime"])
+    end = _when(item.get("EndTime"))
+    description = str(item.get("Description", ""))
+    instance_match = _INSTANCE.search(description)
     status = str(item.get("StatusCode", ""))
-    if named:
-        told["instance"] = named[0]
-    if became := _BECAME.get(said.split(" ", 1)[0]):
-        told["became"] = became
+    if instance_match:
+        common_fields["instance"] = instance_match[0]
+    if transition := _BECAME.get(description.split(" ", 1)[0]):
+        common_fields["became"] = transition
     failed = status in ("Failed", "Cancelled")
     kind = "instance"
     if failed:
         kind = "overload" if _CAPACITY.search(str(item.get("StatusMessage", ""))) else "unhealthy"
-    text = f"AutoScaling, {group}: {said} ({status}). {item.get('StatusMessage') or cause}".strip()
-    took = ended.seconds - begun.seconds if begun and ended else 0.0
+    text = f"AutoScaling, {group}: {description} ({status}). {item.get('StatusMessage') or cause}".strip()
+    duration_s = end.seconds - start.seconds if start and end else 0.0
     yield LogRecord(
         " ".join(text.split()),
-        ended or begun,
+        end or start,
         "error" if failed else "notice",
         "autoscaling",
-        named[0] if named else group,
+        instance_match[0] if instance_match else group,
         kind,
-        {**told, "status": status, "reason": cause, **_why(cause), **FAILURES.of(text).fields},
-        max(took, 0.0),
+        {**common_fields, "status": status, "reason": cause, **_why(cause), **FAILURES.of(text).fields},
+        max(duration_s, 0.0),
     )
 
 
 def _copied(text: str, instance: str) -> LogRecord:
-    """Gives an activity of a group that was copied from the console: its cause stands below."""
-    said = _SAID.search(text)
+    """Parse a scaling activity copied from the AWS console. Its cause is on the following lines."""
+    decision = _SAID.search(text)
     fields = {
         "actor": "AutoScaling",
         "service": True,
@@ -273,18 +281,17 @@ def _copied(text: str, instance: str) -> LogRecord:
         "became": "ended",
     }
     fields |= _why(text)
-    stamp = full(said[1]) if said else None
+    stamp = full(decision[1]) if decision else None
     return LogRecord(
         " ".join(text.split()), stamp, "notice", "autoscaling", instance, "instance", fields, more=_CAUSE
     )
 
 
 def _why(cause: str) -> dict[str, str]:
-    return next(({"why": name} for name, words in _WHY if words.search(cause)), {})
+    return next(({"why": name} for name, pattern in _WHY if pattern.search(cause)), {})
 
 
 def _bridged(item: Item) -> Iterator[LogRecord]:
-    """Reads an event of EventBridge."""
     detail = item.get("detail")
     if not isinstance(detail, dict) or "time" not in item:
         return
@@ -294,28 +301,30 @@ def _bridged(item: Item) -> Iterator[LogRecord]:
     if "AutoScalingGroupName" in detail and "StartTime" in detail:
         yield from _activity(detail)
         return
-    what = str(item["detail-type"])
+    detail_type = str(item["detail-type"])
     source = str(item.get("source", "aws"))
     resources = str(item.get("resources", ""))
     instance = str(detail.get("instance-id") or detail.get("EC2InstanceId") or "")
-    if not instance and (named := _INSTANCE.search(resources)):
-        instance = named[0]
+    if not instance and (instance_match := _INSTANCE.search(resources)):
+        instance = instance_match[0]
     state = str(detail.get("state") or detail.get("instance-action") or "")
-    fields = {"event": what, "instance": instance, "state": state, "region": item.get("region", "")}
+    fields = {"event": detail_type, "instance": instance, "state": state, "region": item.get("region", "")}
     if state in _BECAME:
         fields["became"] = _BECAME[state]
-    kind = "unhealthy" if source == "aws.health" else "instance" if instance else "change"
-    parts = (what, instance, state, str(detail.get("eventTypeCode") or detail.get("Cause") or ""))
-    level = "warning" if "Interruption" in what or kind == "unhealthy" else "notice"
+    kind = "instance" if instance else "change"
+    if source == "aws.health":
+        kind = "unhealthy"
+    parts = (detail_type, instance, state, str(detail.get("eventTypeCode") or detail.get("Cause") or ""))
+    level = "warning" if "Interruption" in detail_type or kind == "unhealthy" else "notice"
     text = " ".join(filter(None, parts))
     yield LogRecord(text, _when(item["time"]), level, source.removeprefix("aws."), instance, kind, fields)
 
 
 def _instances(item: Item) -> Iterator[LogRecord]:
-    """Reads a reservation of ``describe-instances``."""
-    for one in objects(item["Instances"]):
-        if "InstanceId" in one:
-            yield from _instance(one)
+    """Parse a reservation of ``describe-instances``."""
+    for entry in objects(item["Instances"]):
+        if "InstanceId" in entry:
+            yield from _instance(entry)
 
 
 def _instance(one: Item) -> Iterator[LogRecord]:
@@ -332,27 +341,27 @@ def _instance(one: Item) -> Iterator[LogRecord]:
         yield LogRecord(f"{instance} was launched", launched, "notice", "ec2", instance, "instance", fields)
     reason = _REASON.match(str(one.get("StateTransitionReason") or ""))
     if reason:
-        why = one.get("StateReason")
-        told = str(why.get("Message") or "") if isinstance(why, dict) else ""
-        fields = {"instance": instance, "state": status, "reason": told or reason[1]}
+        state_reason = one.get("StateReason")
+        message = str(state_reason.get("Message") or "") if isinstance(state_reason, dict) else ""
+        fields = {"instance": instance, "state": status, "reason": message or reason[1]}
         if status in _BECAME:
             fields["became"] = _BECAME[status]
-        if by := _BY.get((told or reason[1]).partition(":")[0]):
-            fields["by"] = by
-        text = f"{instance} went {status}: {told or reason[1]}"
+        if initiator := _BY.get((message or reason[1]).partition(":")[0]):
+            fields["by"] = initiator
+        text = f"{instance} went {status}: {message or reason[1]}"
         yield LogRecord(text, full(reason[2] + "Z"), "notice", "ec2", instance, "instance", fields)
 
 
 def _checked(item: Item) -> Iterator[LogRecord]:
-    """Reads an instance of ``describe-instance-status``: its checks, and what is planned for it."""
+    """Parse the status checks and scheduled events of ``describe-instance-status``."""
     instance = str(item.get("InstanceId", ""))
     for check in ("SystemStatus", "InstanceStatus"):
-        found = item.get(check)
-        if not isinstance(found, dict):
+        result = item.get(check)
+        if not isinstance(result, dict):
             continue
-        status = str(found.get("Status", ""))
-        details = objects(found.get("Details"))
-        since = next((_when(one["ImpairedSince"]) for one in details if one.get("ImpairedSince")), None)
+        status = str(result.get("Status", ""))
+        details = objects(result.get("Details"))
+        since = next((_when(entry["ImpairedSince"]) for entry in details if entry.get("ImpairedSince")), None)
         kind = {"ok": "healthy", "impaired": "unhealthy"}.get(status, "state")
         fields = {"instance": instance, "check": check, "status": status}
         level = "error" if kind == "unhealthy" else "info"
@@ -364,22 +373,22 @@ def _checked(item: Item) -> Iterator[LogRecord]:
 
 
 def _target(item: Item) -> Iterator[LogRecord]:
-    """Reads a target of ``elbv2 describe-target-health``."""
+    """Parse a target of ``elbv2 describe-target-health``."""
     target = item.get("Target")
     health = item["TargetHealth"]
     if isinstance(target, dict) and isinstance(health, dict):
-        of = str(target.get("Id", ""))
+        subject = str(target.get("Id", ""))
         state = str(health.get("State", ""))
         kind = {"healthy": "healthy", "unhealthy": "unhealthy"}.get(state, "state")
-        text = f"the load balancer reports {of} as {state} {health.get('Description') or ''}".strip()
+        text = f"the load balancer reports {subject} as {state} {health.get('Description') or ''}".strip()
         level = "warning" if kind == "unhealthy" else "info"
         yield LogRecord(
-            text, None, level, "elb", of, kind, {"state": state, "reason": health.get("Reason", "")}
+            text, None, level, "elb", subject, kind, {"state": state, "reason": health.get("Reason", "")}
         )
 
 
 def _console(item: Item) -> Iterator[LogRecord]:
-    """Reads ``get-console-output``: each line of it is one that the machine wrote."""
+    """Yield each line of ``get-console-output`` as a wrapped log line."""
     if "InstanceId" in item:
         instance = str(item["InstanceId"])
         for line in str(item["Output"] or "").splitlines():
@@ -388,7 +397,7 @@ def _console(item: Item) -> Iterator[LogRecord]:
 
 
 def _logged(item: Item) -> Iterator[LogRecord]:
-    """Reads an event of CloudWatch Logs, which carries a line of somebody."""
+    """Parse a CloudWatch Logs event, which wraps another program's line."""
     if "message" in item and isinstance(item.get("timestamp"), int):
         line = str(item["message"])
         stamp = Stamp(item["timestamp"] / 1000, 1e-3)
@@ -407,11 +416,11 @@ _ITEMS = {
     "ingestionTime": _logged,
     "InstanceId": _instance,
 }
-"""What reads an object, by a key that only it has."""
+"""The parser for each type of object, by a key that identifies the type."""
 
 
 def _listed(cells: Mapping[str, str]) -> LogRecord:
-    """Gives what a row of a list of instances says; its cells are known by what they look like."""
+    """Parse a row of an instance table, identifying the cells by their format."""
     instance = address = name = state = ""
     for heading, cell in cells.items():
         if _INSTANCE.fullmatch(cell):
@@ -431,39 +440,39 @@ def _listed(cells: Mapping[str, str]) -> LogRecord:
 
 
 def _as_text(what: str, text: str) -> LogRecord | None:
-    """Gives what ``--output text`` says: its columns have no names, so each is known by what it looks like."""
+    """Parse ``--output text``. Its columns have no names, so they are identified by their format."""
     cells = text.split("\n")[0].split("\t")[1:]
     times = [cell for cell in cells if re.match(r"\d{4}-\d\d-\d\dT", cell)]
-    found: list[LogRecord] = []
+    records: list[LogRecord] = []
     if what == "RESERVATIONS":
-        found = [LogRecord(text.replace("\t", " "), None, "info", "ec2")]
+        records = [LogRecord(text.replace("\t", " "), None, "info", "ec2")]
     elif what == "EVENTS":
         record = next((cell for cell in cells if cell[:1] == "{"), "")
-        found = list(_lookup({"CloudTrailEvent": record}))
+        records = list(_lookup({"CloudTrailEvent": record}))
     elif what == "ACTIVITIES" and times:
-        told = {"AutoScalingGroupName": cells[1] if len(cells) > 1 else "", "StartTime": times[-1]}
-        told["EndTime"] = times[0] if len(times) > 1 else ""
-        told["Cause"] = next((cell for cell in cells if cell.startswith("At ")), "")
-        told["Description"] = next(
+        activity = {"AutoScalingGroupName": cells[1] if len(cells) > 1 else "", "StartTime": times[-1]}
+        activity["EndTime"] = times[0] if len(times) > 1 else ""
+        activity["Cause"] = next((cell for cell in cells if cell.startswith("At ")), "")
+        activity["Description"] = next(
             (cell for cell in cells if cell.startswith(("Launching", "Terminating"))), ""
         )
-        told["StatusCode"] = next((cell for cell in cells if cell in _STATUSES), "")
-        found = list(_activity(told))
+        activity["StatusCode"] = next((cell for cell in cells if cell in _STATUSES), "")
+        records = list(_activity(activity))
     elif any(_INSTANCE.fullmatch(cell) for cell in cells):
         instance = next(cell for cell in cells if _INSTANCE.fullmatch(cell))
         address = next((cell for cell in cells if _ADDRESS.match(cell)), "")
         name = re.search(r"\nTAGS\tName\t([^\t\n]+)", text)
         state = re.search(r"\n(?:INSTANCE)?STATE\t\d+\t([a-z-]+)", text)
-        found = [_known(instance, address, name[1] if name else "", state[1] if state else "")]
+        records = [_known(instance, address, name[1] if name else "", state[1] if state else "")]
         if failed := re.search(r"\n(SYSTEMSTATUS|INSTANCESTATUS)\timpaired", text):
             fields = {"instance": instance, "check": failed[1], "status": "impaired"}
             text = f"{instance}: {failed[1]} is impaired"
-            found = [LogRecord(text, None, "error", "ec2", instance, "unhealthy", fields)]
-    return found[-1]._replace(more=_TEXT_MORE) if found else None
+            records = [LogRecord(text, None, "error", "ec2", instance, "unhealthy", fields)]
+    return records[-1]._replace(more=_TEXT_MORE) if records else None
 
 
 def _is_place(cell: str) -> bool:
-    """Tells whether a word names a zone (``us-east-1b``), a kind of instance (``m6i.large``) or another object."""
+    """Return whether a cell is a zone (``us-east-1b``), an instance type (``m6i.large``) or a resource ID."""
     return bool(re.match(r"[a-z]{2}-[a-z-]+-\d[a-z]?$|[a-z]\w*\.\w+$|(?:ami|vpc|subnet|sg|eni|vol)-", cell))
 
 
@@ -487,21 +496,21 @@ def _flow(
     action: str,
     status: str,
 ) -> LogRecord:
-    """Gives what a line of a VPC flow log says."""
+    """Build a record from the fields of a VPC flow log line."""
     stamp = Stamp(float(ended), 1.0)
-    took = max(float(ended) - float(begun), 0.0)
+    duration_s = max(float(ended) - float(begun), 0.0)
     if status == "SKIPDATA":
         text = f"flows of {interface} were not recorded"
-        return LogRecord(text, stamp, "warning", "vpc", interface, "gap", took=took)
+        return LogRecord(text, stamp, "warning", "vpc", interface, "gap", took=duration_s)
     if status == "NODATA":
-        return LogRecord(f"no traffic at {interface}", stamp, "info", "vpc", interface, took=took)
-    by = _PROTOCOLS.get(protocol, f"protocol {protocol}")
+        return LogRecord(f"no traffic at {interface}", stamp, "info", "vpc", interface, took=duration_s)
+    protocol_name = _PROTOCOLS.get(protocol, f"protocol {protocol}")
     sizes = {"port": _count(port), "packets": _count(packets), "bytes": _count(size)}
-    fields = {"source": source, "target": target, "protocol": by, **sizes}
-    what = "kept out" if action == "REJECT" else "let through"
-    text = f"{what}: {packets} packets {by} from {source}:{source_port} to {target}:{port}"
+    fields = {"source": source, "target": target, "protocol": protocol_name, **sizes}
+    verdict = "kept out" if action == "REJECT" else "let through"
+    text = f"{verdict}: {packets} packets {protocol_name} from {source}:{source_port} to {target}:{port}"
     kind = "blocked" if action == "REJECT" else ""
-    return LogRecord(text, stamp, "warning" if kind else "info", "vpc", interface, kind, fields, took)
+    return LogRecord(text, stamp, "warning" if kind else "info", "vpc", interface, kind, fields, duration_s)
 
 
 def _count(text: str) -> int:
@@ -509,7 +518,7 @@ def _count(text: str) -> int:
 
 
 def _when(when: object) -> Stamp | None:
-    """Gives a time as AWS writes it: RFC 3339, or seconds as a number."""
+    """Parse an AWS time: an RFC 3339 string or Unix seconds."""
     if isinstance(when, (int, float)) and not isinstance(when, bool):
         return Stamp(float(when), 1e-3)
     return full(str(when)) if when else None

@@ -1,4 +1,4 @@
-"""Errors that stand alone: without a time and without who says it, as a command prints them or people copy them."""
+"""Parse error messages that have no timestamp or program name, such as command output or pasted text."""
 
 from __future__ import annotations
 
@@ -15,19 +15,21 @@ _ERROR = re.compile(
     r"|[a-z][a-z-]{1,20}: (?:failed|error|cannot|could not|unable) \S"
     r"|[Ff]ailed to (?:[^\s:=]+ ){1,8}(?:err(?:or)?=|[^\s:=]+: )\S",
 )
-"""How such a line begins: with the word, and what it is about up to a colon."""
+"""The start of such a line: an error keyword and an optional subject, up to a colon."""
 
 
 def error(text: str) -> LogRecord | None:
-    """Gives what a line says that no reader knows and that begins as an error does; None where it does not.
+    """Parse a line that no other parser accepts, or return None if it does not look like an error.
 
-    What it means is told by the words of Kubernetes and of Go's libraries.
+    It is classified with the Kubernetes and Go message tables.
     """
     match = _ERROR.match(text)
     if match is None:
         return None
     meaning = MESSAGES.of(text)
     meaning = meaning if meaning.kind else FAILURES.of(text)
-    level = "critical" if match["last"] else "warning" if match["warns"] else "error"
+    level = "warning" if match["warns"] else "error"
+    if match["last"]:
+        level = "critical"
     kind = meaning.kind or ("crash" if match["last"] else "")
     return LogRecord(text, None, meaning.severity or level, "", "", kind, meaning.fields)

@@ -15,7 +15,7 @@ _GROUP = re.compile(r"\((?:\\.|\[(?:\\.|[^\]])*\]|[^()\[\\])*\)")
 
 
 class Meaning(NamedTuple):
-    """What a message means: its kind, its severity where the level does not say it, and what it names."""
+    """The event kind of a message, an optional override of its level, and the extracted fields."""
 
     kind: str = ""
     severity: str = ""
@@ -24,7 +24,7 @@ class Meaning(NamedTuple):
 
 NO_MEANING = Meaning()
 MOST_READ = 8_000
-"""Characters of a message that are searched: its beginning and its end, where errors stand."""
+"""Longer messages are searched only at their start and end, where errors appear."""
 
 
 _LEVEL_NAMES = {
@@ -87,11 +87,13 @@ class Words:
     @cached_property
     def _literals(self) -> list[tuple[str, int]]:
         return [
-            (_without_numbers(text), n) for n, row in enumerate(self.rows) for text in plain_texts(row[0])
+            (_without_numbers(literal), index)
+            for index, row in enumerate(self.rows)
+            for literal in plain_texts(row[0])
         ]
 
     def of(self, message: str) -> Meaning:
-        """Return the meaning of a message. Its kind is empty if no pattern matches."""
+        """Classify a message. The kind is empty if no pattern matches."""
         if len(message) > MOST_READ:
             message = f"{message[: MOST_READ // 2]} … {message[-MOST_READ // 2 :]}"
         return self._meaning(message)
@@ -122,22 +124,22 @@ FAILURES = Words("go.errors")
 
 
 def plain_texts(pattern: str) -> list[str]:
-    """Gives, for each alternative of a pattern, the longest text that stands in whatever it matches.
+    """For each alternative of a pattern, return the longest literal that every match must contain.
 
     Examples
     --------
     >>> plain_texts(r"(?P<member>[0-9a-f]+) lost leader (?P<old>\\w+) at term \\d+|no leaders? here")
     [' lost leader ', 'no leader']
     """
-    found = []
-    for one in _without_groups(pattern).split("|"):
-        sure = re.sub(r"\\(.)", r"\1", _NOT_SURE.sub("\0", one))
-        found.append(max(sure.split("\0"), key=len))
-    return found
+    literals = []
+    for alternative in _without_groups(pattern).split("|"):
+        fragments = re.sub(r"\\(.)", r"\1", _NOT_SURE.sub("\0", alternative))
+        literals.append(max(fragments.split("\0"), key=len))
+    return literals
 
 
 def _without_groups(pattern: str) -> str:
-    """Gives a pattern without what stands in brackets: that may be an alternative, or not be there at all."""
+    """Remove parenthesized groups, which may be optional or contain alternatives."""
     before = ""
     pattern = re.sub(r"\\[\\|]", "\0", pattern)
     while before != pattern:

@@ -1,8 +1,8 @@
-"""What stands around the lines of containers, and what the runtimes say themselves.
+"""Parse the wrappers around container log lines, and the logs of container runtimes.
 
-Formats after kubelet's pkg/kubelet/kuberuntime/logs (CRI, Docker's json-file), docker/compose (cmd/formatter/logs.go,
-and v1), podman-compose, kubectl logs --prefix and --timestamps, stern (cmd/cmd.go), Rancher's log viewer, and logfmt as
-containerd, dockerd, CRI-O and Prometheus write it.
+Formats follow kubelet's pkg/kubelet/kuberuntime/logs (CRI, Docker's json-file), docker/compose
+(cmd/formatter/logs.go, and v1), podman-compose, kubectl logs --prefix and --timestamps, stern (cmd/cmd.go),
+Rancher's log viewer, and the logfmt of containerd, dockerd, CRI-O and Prometheus.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from meshlab.incident.parse.timestamps import Stamp, dateless, full, in_year, ti
 
 _WORDS = Words("kubernetes.runtime")
 AGAIN = 5
-"""A container that was started anew this often does not only end when its machine does."""
+"""More restarts than node reboots would explain."""
 _FULL_PART = 16_000
-"""Docker cuts lines into parts of 16 KiB."""
+"""Docker splits lines into fragments of 16 KiB."""
 
 _BEGINS = r"(?=[{\[]|[IWEF]\d{4} |\d{4}[-/]\d\d[-/]\d\d|(?:time|ts|level|t)=|(?:TRACE|DEBUG|INFO|WARN|ERROR|ERRO)\b)"
-"""How lines of a log begin: wrappers that could be a sentence are known by what stands within."""
+"""A prefix that could be ordinary text counts as a wrapper only if a log line follows it."""
 _STAMPED = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.(?P<fraction>\d{1,9}))?(?:Z|[+-]\d\d:\d\d))"
     r"(?: (?P<stream>stdout|stderr) (?P<part>[PF])\S*)?(?:[ \t](?P<text>.*)|$)",
@@ -60,7 +60,7 @@ _PAIR = re.compile(
 
 
 class Containers(Family):
-    """What is around the lines of containers, and the logs of containerd, Docker and CRI-O."""
+    """Parses container log wrappers, and the logs of containerd, Docker and CRI-O."""
 
     name = "containers"
 
@@ -68,10 +68,10 @@ class Containers(Family):
         first = text[:1]
         if text[4:5] == "-" and first.isdigit():
             return _stamped(text)
-        if first in "tl" and (said := _logfmt(text)):
-            return said
-        if "|" in text and (said := _compose(text)):
-            return said
+        if first in "tl" and (record := _logfmt(text)):
+            return record
+        if "|" in text and (record := _compose(text)):
+            return record
         if first == "[":
             return _pod(text)
         if first.isdigit():
@@ -104,22 +104,22 @@ class Containers(Family):
             return None
         name = cells.get("names") or cells.get("name", "")
         status = cells.get("status") or cells.get("state", "")
-        ended = re.match(r"(?:Exited|Restarting) \((\d{1,3})\)", status)
+        exit_match = re.match(r"(?:Exited|Restarting) \((\d{1,3})\)", status)
         fields: dict[str, Any] = {"state": status, "image": cells["image"]}
-        if ended:
-            fields["code"] = int(ended[1])
-        level = "warning" if ended and ended[1] != "0" else "info"
-        of = f"pod/{cells['pod']}" if cells.get("pod") else name
+        if exit_match:
+            fields["code"] = int(exit_match[1])
+        level = "warning" if exit_match and exit_match[1] != "0" else "info"
+        subject = f"pod/{cells['pod']}" if cells.get("pod") else name
         attempt = cells.get("attempt", "")
         if status == "Exited" and attempt.isdecimal() and int(attempt) >= AGAIN:  # ``crictl ps -a``
             fields |= {"reason": "CrashLoopBackOff", "name": cells.get("pod") or name, "count": int(attempt)}
             text = f"container {name} exited after {attempt} attempts"
-            return LogRecord(text, None, "error", "containers", of, "crash", fields)
-        return LogRecord(f"container {name}: {status}", None, level, "containers", of, "state", fields)
+            return LogRecord(text, None, "error", "containers", subject, "crash", fields)
+        return LogRecord(f"container {name}: {status}", None, level, "containers", subject, "state", fields)
 
 
 def _stamped(text: str) -> LogRecord | None:
-    """Gives a line of a container's log on disk, or one behind the stamp that ``logs --timestamps`` prints."""
+    """Parse a CRI log line or the output of ``logs --timestamps``."""
     match = _STAMPED.match(text)
     if match is None:
         return None
@@ -133,7 +133,7 @@ def _stamped(text: str) -> LogRecord | None:
 
 
 def _viewed(text: str) -> LogRecord | None:
-    """Gives a line behind the stamp of a viewer in a browser, which is of that browser's zone."""
+    """Parse a line from a web log viewer, whose timestamp is in the browser's time zone."""
     match = _VIEWED.match(text)
     if match is None or not 1 <= int(match["hour"]) <= 12:
         return None
@@ -165,7 +165,10 @@ def _ended(text: str) -> LogRecord | None:
     if match is None:
         return None
     code = int(match["code"])
-    kind, level = ("stopped", "notice") if code == 0 else ("killed" if code == 137 else "crash", "error")
+    if code == 0:
+        kind, level = "stopped", "notice"
+    else:
+        kind, level = "killed" if code == 137 else "crash", "error"
     return LogRecord(text, None, level, "compose", f"container/{match['name']}", kind, {"code": code})
 
 
@@ -174,9 +177,9 @@ def _stern(text: str) -> LogRecord | None:
     if match is None:
         return None
     if match["sign"]:
-        what = "seen" if match["sign"] == "+" else "gone"
+        status = "seen" if match["sign"] == "+" else "gone"
         return LogRecord(
-            f"pod {match['seen']}, container {match['within']}: {what}",
+            f"pod {match['seen']}, container {match['within']}: {status}",
             program="stern",
             of=f"pod/{match['seen']}",
         )
@@ -184,43 +187,43 @@ def _stern(text: str) -> LogRecord | None:
 
 
 def _json_file(item: Item) -> LogRecord:
-    """Gives a line of Docker's json-file, or of a collector that kept its fields."""
+    """Parse an entry of Docker's json-file driver, or of a log collector that keeps its fields."""
     text = str(item["log"])
     line = text.removesuffix("\n")
-    cut = line == text and (len(text) >= _FULL_PART or (text[:1] == "{" and text[-1:] != "}"))
+    is_partial = line == text and (len(text) >= _FULL_PART or (text[:1] == "{" and text[-1:] != "}"))
     pod = item.get("kubernetes")
-    of = ""
+    subject = ""
     program = ""
     if isinstance(pod, Mapping):
-        of = f"pod/{pod['pod_name']}" if pod.get("pod_name") else ""
+        subject = f"pod/{pod['pod_name']}" if pod.get("pod_name") else ""
         program = str(pod.get("container_name", ""))
     stamp = full(str(item.get("time") or item.get("@timestamp") or ""))
     return LogRecord(
-        line, stamp, "", program, of, fields={"stream": str(item["stream"])}, inner=line, cut=cut
+        line, stamp, "", program, subject, fields={"stream": str(item["stream"])}, inner=line, cut=is_partial
     )
 
 
 def _logfmt(text: str) -> LogRecord | None:
-    """Gives a line of ``key=value`` that begins with its time or its level."""
+    """Parse a ``key=value`` line that starts with its time or level."""
     if _LOGFMT.match(text) is None:
         return None
     pairs = {key: _unquoted(value) for key, value in _PAIR.findall(text)}
-    said = _told(pairs)
-    return said if said.text and (said.stamp or said.level) else None
+    record = _told(pairs)
+    return record if record.text and (record.stamp or record.level) else None
 
 
 def _told(pairs: dict[str, str]) -> LogRecord:
-    """Gives what the pairs of a line say, whether they were text or JSON."""
+    """Build a record from logfmt or JSON pairs."""
     message = pairs.pop("msg", "") or pairs.pop("message", "")
     level = (pairs.pop("level", "") or pairs.pop("lvl", "")).lower()
     stamp = full(pairs.pop("time", "") or pairs.pop("ts", "") or pairs.pop("t", ""))
     error = pairs.get("error") or pairs.get("err", "")
-    whole = message if error in message else f"{message}: {error}".removeprefix(": ")
-    meaning = _WORDS.of(whole)
+    full_text = message if error in message else f"{message}: {error}".removeprefix(": ")
+    meaning = _WORDS.of(full_text)
     if not meaning.kind and (error or level in ("warn", "warning", "error", "fatal")):
-        meaning = FAILURES.of(whole)
+        meaning = FAILURES.of(full_text)
     fields: Mapping[str, Any] = {**pairs, **meaning.fields} if pairs or meaning.fields else NOTHING
-    return LogRecord(whole, stamp, meaning.severity or level_of(level), "", "", meaning.kind, fields)
+    return LogRecord(full_text, stamp, meaning.severity or level_of(level), "", "", meaning.kind, fields)
 
 
 def _unquoted(value: str) -> str:
@@ -228,5 +231,5 @@ def _unquoted(value: str) -> str:
         return value
     try:
         return str(orjson.loads(value))
-    except ValueError:  # Go escapes what JSON does not know
+    except ValueError:  # Go has escapes that JSON lacks
         return value[1:].removesuffix('"').replace('\\"', '"')

@@ -1,6 +1,6 @@
-"""etcd: its log as text (before 3.5) and as JSON, and what etcdctl and talosctl say of its members.
+"""Parse etcd's text (before 3.5) and JSON logs, and the member listings of etcdctl and talosctl.
 
-The messages are those of etcd 3.3 to 3.6 and of etcd-io/raft (raft.go, node.go); see `_WORDS`.
+The messages are those of etcd 3.3 to 3.6 and etcd-io/raft (raft.go, node.go); see ``data/messages/etcd.yaml``.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from meshlab.model.snapshot import Health, system_record
 
 _WORDS = Words("etcd.server")
 _ENDED = Meaning("crash", "critical")
-"""What a program says at the level ``panic`` or ``fatal`` is the last that it says."""
+"""etcd exits after logging at ``panic`` or ``fatal`` level."""
 _TEXT = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{1,9}) (?P<level>[CEWNID]) \| (?P<text>.*)", re.S
 )
@@ -33,7 +33,7 @@ _RAFT = re.compile(
     r"raft(?P<stamp>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) (?P<level>DEBUG|INFO|WARN|ERROR|FATAL|PANIC): (?P<text>.*)",
     re.S,
 )
-"""What raft says in the text log of etcd 3.4, which has a logger of its own for it."""
+"""etcd 3.4 has a separate text logger for Raft."""
 _BARE = re.compile(
     r"(?:etcdserver: |rafthttp: )?(?:(?:raft\.node: )?[0-9a-f]{8,16} (?:\[(?:log)?term: |became "
     r"|(?:lost|elected|changed) leader |is starting "
@@ -48,7 +48,7 @@ _BARE = re.compile(
     r"|member [0-9a-f]{8,16} has already been bootstrapped|member count is unequal|could(?:n't| not) find local name "
     r"|panic: (?:freepages: |recovering backend |mvcc: |wal: |page |assertion failed: [Pp]age ))"
 )
-"""What etcd 3.3 sends to the journal: its messages without stamp, level and package."""
+"""etcd 3.3 logs to the journal without timestamp, level or package."""
 _MEMBER_LINE = re.compile(
     r"(?P<id>[0-9a-f]{1,16}), (?P<status>started|unstarted), (?P<name>[^,]*), (?P<peers>[^,]*(?:,http[^,]*)*), "
     r"(?P<clients>[^,]*(?:,http[^,]*)*), (?P<learner>true|false)$"
@@ -59,7 +59,7 @@ _MEMBER = re.compile(
     r"Attributes:\{Name:(?P<name>\S*) "
 )
 _NAMED = re.compile(r"\{Name:(\S+) ClientURLs:|^(?:embed|etcdmain|etcdserver): name = (\S+)$")
-"""How a member calls itself when it makes its name known to the others."""
+"""The name that a member publishes to the cluster."""
 _CHANGED = {
     "added": "added",
     "removed": "removed",
@@ -70,7 +70,7 @@ _CHANGED = {
     "Removing": "removed",
     "rejected": "refused",
 }
-"""What became of a member, by the first word of the line: ``refused`` was removed before and still asks to be heard."""
+"""Keyed by the first word of the message. ``refused`` is a removed member that still contacts its peers."""
 _WHOM = (
     *("added-peer-id", "removed-remote-peer-id", "promoted-member-id", "updated-remote-peer-id"),
     *("recovered-remote-peer-id", "removed-member-id", "remote-peer-id-from"),
@@ -83,7 +83,7 @@ _READ = NAMES.union(
     *(_PEER, ("component", "error", "alarm", "from", "whom", "local-member-attributes")),
     ("lvl", "time", "timestamp"),
 )
-"""Keys of a line that a glance is not enough for; with the last ones it is another program's."""
+"""Keys that rule out the fast path. The last three indicate a different program."""
 _NUMBER = re.compile(r'"(?>[^"\\]++|\\.)*+"|(?P<number>-?\d[-+.\w]+)')
 _PLAIN_NUMBER = re.compile(r"-?\d{1,15}(?:\.\d{1,15})?")
 _OWN = ("level", "ts", "caller", "logger", "msg", "stacktrace")
@@ -129,11 +129,11 @@ _PACKAGES = frozenset(
         *("httpproxy", "storage", "snapshot", "command"),
     )
 )
-"""Packages of etcd 3.4 to 3.6, by which its lines are told from those of the many others that log through zap too."""
+"""The Go packages of etcd 3.4 to 3.6, which distinguish its lines from those of other zap users."""
 
 
 class Etcd(Family):
-    """etcd's own log, and its members as etcdctl and talosctl list them."""
+    """Parses etcd logs, member lists, alarms and endpoint status."""
 
     name = "etcd"
 
@@ -166,24 +166,28 @@ class Etcd(Family):
         if "members" in item and "header" in item:
             return [
                 _member(
-                    hexadecimal(one.get("ID")),
-                    str(one.get("name", "")),
-                    ",".join(map(str, _all(one, "peerURLs"))),
-                    bool(one.get("isLearner")),
-                    "started" if one.get("name") else "unstarted",
+                    hexadecimal(entry.get("ID")),
+                    str(entry.get("name", "")),
+                    ",".join(map(str, _all(entry, "peerURLs"))),
+                    bool(entry.get("isLearner")),
+                    "started" if entry.get("name") else "unstarted",
                 )
-                for one in objects(item["members"])
+                for entry in objects(item["members"])
             ]
         if "alarms" in item and "header" in item:
             names = {"1": "NOSPACE", "2": "CORRUPT"}
             return [
-                _alarm(str(one.get("memberID", "")), names.get(str(one.get("alarm")), str(one.get("alarm"))))
-                for one in objects(item["alarms"])
+                _alarm(
+                    str(entry.get("memberID", "")),
+                    names.get(str(entry.get("alarm")), str(entry.get("alarm"))),
+                )
+                for entry in objects(item["alarms"])
             ]
         return None
 
     def glance(self, text: str) -> Shape | None:
-        item = json_object(text) if "\\u" not in text else None  # the digits of an escape are letters
+        # masking the digits of an escape would change the text
+        item = json_object(text) if "\\u" not in text else None
         if (
             not item
             or not _READ.isdisjoint(item)
@@ -192,17 +196,23 @@ class Etcd(Family):
             return None
         message = item.get("msg")
         stamp = _place(text, item, "ts")
-        whole = _whole(text)
-        if not (message and isinstance(message, str) and stamp and _is_own(item)) or whole is None:
+        number_starts = _whole(text)
+        if not (message and isinstance(message, str) and stamp and _is_own(item)) or number_starts is None:
             return None
         kind, level, fields = _WORDS.of(message)
         if kind not in ("", "slow") or fields or "{Name:" in message:
             return None
-        shape = Shape(self.name, "etcd", level or level_of(item["level"]), kind, stamp, full, whole=whole)
-        if kind and (key := next(filter(item.get, _TOOK), None)):
-            if not (place := _place(text, item, key)) or not (number := unit(text[place])):
+        shape = Shape(
+            self.name, "etcd", level or level_of(item["level"]), kind, stamp, full, whole=number_starts
+        )
+        duration_key = next(filter(item.get, _TOOK), None) if kind else None
+        if duration_key:
+            position = _place(text, item, duration_key)
+            duration = unit(text[position]) if position else None
+            if not position or not duration:
                 return None
-            shape.took, shape.unit = slice(place.start, place.start + number[0]), number[1]
+            number_length, shape.unit = duration
+            shape.took = slice(position.start, position.start + number_length)
         return shape
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
@@ -222,33 +232,37 @@ def _is_own(item: Item) -> bool:
 
 
 def _of_another(item: Item) -> LogRecord:
-    """Gives a line of another program that logs through zap; which one, the file or a layer around says."""
-    said = _plain_zap(item)
-    meaning = FAILURES.of(said.text) if said.level in ("warning", "error", "critical") else NO_MEANING
-    return said._replace(
-        kind=meaning.kind, level=meaning.severity or said.level, fields={**said.fields, **meaning.fields}
+    """Parse a zap line of another program. The file name or a wrapper identifies the program."""
+    record = _plain_zap(item)
+    meaning = FAILURES.of(record.text) if record.level in ("warning", "error", "critical") else NO_MEANING
+    return record._replace(
+        kind=meaning.kind, level=meaning.severity or record.level, fields={**record.fields, **meaning.fields}
     )
 
 
 def _place(text: str, item: Item, key: str) -> slice | None:
-    """Gives where a value stands in an object's text; None where that is not sure."""
-    before = f'"{key}":"'
+    """Return the position of a string value in JSON text, or None if it is ambiguous."""
+    prefix = f'"{key}":"'
     value = str(item.get(key))
-    at = text.find(before) + len(before)
-    return slice(at, at + len(value)) if text.count(before) == 1 and text.startswith(value, at) else None
+    start = text.find(prefix) + len(prefix)
+    return (
+        slice(start, start + len(value))
+        if text.count(prefix) == 1 and text.startswith(value, start)
+        else None
+    )
 
 
 def _whole(text: str) -> tuple[int, ...] | None:
-    """Gives where numbers of several digits begin in an object's text; None where one is of another sort."""
-    found = []
+    """Return the positions of multi-digit numbers in JSON text, or None if any is not a plain decimal."""
+    starts = []
     for match in _NUMBER.finditer(text):
         if number := match["number"]:
             if not _PLAIN_NUMBER.fullmatch(number):
                 return None
             begin = match.end() - len(number.lstrip("-"))
             if text[begin + 1].isdigit():
-                found.append(begin)
-    return tuple(found)
+                starts.append(begin)
+    return tuple(starts)
 
 
 def _all(item: Item, key: str) -> list[Any]:
@@ -257,7 +271,7 @@ def _all(item: Item, key: str) -> list[Any]:
 
 
 def hexadecimal(member: object) -> str:
-    """Gives an etcd member's id as raft writes it: hex without leading zeros, whatever it was written in."""
+    """Format an etcd member ID as Raft logs it: hexadecimal without leading zeros."""
     text = str(member).lower()
     if type(member) is int or (text.isascii() and text.isdigit() and len(text) > 16):
         return f"{int(text):x}"
@@ -265,53 +279,58 @@ def hexadecimal(member: object) -> str:
 
 
 def _plain_zap(item: Item) -> LogRecord:
-    """Gives the parts that every line of zap has."""
+    """Parse the fields that all zap lines share."""
     ts = item["ts"]
     level = str(item["level"])
     stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else full(str(ts))
-    rest = {key: value for key, value in item.items() if key not in _OWN}
-    return LogRecord(str(item["msg"]) + _told(rest), stamp, level_of(level), fields=rest)
+    extra_fields = {key: value for key, value in item.items() if key not in _OWN}
+    return LogRecord(str(item["msg"]) + _told(extra_fields), stamp, level_of(level), fields=extra_fields)
 
 
 def _zap(item: Item) -> LogRecord:
-    """Gives what a line of etcd's JSON log says. The decisive words are often in `error`, not in `msg`."""
+    """Parse a line of etcd's JSON log. The relevant text is often in `error` rather than `msg`."""
     plain = _plain_zap(item)
     return _said(str(item["msg"]), plain.stamp, plain.level, str(item.get("error", "")), plain.fields)
 
 
 def _said(text: str, stamp: Stamp | None, level: str, error: str, rest: Mapping[str, Any]) -> LogRecord:
     alarm = str(rest.get("alarm", ""))
-    spoken = text.replace("alarm ", f"alarm {alarm} ", 1) if text.startswith("alarm ") else f"{text} {alarm}"
-    meaning = _WORDS.of(f"{spoken}: {error}" if error else spoken if alarm else text)
+    with_alarm = (
+        text.replace("alarm ", f"alarm {alarm} ", 1) if text.startswith("alarm ") else f"{text} {alarm}"
+    )
+    if error:
+        meaning = _WORDS.of(f"{with_alarm}: {error}")
+    else:
+        meaning = _WORDS.of(with_alarm if alarm else text)
     if not meaning.kind and level == "critical":
         meaning = _ENDED
     if not meaning.kind:
-        named = _NAMED.search(str(rest.get("local-member-attributes", text)))
-        itself = {"self": named[1] or named[2]} if named else {}
+        name_match = _NAMED.search(str(rest.get("local-member-attributes", text)))
+        identity = {"self": name_match[1] or name_match[2]} if name_match else {}
         return LogRecord(
-            text + _told(rest), stamp, level, "etcd", fields={**rest, **itself} if itself else rest
+            text + _told(rest), stamp, level, "etcd", fields={**rest, **identity} if identity else rest
         )
-    # A name with lines behind it is another way to say the same: a pattern may have each name once.
+    # Group names must be unique in a pattern, so alternatives append underscores to the same field name.
     fields = {**rest, **{name.rstrip("_"): value for name, value in meaning.fields.items()}}
     if meaning.kind == "membership":
         fields |= _change(text, fields)
-    elif whom := fields.get("whom", fields.get("from") if alarm else None):
-        fields["member"] = whom
+    elif member_id := fields.get("whom", fields.get("from") if alarm else None):
+        fields["member"] = member_id
     if "peer" not in fields and (peer := next((fields[key] for key in _PEER if fields.get(key)), None)):
         fields["peer"] = peer
-    if meaning.kind == "certificate" and (asked := _ASKED.search(text)):
-        fields["server-name"] = asked[1]
+    if meaning.kind == "certificate" and (server_name := _ASKED.search(text)):
+        fields["server-name"] = server_name[1]
     for name in ("member", "leader", "old", "peer"):
         if name in fields:
             fields[name] = hexadecimal(str(fields[name]))
     for name in ("voters", "learners"):
         if name in fields:
-            fields[name] = [hexadecimal(int(one)) for one in str(fields[name]).split()]
+            fields[name] = [hexadecimal(int(entry)) for entry in str(fields[name]).split()]
     if late := fields.get("late", fields.get("exceeded-duration")):
         fields["late"] = span(str(late))
-    took = _took(fields)
+    duration_s = _took(fields)
     return LogRecord(
-        text + _told(rest), stamp, meaning.severity or level, "etcd", "", meaning.kind, fields, took
+        text + _told(rest), stamp, meaning.severity or level, "etcd", "", meaning.kind, fields, duration_s
     )
 
 
@@ -320,21 +339,21 @@ def _took(fields: Mapping[str, Any]) -> float:
 
 
 def _change(text: str, fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Gives what became of which member, whatever the version calls them: `change`, `member`, `peers`, `learner`."""
-    words = text.removeprefix("etcdserver/membership: ").removeprefix("rafthttp: ")
-    change = _CHANGED.get(words.partition(" ")[0], "")
-    if words.endswith("from store"):
+    """Return the version-independent fields `change`, `member`, `peers` and `learner`."""
+    message = text.removeprefix("etcdserver/membership: ").removeprefix("rafthttp: ")
+    change = _CHANGED.get(message.partition(" ")[0], "")
+    if message.endswith("from store"):
         change = "found"
     member = _MEMBER.search(str(fields.get("member", "")))
-    named: Mapping[str, Any] = member.groupdict() if member else fields
-    whom = next((named[key] for key in ("whom", *_WHOM) if named.get(key)), None)
-    if not change or whom is None:
+    attributes: Mapping[str, Any] = member.groupdict() if member else fields
+    member_id = next((attributes[key] for key in ("whom", *_WHOM) if attributes.get(key)), None)
+    if not change or member_id is None:
         return {}
-    urls = named.get("urls") or next((fields[key] for key in _URLS if fields.get(key)), "")
-    learner = named.get("learner", fields.get("added-peer-is-learner", False))
+    urls = attributes.get("urls") or next((fields[key] for key in _URLS if fields.get(key)), "")
+    learner = attributes.get("learner", fields.get("added-peer-is-learner", False))
     return {
         "change": change,
-        "member": whom,
+        "member": member_id,
         "peers": ",".join(map(str, urls)) if isinstance(urls, list) else str(urls).replace(" ", ","),
         "learner": learner in (True, "true"),
         **({"name": member["name"]} if member else {}),
@@ -342,12 +361,12 @@ def _change(text: str, fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _told(rest: Mapping[str, Any]) -> str:
-    """Gives the other fields of a line as a reader wants them: after the message."""
+    """Format the non-empty fields as a suffix for the message."""
     return "".join(f", {key} {value}" for key, value in rest.items() if value not in ("", None, [], {}))
 
 
 def _member(member: str, name: str, peers: str, learner: bool, status: str) -> LogRecord:
-    what = "learner" if learner else "voter"
+    role = "learner" if learner else "voter"
     fields = {
         "member": hexadecimal(member),
         "name": name,
@@ -355,9 +374,9 @@ def _member(member: str, name: str, peers: str, learner: bool, status: str) -> L
         "learner": learner,
         "status": status,
     }
-    text = f"etcd lists {name or 'a member without a name'} ({fields['member']}) as a {what}, {status}, at {peers}"
-    of = peers if name in ("", "default") else name
-    return LogRecord(text, None, "info", "etcd", of, "membership", fields)
+    text = f"etcd lists {name or 'a member without a name'} ({fields['member']}) as a {role}, {status}, at {peers}"
+    subject = peers if name in ("", "default") else name
+    return LogRecord(text, None, "info", "etcd", subject, "membership", fields)
 
 
 def _alarm(member: str, alarm: str) -> LogRecord:
@@ -369,7 +388,7 @@ def _alarm(member: str, alarm: str) -> LogRecord:
 
 
 def _status(cells: Mapping[str, str]) -> LogRecord:
-    """Gives a row of ``etcdctl endpoint status`` or ``talosctl etcd status``."""
+    """Parse a row of ``etcdctl endpoint status`` or ``talosctl etcd status``."""
     member = hexadecimal(cells.get("member") or cells.get("id", ""))
     errors = cells.get("errors", "")
     alarm = _ALARM.search(errors)
@@ -378,13 +397,19 @@ def _status(cells: Mapping[str, str]) -> LogRecord:
     parts = [
         f"{key} {value}" for key, value in cells.items() if value and key not in ("node", "member", "id")
     ]
-    kind = {"NOSPACE": "nospace", "CORRUPT": "corrupt"}.get(alarm["alarm"], "state") if alarm else "state"
-    level = "critical" if alarm else "warning" if learner else "info"
-    of = cells.get("node") or cells.get("endpoint", "")
+    if alarm:
+        kind = {"NOSPACE": "nospace", "CORRUPT": "corrupt"}.get(alarm["alarm"], "state")
+        level = "critical"
+    else:
+        kind = "state"
+        level = "warning" if learner else "info"
+    subject = cells.get("node") or cells.get("endpoint", "")
     leaderless = "leader" in cells and hexadecimal(cells["leader"]) == "0"
     problem = alarm["alarm"] if alarm else errors or ("no leader" if leaderless else "")
     health = Health("down", problem) if problem else Health("up", "learner" if learner else "voter")
-    message = LogRecord(f"etcd member {member}: {', '.join(parts)}", None, level, "etcd", of, kind, fields)
+    message = LogRecord(
+        f"etcd member {member}: {', '.join(parts)}", None, level, "etcd", subject, kind, fields
+    )
     return with_state(
-        message, system_record("EtcdMember", of, health, "", node=of, id=member, learner=learner)
+        message, system_record("EtcdMember", subject, health, "", node=subject, id=member, learner=learner)
     )

@@ -1,4 +1,4 @@
-"""What a reader of evidence offers, and what it gives back: what a line, an item or a row of a table says."""
+"""The base class of log parsers, and the record type that they produce."""
 
 from __future__ import annotations
 
@@ -17,38 +17,37 @@ NOTHING: Mapping[str, Any] = {}
 
 
 class LogRecord(NamedTuple):
-    """What one line says, in the words and on the clock of its writer.
+    """One parsed log entry, before name resolution and clock correction.
 
     Parameters
     ----------
     text
-        What was said, without stamp and level.
+        The message, without timestamp and level.
     stamp
-        When the writer says it was; None where nothing has a time of its own (none is made up).
+        The timestamp on the writer's clock, or None if the entry has none.
     level
         ``debug``, ``info``, ``notice``, ``warning``, ``error`` or ``critical``.
     program
-        Who wrote it: ``etcd``, ``kubelet``, ``vault``, ``kernel``, ``cloudtrail`` …
+        The writer, such as ``etcd``, ``kubelet``, ``vault``, ``kernel`` or ``cloudtrail``.
     of
-        What it is about, as the writer calls it: a machine's name or address, an etcd member's id, an instance's
-        id, ``pod/vault-0``. Empty: what the file or the layer around it is of.
+        The subject as the writer names it: a host name, an address, an etcd member ID, an instance ID or
+        ``pod/vault-0``. If empty, the subject of the wrapper or file applies.
     kind
-        What kind of thing it is (`kinds.KINDS`); empty where it is nothing of note.
+        A key of `kinds.KINDS`, or empty for a routine entry.
     fields
-        What is decided by later: ids, terms, sizes, states, in plain types.
+        Values for the detectors, in plain types: IDs, terms, sizes and states.
     took
-        Seconds that it says something lasted: that began so long before the stamp.
+        The reported duration in seconds, ending at the timestamp.
     inner
-        The line of another program that this one carries: it is read by itself, and what it says counts.
-        Lines of one source (`program`, `of` and the field ``stream``) that go on are put together.
+        Another program's line that this entry wraps. It is parsed separately and takes precedence.
+        Continuation lines are joined per source (`program`, `of` and the ``stream`` field).
     cut
-        Whether `inner` breaks off here: the next line of the same source holds more of it.
+        Whether `inner` is a fragment that the next line of the same source continues.
     more
-        Which lines below belong to this one, where only its reader knows them (a ping's replies, a panic's words):
-        those that this matches at their beginning. All of them together are read again, joined by newlines.
-        It is not asked where a wrapper stands around the line, as it would stand around those below too.
+        Matches the start of format-specific continuation lines, such as ping replies or a panic message.
+        The lines are joined with newlines and parsed again. It is never matched against a wrapper's prefix.
     state
-        The snapshot record of the object that it describes.
+        The snapshot record of the object that the entry describes.
     """
 
     text: str
@@ -71,7 +70,7 @@ NAMES = frozenset(
         *("local-member-id", "self", "cluster_address"),
     )
 )
-"""Fields that name somebody: by them it is learnt who is who."""
+"""Fields from which the name resolver learns machine aliases."""
 
 
 def json_object(text: str) -> dict[str, Any] | None:
@@ -83,50 +82,50 @@ def json_object(text: str) -> dict[str, Any] | None:
 
 
 def within(value: object) -> Mapping[str, Any]:
-    """Gives an object within an item; an empty one where it is none: files are spoiled in every way."""
+    """Return the value if it is a mapping, otherwise an empty one. Input files may be malformed."""
     return value if isinstance(value, Mapping) else NOTHING
 
 
 def folded_keys(value: object) -> dict[str, Any]:
     """Return an object with lowercase keys without separators, so that JSON, YAML and tables agree."""
-    return {str(key).lower().replace("_", "").replace(" ", ""): one for key, one in within(value).items()}
+    return {str(key).lower().replace("_", "").replace(" ", ""): entry for key, entry in within(value).items()}
 
 
 def objects(value: object) -> list[dict[str, Any]]:
-    """Gives the objects of a list within an item; none where it is no list."""
-    return [one for one in value if isinstance(one, dict)] if isinstance(value, list) else []
+    """Return the dictionaries in a list, or an empty list for any other value."""
+    return [entry for entry in value if isinstance(entry, dict)] if isinstance(value, list) else []
 
 
 class Family:
-    """Reads one family of formats. Each way in gives None (or nothing) for what is not of the family.
+    """Parses one family of formats. Each method returns None for input in another format.
 
-    A line is offered to every reader until one takes it, so a reader must know its own lines for certain.
+    The first parser to accept a line wins, so a parser must accept only lines that are certainly its own.
     """
 
     name = ""
-    """The family, as a person would say it: ``etcd``."""
+    """The display name, such as ``etcd``."""
 
     def afresh(self) -> Reader:
-        """Gives the reader for one more file: another one where it remembers something of a file."""
+        """Return the parser to use for the next file. Stateful parsers return a new instance."""
         return self
 
     def line(self, text: str) -> LogRecord | None:
-        """Gives what a line of text says."""
+        """Parse a line of text."""
         return None
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
-        """Gives what a JSON object or a YAML document says, whether it had a line of its own or a whole file."""
+        """Parse a JSON object or YAML document."""
         return None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
-        """Gives what a row of a table says; the keys are its headings in small letters."""
+        """Parse a table row, keyed by lowercase heading."""
         return None
 
     def glance(self, text: str) -> Shape | None:
-        """Gives what a line says, and all that differ only in numbers and hex ids, but for `text` and `fields`.
+        """Describe a text or JSON line, and all lines that differ from it only in numbers and hexadecimal IDs.
 
-        Nobody needs most lines of a log in full: they are read again when somebody asks for their words. None where
-        only reading tells, and where one of the fields is in `NAMES`. The line may be a JSON object too.
+        This is the fast path: `text` and `fields` are parsed later, on demand. Return None if the line needs a
+        full parse or has any of the `IDENTITY_FIELDS`.
         """
         return None
 
@@ -137,7 +136,10 @@ LineParser = Callable[[str], LogRecord | None]
 
 def by_first_character(*rows: tuple[str, LineParser]) -> LineParser:
     """Combine parsers, each given with the characters that its lines can start with. They are tried in order."""
-    table = {first: [parse for own, parse in rows if first in own] for firsts, _ in rows for first in firsts}
+    table: dict[str, list[LineParser]] = {}
+    for characters, parser in rows:
+        for character in dict.fromkeys(characters):
+            table.setdefault(character, []).append(parser)
 
     def parse_line(text: str) -> LogRecord | None:
         for parse in table.get(text[:1], ()):

@@ -1,8 +1,9 @@
-"""Omni: its own log, its audit log, what its pages show of machines' logs, and what omnictl prints.
+"""Parse Omni's server and audit logs, machine logs copied from its web UI, and omnictl output.
 
-Versions 0.30 to 1.10: cmd/omni (zap, seconds as a float), runtime/omni/audit, MachineLogsContainer.vue (``dd/MM/yyyy
-HH:mm:ss`` in the browser's zone; ``[level] message key=value``), omnictl/output. Omni holds an etcd of its own
-(component ``embedded_etcd``): what that one says is not said of the cluster's.
+Formats follow Omni 0.30 to 1.10: cmd/omni (zap, seconds as a float), runtime/omni/audit,
+MachineLogsContainer.vue (``dd/MM/yyyy HH:mm:ss`` in the browser's time zone; ``[level] message key=value``) and
+omnictl/output. Messages of Omni's embedded etcd (component ``embedded_etcd``) are not attributed to the
+cluster's etcd.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ _QUIET = frozenset(("PublicKeys.omni.sidero.dev", "Identities.omni.sidero.dev"))
 
 
 class Omni(Family):
-    """Omni's logs, and what its pages and omnictl show."""
+    """Parses Omni logs, text from its web UI, and omnictl output."""
 
     name = "omni"
 
@@ -59,9 +60,9 @@ class Omni(Family):
                 return _shown(text) if "] " in text[20:50] else _plain(text)
             return None
         if start in "│├└ C" and (match := _TREE.match(text)):
-            bad = "Not Ready" in text or "Failed" in text or "disconnected" in text.lower()
+            unhealthy = "Not Ready" in text or "Failed" in text or "disconnected" in text.lower()
             fields = {"cluster": match[1], "phase": match[2]} if match[1] else {}
-            level = "warning" if bad else "info"
+            level = "warning" if unhealthy else "info"
             return LogRecord(text.strip("│├└─ "), None, level, "omni", "", "state", fields)
         if " | " in text[:64] and (match := _COMPOSE.match(text)):
             return LogRecord(match[2], None, "", match[1], inner=match[2])
@@ -73,8 +74,8 @@ class Omni(Family):
             return (_logged(item),) if "component" in item or caller.startswith(_CALLERS) else None
         if "event_type" in item and ("event_ts" in item or "event_data" in item):
             return (_audited(item),)
-        said = resource(item, "sidero.dev") if "metadata" in item else None
-        return (said,) if said else None
+        record = resource(item, "sidero.dev") if "metadata" in item else None
+        return (record,) if record else None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if "dated" in cells:
@@ -86,35 +87,41 @@ class Omni(Family):
 
 
 def _logged(item: Item) -> LogRecord:
-    """Gives what a line of Omni's log says. A key that is given twice (``component``) counts as it was last."""
+    """Parse a line of Omni's log. For a repeated key such as ``component``, the last value wins."""
     ts = item.get("ts")
     text = str(item["msg"])
     component = str(item.get("component", ""))
     stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else full(str(ts))
-    rest = {key: value for key, value in item.items() if key not in _OWN}
-    error = str(rest.get("error", ""))
+    extra_fields = {key: value for key, value in item.items() if key not in _OWN}
+    error = str(extra_fields.get("error", ""))
     meaning = (_ETCD if "etcd" in component else _WORDS).of(f"{text}: {error}" if error else text)
     kind = meaning.kind or (FAILURES.of(error).kind if error else "")
-    if text.startswith("etcd audit: removed") and "id" in rest:
-        rest |= {"member": str(rest["id"]).lstrip("0"), "change": "removed"}
+    if text.startswith("etcd audit: removed") and "id" in extra_fields:
+        extra_fields |= {"member": str(extra_fields["id"]).lstrip("0"), "change": "removed"}
     level = str(item["level"])
-    told = in_words({key: value for key, value in rest.items() if key not in ("error", "member", "change")})
-    whole = text + (f": {error}" if error else "") + (f", {told}" if told else "")
-    of = str(rest.get("machine") or rest.get("machine_id") or rest.get("node") or "")
-    fields = {"component": component, **rest, **meaning.fields}
-    return LogRecord(whole, stamp, meaning.severity or level_of(level), "omni", of, kind, fields)
+    details = in_words(
+        {key: value for key, value in extra_fields.items() if key not in ("error", "member", "change")}
+    )
+    full_text = text + (f": {error}" if error else "") + (f", {details}" if details else "")
+    subject = str(
+        extra_fields.get("machine") or extra_fields.get("machine_id") or extra_fields.get("node") or ""
+    )
+    fields = {"component": component, **extra_fields, **meaning.fields}
+    return LogRecord(full_text, stamp, meaning.severity or level_of(level), "omni", subject, kind, fields)
 
 
 def _plain(text: str) -> LogRecord | None:
-    """Gives a line of Omni's log in its text format, which parts by tabs."""
+    """Parse a line of Omni's tab-separated text log."""
     match = _TEXT.match(text)
-    if match is None or '"component"' not in match[5] or not (rest := json_object(match[5])):
+    if match is None or '"component"' not in match[5] or not (extra_fields := json_object(match[5])):
         return None
-    return _logged({**rest, "ts": match[1], "level": match[2].lower(), "caller": match[3], "msg": match[4]})
+    return _logged(
+        {**extra_fields, "ts": match[1], "level": match[2].lower(), "caller": match[3], "msg": match[4]}
+    )
 
 
 def _shown(text: str) -> LogRecord | None:
-    """Gives a line as Omni's pages show a service's log: the service's own line is put together again."""
+    """Reconstruct a service's original log line from the form that Omni's web UI shows."""
     match = _CONSOLE.match(text)
     if match is None or not _CONTEXT.search(match[3]):
         return None
@@ -127,15 +134,15 @@ def _shown(text: str) -> LogRecord | None:
         inner = f"[talos] {message} {orjson.dumps(pairs).decode()}"
     else:
         inner = orjson.dumps({"level": match[2], "ts": ts, "msg": message, **pairs}).decode()
-    told = in_words(pairs)
-    return LogRecord(f"{message}, {told}", full(ts), level, "", inner=inner)
+    details = in_words(pairs)
+    return LogRecord(f"{message}, {details}", full(ts), level, "", inner=inner)
 
 
 def _dated(match: re.Match[str]) -> LogRecord:
-    """Gives a line with the date that a page shows, in the zone of the browser.
+    """Parse a line with a web UI date, which is in the browser's time zone.
 
-    The day comes first, but people's copies have it second too: where both may be meant, only the time is known.
-    In 1970 nothing is known: the machine had no clock yet.
+    The UI puts the day first, but pasted logs may put the month first. If the date is ambiguous, only the time
+    is kept. A date in 1970 means that the machine's clock was not yet set.
     """
     first = int(match[1])
     second = int(match[2])
@@ -149,16 +156,16 @@ def _dated(match: re.Match[str]) -> LogRecord:
         else:
             day, month = (second, first) if second > 12 else (first, second)
             stamp = full(f"{year}-{month:02}-{day:02}T{clock}")
-    shown = f"{match[1]}/{match[2]}/{year}"
-    return LogRecord(text, stamp, "", "", fields={"shown_date": shown}, inner=text)
+    shown_date = f"{match[1]}/{match[2]}/{year}"
+    return LogRecord(text, stamp, "", "", fields={"shown_date": shown_date}, inner=text)
 
 
 def _audited(item: Item) -> LogRecord:
-    """Gives who did what through Omni. Keys, patches and configurations are not told."""
+    """Parse an audit event, omitting keys, patches and configurations."""
     kind = str(item["event_type"])
     data = within(item.get("event_data"))
     session = within(data.get("session"))
-    who = str(session.get("email") or session.get("user_id") or "Omni itself")
+    actor = str(session.get("email") or session.get("user_id") or "Omni itself")
     resource_type = str(item.get("resource_type", ""))
     name = str(item.get("resource_id", ""))
     ts = item.get("event_ts")
@@ -168,7 +175,7 @@ def _audited(item: Item) -> LogRecord:
     command = str(access.get("command", ""))
     cluster = str(access.get("cluster_name") or item.get("cluster_id") or "")
     fields = {
-        "who": who,
+        "who": actor,
         "role": str(session.get("role", "")),
         "action": kind,
         "resource": resource_type,
@@ -177,15 +184,19 @@ def _audited(item: Item) -> LogRecord:
         "cluster": cluster,
     }
     if kind.endswith("_access"):
-        of = str(access.get("machine_ip", ""))
-        # Of Kubernetes only what changes something is kept: "DELETE /api/v1/nodes/master-2".
-        asked = kind == "k8s_access" or CHANGING.fullmatch(method.rsplit("/", 1)[-1])
-        change = "deleted" if method.startswith("DELETE ") else "change" if asked else ""
-        text = f"{who} called {' '.join(filter(None, (command, method))) or kind}"
-        text += f" of {of or cluster}" if of or cluster else ""
-        return LogRecord(text, stamp, "notice" if change else "info", "omni-audit", of, change, fields)
-    changes = "" if resource_type in _QUIET else "deleted" if kind in ("destroy", "teardown") else "change"
-    text = f"{who}: {kind} {resource_type.split('.')[0]} {name}"
+        subject = str(access.get("machine_ip", ""))
+        # Omni audits only mutating Kubernetes requests, such as "DELETE /api/v1/nodes/master-2".
+        mutating = kind == "k8s_access" or CHANGING.fullmatch(method.rsplit("/", 1)[-1])
+        change = "change" if mutating else ""
+        if method.startswith("DELETE "):
+            change = "deleted"
+        text = f"{actor} called {' '.join(filter(None, (command, method))) or kind}"
+        text += f" of {subject or cluster}" if subject or cluster else ""
+        return LogRecord(text, stamp, "notice" if change else "info", "omni-audit", subject, change, fields)
+    changes = ""
+    if resource_type not in _QUIET:
+        changes = "deleted" if kind in ("destroy", "teardown") else "change"
+    text = f"{actor}: {kind} {resource_type.split('.')[0]} {name}"
     return LogRecord(
         text, stamp, "warning" if changes == "deleted" else "info", "omni-audit", "", changes, fields
     )

@@ -1,7 +1,6 @@
-"""What meshlab itself writes: the journal of its runs, the events of Talos machines, the observer's samples.
+"""Parse the files that meshlab writes: run journals, collected Talos events and observer samples.
 
-Each is written by `provision/state/journal.py` and `evidence/collectors/`, `evidence/collectors/machines.py` and
-`observe/samples.py`. Its times are those of the machine on which it ran.
+Journal and sample timestamps come from the clock of the host that ran meshlab.
 """
 
 from __future__ import annotations
@@ -38,11 +37,11 @@ _ALWAYS_OTHER = (
     "height",
     "waited_s",
 )
-"""What an answer has another value of each time, or only now and then: no news."""
+"""Response fields that change constantly or appear only occasionally. They do not count as a state change."""
 
 
 class Own(Family):
-    """meshlab's own files. Samples count from the moment that the first line of their file names."""
+    """Parses meshlab's files. Sample times are relative to the epoch in the file's first line."""
 
     name = "meshlab"
 
@@ -66,7 +65,7 @@ class Own(Family):
         return None
 
     def _since(self, seconds: object) -> Stamp | None:
-        """Gives the instant so many seconds into the watch; None where the file does not say when that began."""
+        """Convert seconds since the start of the watch to a timestamp. Return None if the start is unknown."""
         if self._epoch is None or not isinstance(seconds, (int, float)):
             return None
         return Stamp(self._epoch + seconds, _RESOLUTION)
@@ -75,52 +74,65 @@ class Own(Family):
         epoch = item.get("epoch")
         if isinstance(epoch, (int, float)):
             self._epoch = float(epoch)
-            what = f"the watch of {item.get('topology') or 'a cluster'} began"
+            summary = f"the watch of {item.get('topology') or 'a cluster'} began"
             stamp = self._since(0.0)
         else:
-            what = "the watch ended"
+            summary = "the watch ended"
             stamp = self._since(item.get("ended_s"))
-        return LogRecord(what, stamp, "info", "meshlab", "", "sample", {"interval": item.get("interval_s")})
+        return LogRecord(
+            summary, stamp, "info", "meshlab", "", "sample", {"interval": item.get("interval_s")}
+        )
 
     def _sample(self, item: Item) -> LogRecord:
-        """Gives one question and what came of it; it was asked as long before its stamp as it took."""
+        """Parse a probe result. Its timestamp is the time of the response."""
         probe = str(item["probe"])
-        of = str(item.get("component", ""))
+        component = str(item.get("component", ""))
         outcome = str(item.get("outcome", ""))
-        sent = item["sent_s"]
-        got = item.get("got_s")
-        took = got - sent if isinstance(got, (int, float)) and isinstance(sent, (int, float)) else 0.0
+        sent_s = item["sent_s"]
+        received_s = item.get("got_s")
+        duration_s = (
+            received_s - sent_s
+            if isinstance(received_s, (int, float)) and isinstance(sent_s, (int, float))
+            else 0.0
+        )
         answer = item.get("answer")
         error = str(item.get("error", ""))
-        told = in_words(answer) if outcome == "answered" else error
+        details = in_words(answer) if outcome == "answered" else error
         fields = {"probe": probe, "outcome": outcome, "answer": answer, "error": error}
-        text = f"{probe} of {of} {outcome}" + (f": {told}" if told else "")
+        text = f"{probe} of {component} {outcome}" + (f": {details}" if details else "")
         level = "info" if outcome == "answered" else "warning"
-        if not self._is_news(probe, of, outcome, within(answer)):
-            return LogRecord(text, self._since(got), level, "meshlab", of, took=max(0.0, took))
+        if not self._is_news(probe, component, outcome, within(answer)):
+            return LogRecord(
+                text, self._since(received_s), level, "meshlab", component, took=max(0.0, duration_s)
+            )
         if probe == "etcd" and within(answer).get("member_id"):
-            fields |= {"member": within(answer)["member_id"], "node": of}
-        return LogRecord(text, self._since(got), level, "meshlab", of, "sample", fields, max(0.0, took))
+            fields |= {"member": within(answer)["member_id"], "node": component}
+        return LogRecord(
+            text, self._since(received_s), level, "meshlab", component, "sample", fields, max(0.0, duration_s)
+        )
 
     def _is_news(self, probe: str, of: str, outcome: str, answer: Item) -> bool:
-        """Says whether a sample differs from the one before; a boot id is asked for only now and then."""
-        said = {name: value for name, value in answer.items() if name not in _ALWAYS_OTHER}
-        boot = said.pop("boot_id", None) or self._last.get(("boot", of))
-        news = (self._last.get((probe, of)), self._last.get(("boot", of))) != ((outcome, said), boot)
-        self._last[probe, of] = (outcome, said)
+        """Store a sample and return whether it differs from the previous one. Only some samples have a boot ID."""
+        stable_fields = {name: value for name, value in answer.items() if name not in _ALWAYS_OTHER}
+        boot = stable_fields.pop("boot_id", None) or self._last.get(("boot", of))
+        changed = (self._last.get((probe, of)), self._last.get(("boot", of))) != (
+            (outcome, stable_fields),
+            boot,
+        )
+        self._last[probe, of] = (outcome, stable_fields)
         self._last["boot", of] = boot
-        return news
+        return changed
 
 
 def _step(item: Item) -> LogRecord:
-    """Gives a record of our journal; of progress and of runs nothing is of note."""
+    """Parse a run journal entry. Progress and run entries get no event kind."""
     kind = str(item["kind"])
     step = str(item["step"])
-    told = str(item.get("text") or "")
-    what = f"step {step} {_STEPS[kind]}".strip() if step else f"run {item.get('run', '')}"
+    details = str(item.get("text") or "")
+    summary = f"step {step} {_STEPS[kind]}".strip() if step else f"run {item.get('run', '')}"
     fields = {"step": step, "run": item.get("run"), "request_id": item.get("request_id"), "became": kind}
     time = item["time"]
     stamp = Stamp(float(time), _RESOLUTION) if isinstance(time, (int, float)) else None
     level = "error" if kind in _BAD else "info"
-    text = what + (f": {told}" if told else "")
+    text = summary + (f": {details}" if details else "")
     return LogRecord(text, stamp, level, "meshlab", "", "" if kind in ("progress", "run") else "step", fields)

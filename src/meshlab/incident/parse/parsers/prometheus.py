@@ -1,9 +1,10 @@
-"""Prometheus: what its API answers, and the text that a program offers to it.
+"""Parse Prometheus API responses and the text exposition format.
 
-A series is told in stretches: one piece for as long as it keeps its value or its direction, and stays on one side of
-the mark from which on its metric says something of note. Where samples are missing
-nothing is known: that is a gap, and no sign that anything was down. What the metrics mean is taken from their own help
-texts (etcd 3.4 to 3.6, Kubernetes 1.25 to 1.34, node_exporter 1.x) and, for limits, from the alerts of etcd's mixin.
+A series is summarized as segments. A segment lasts while the series keeps its value or trend and stays on one
+side of the metric's threshold. Missing samples are reported as a gap, which is not evidence of an outage.
+
+Metric meanings come from their help texts (etcd 3.4 to 3.6, Kubernetes 1.25 to 1.34, node_exporter 1.x).
+Thresholds come from the alerts of the etcd mixin.
 """
 
 from __future__ import annotations
@@ -19,16 +20,16 @@ from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, ob
 from meshlab.incident.parse.timestamps import Stamp, full
 
 MISSING = 2.0
-"""A gap is where the next sample comes after more than so many usual steps."""
+"""An interval between samples is a gap if it exceeds this multiple of the median step."""
 _LONG = 4
-"""Samples that must go one way before turning begins a new stretch; what turns sooner only varies."""
+"""A reversal starts a new segment only after this many samples. An earlier reversal counts as fluctuation."""
 
 WAYS = {
     "etcd_network_peer_round_trip_time_seconds": ("instance", "To"),
     "traces_service_graph_request_way_seconds": ("client", "server"),
     "istio_request_way_seconds": ("source_workload", "destination_workload"),
 }
-"""Metrics that say how long things are on their way between two ends, and the labels that name these."""
+"""Metrics of network latency, and the labels that name the two endpoints."""
 _MEANS: dict[str, tuple[str, str, str, str]] = {
     "up": ("zero", "unhealthy", "warning", "Prometheus could not scrape it"),
     "probe_success": ("zero", "unhealthy", "warning", "a probe failed"),
@@ -82,11 +83,14 @@ _MEANS: dict[str, tuple[str, str, str, str]] = {
     "container_cpu_of_limit": ("above usual", "throttled", "warning", "its CPU is saturated"),
     **dict.fromkeys(WAYS, ("above usual", "slow", "notice", "outgoing packets are queued")),
 }
-"""When a metric says something of note (``zero``, ``one``, ``rises``, ``above …``; ``time``: always), and what."""
+"""The condition, event kind, level and description for each metric.
+
+Conditions are ``zero``, ``one``, ``rises``, ``above …`` and ``time`` (the value is a timestamp; always reported).
+"""
 NEARLY_ALL = 0.75
-"""Who uses so much of a limit stands still at times; who always does so does not do it for a fault."""
+"""A container that uses this share of its CPU limit is throttled at times. A constantly high share is not a fault."""
 LONGER, AT_LEAST_S = 3.0, 0.05
-"""A way is slow where it takes so many times as long as usual, and half a heartbeat of etcd more."""
+"""A path is slow if its latency exceeds the baseline by both this factor and this margin (half an etcd heartbeat)."""
 
 _SAMPLE = re.compile(
     r"([A-Za-z_:][\w:]*)(\{[^}]*(?:\}[^}]*)*\})? +(?:=> )?([-+]?(?:\d[\d.]*(?:[eE][-+]?\d+)?|Inf|NaN))"
@@ -100,7 +104,7 @@ _ABOUT_WHOM = ("instance", "node", "pod", "server", "destination_workload")
 
 @dataclass
 class _Stretch:
-    """Samples of a series that go one way; `before` is the value that the series had before them."""
+    """Consecutive samples with one trend. `before` is the value that preceded them."""
 
     begin: float
     end: float
@@ -113,25 +117,29 @@ class _Stretch:
     before: float | None = None
 
     def add(self, time: float, value: float, way: str) -> None:
-        self.end, self.last, self.way, self.count = time, value, way, self.count + 1
-        self.low, self.high = min(self.low, value), max(self.high, value)
+        self.end = time
+        self.last = value
+        self.way = way
+        self.count += 1
+        self.low = min(self.low, value)
+        self.high = max(self.high, value)
 
     @property
     def rise(self) -> float:
-        """How much the series rose, from the value before this stretch on."""
+        """The increase since the value that preceded this segment."""
         return self.last - (self.first if self.before is None else self.before)
 
 
 class Prometheus(Family):
-    """Metrics, as Prometheus answers them and as programs offer them."""
+    """Parses metrics, alerts and scrape targets."""
 
     name = "prometheus"
 
     def line(self, text: str) -> LogRecord | None:
         if text[:2] == "# ":
-            about = _ABOUT.match(text)
-            told = f"{about[2] or 'the end of'} {about[3] or 'metrics'}" if about else ""
-            return LogRecord(told, level="debug", program="prometheus") if about else None
+            comment = _ABOUT.match(text)
+            summary = f"{comment[2] or 'the end of'} {comment[3] or 'metrics'}" if comment else ""
+            return LogRecord(summary, level="debug", program="prometheus") if comment else None
         match = _SAMPLE.match(text)
         if match is None or not ("_" in match[1] or match[2] or match[1] == "up"):
             return None
@@ -140,8 +148,8 @@ class Prometheus(Family):
         if time is not None and time > 1e11:
             time /= 1000
         value = _value(match[3])
-        stretch = _Stretch(time or 0.0, time or 0.0, value, value, value, value)
-        return _told(labels, stretch, _mark(match[1], [value]))
+        segment = _Stretch(time or 0.0, time or 0.0, value, value, value, value)
+        return _told(labels, segment, _mark(match[1], [value]))
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "metric" in item and ("values" in item or "value" in item):
@@ -153,54 +161,51 @@ class Prometheus(Family):
             return (LogRecord(text, None, "error", "prometheus", fields={"error": item.get("error")}),)
         data = within(item.get("data") if item.get("status") == "success" else None)
         if isinstance(data.get("result"), list):
-            return [said for one in objects(data["result"]) for said in _series(one)]
+            return [record for entry in objects(data["result"]) for record in _series(entry)]
         if "alerts" in data:
             return [
-                _alert(within(one.get("labels")), one.get("activeAt"), str(one.get("state")))
-                for one in objects(data["alerts"])
+                _alert(within(entry.get("labels")), entry.get("activeAt"), str(entry.get("state")))
+                for entry in objects(data["alerts"])
             ]
         if "activeTargets" in data:
-            return [_target(one) for one in objects(data["activeTargets"])]
+            return [_target(entry) for entry in objects(data["activeTargets"])]
         return None
 
 
 def stretches(samples: Sequence[tuple[float, float]], mark: float = math.inf) -> Iterator[_Stretch]:
-    """Gives the stretches in which a series keeps its value, rises, falls, or varies without a direction.
-
-    None of them has samples both above and below `mark`.
-    """
-    run: _Stretch | None = None
+    """Split a series into constant, rising, falling and fluctuating segments. None crosses `threshold`."""
+    segment: _Stretch | None = None
     for time, value in samples:
-        if run is None:
-            run = _Stretch(time, time, value, value, value, value)
-        elif (value > mark) == (run.last > mark) and (way := _way(run, value)):
-            run.add(time, value, way)
+        if segment is None:
+            segment = _Stretch(time, time, value, value, value, value)
+        elif (value > mark) == (segment.last > mark) and (trend := _way(segment, value)):
+            segment.add(time, value, trend)
         else:
-            yield run
-            begin = run.end if value == run.last else time
-            run = _Stretch(begin, time, value, value, value, value, before=run.last)
-    if run is not None:
-        yield run
+            yield segment
+            begin = segment.end if value == segment.last else time
+            segment = _Stretch(begin, time, value, value, value, value, before=segment.last)
+    if segment is not None:
+        yield segment
 
 
 def _way(run: _Stretch, value: float) -> str:
-    """Gives how a stretch goes with one more value; nothing where that value begins a new one."""
+    """Return the segment's trend after adding `value`, or an empty string if the value starts a new segment."""
     last = run.last
     if value == last or (math.isnan(value) and math.isnan(last)):
-        way = "same"
+        trend = "same"
     elif math.isnan(value) or math.isnan(last):
         return ""
     else:
-        way = "rises" if value > last else "falls"
-    if run.count == 1 or run.way == way:
-        return way
-    if "same" in (way, run.way) or (run.way != "varies" and run.count >= _LONG):
+        trend = "rises" if value > last else "falls"
+    if run.count == 1 or run.way == trend:
+        return trend
+    if "same" in (trend, run.way) or (run.way != "varies" and run.count >= _LONG):
         return ""
     return "varies"
 
 
 def _series(one: Mapping[str, Any]) -> Iterator[LogRecord]:
-    """Gives what a series says: its stretches, and the gaps between its samples."""
+    """Yield a record for each segment and each gap of a series."""
     labels = within(one.get("metric"))
     raw = one["values"] if "values" in one else [one.get("value")]
     samples = [
@@ -210,19 +215,19 @@ def _series(one: Mapping[str, Any]) -> Iterator[LogRecord]:
     ]
     if not samples:
         return
-    steps = sorted(after[0] - one[0] for one, after in pairwise(samples))
+    steps = sorted(later[0] - earlier[0] for earlier, later in pairwise(samples))
     step = steps[(len(steps) - 1) // 2] if steps else math.inf
-    mark = _mark(_name(labels), [value for _, value in samples])
+    threshold = _mark(_name(labels), [value for _, value in samples])
     block = [samples[0]]
     before = None
     for sample in [*samples[1:], None]:
         if sample is not None and sample[0] - block[-1][0] <= MISSING * step:
             block.append(sample)
             continue
-        for place, stretch in enumerate(stretches(block, mark)):
-            if place == 0:
-                stretch.before = before
-            yield _told(labels, stretch, mark)
+        for index, segment in enumerate(stretches(block, threshold)):
+            if index == 0:
+                segment.before = before
+            yield _told(labels, segment, threshold)
         if sample is not None:
             if labels.get("__name__") != _ALERT:  # no sample of an alert means that it did not fire
                 yield _gap(labels, block[-1][0], sample[0], step)
@@ -231,20 +236,20 @@ def _series(one: Mapping[str, Any]) -> Iterator[LogRecord]:
 
 
 def _mark(name: str, values: Iterable[float]) -> float:
-    """Gives the value above which a series says something of note; infinity where there is none.
+    """Return the value above which a series is reported, or infinity if there is none.
 
-    What is usual is taken from the calmest quarter of its own samples: trouble may fill most of what was saved.
+    The baseline is the lower quartile, because the incident may cover most of the samples.
     """
-    when = _means(name)[0]
-    if when != "above usual":
-        return float(when[6:]) if when.startswith("above ") else math.inf
-    known = sorted(value for value in values if math.isfinite(value))
-    usual = known[len(known) // 4] if known else math.inf
-    if (
-        name.partition(":")[0] in WAYS
-    ):  # less than nothing is no time, and shows how far off the others may be
-        return max(LONGER * max(usual, -known[0] if known else 0.0), usual + AT_LEAST_S)
-    return max(NEARLY_ALL, (usual + 1.0) / 2)
+    condition = _means(name)[0]
+    if condition != "above usual":
+        return float(condition[6:]) if condition.startswith("above ") else math.inf
+    finite = sorted(value for value in values if math.isfinite(value))
+    baseline = finite[len(finite) // 4] if finite else math.inf
+    if name.partition(":")[0] in WAYS:
+        # A negative latency is impossible, so it shows the measurement error of the other samples.
+        error_s = -finite[0] if finite else 0.0
+        return max(LONGER * max(baseline, error_s), baseline + AT_LEAST_S)
+    return max(NEARLY_ALL, (baseline + 1.0) / 2)
 
 
 def _means(name: str) -> tuple[str, str, str, str]:
@@ -258,16 +263,16 @@ def _gap(labels: Mapping[str, str], begin: float, end: float, step: float) -> Lo
 
 
 def _told(labels: Mapping[str, str], run: _Stretch, mark: float = math.inf) -> LogRecord:
-    """Gives a stretch in words; what decides has a kind of its own."""
+    """Describe a segment. It gets the event kind of its metric if the metric's condition holds."""
     name = _name(labels)
     stamp = Stamp(run.end, 1e-3) if run.end else None
-    took = run.end - run.begin
+    duration_s = run.end - run.begin
     if name == _ALERT:
-        return _alert(labels, run.end, labels.get("alertstate", ""))._replace(stamp=stamp, took=took)
+        return _alert(labels, run.end, labels.get("alertstate", ""))._replace(stamp=stamp, took=duration_s)
     fields: dict[str, Any] = _whose(labels)
     if math.isnan(run.last):
         text = f"{_title(labels)} has no value (NaN)"
-        return LogRecord(text, stamp, "info", "prometheus", _of(labels), "gap", fields, took)
+        return LogRecord(text, stamp, "info", "prometheus", _of(labels), "gap", fields, duration_s)
     fields |= {"value": run.last, "first": run.first if run.before is None else run.before}
     fields |= {"low": run.low, "high": run.high}
     if run.way in ("rises", "falls"):
@@ -279,18 +284,18 @@ def _told(labels: Mapping[str, str], run: _Stretch, mark: float = math.inf) -> L
         if run.before is not None and math.isfinite(run.before) and run.before != run.last:
             value += f" (it was {run.before:.12g})"
     text = f"{_title(labels)} {value}"
-    when, kind, level, words = _means(name)
-    if when == "time" and run.last > 0:
+    condition, kind, level, description = _means(name)
+    if condition == "time" and run.last > 0:
         return LogRecord(
-            f"{words}: {text}", Stamp(run.last, 1.0), level, "prometheus", _of(labels), kind, fields
+            f"{description}: {text}", Stamp(run.last, 1.0), level, "prometheus", _of(labels), kind, fields
         )
-    if not _holds(when, run, mark):
+    if not _holds(condition, run, mark):
         kind = "sample"
         level = "info"
-        words = ""
-    if words:
-        text = f"{words}: {text}"
-    return LogRecord(text, stamp, level, "prometheus", _of(labels), kind, fields, took)
+        description = ""
+    if description:
+        text = f"{description}: {text}"
+    return LogRecord(text, stamp, level, "prometheus", _of(labels), kind, fields, duration_s)
 
 
 def _holds(when: str, run: _Stretch, mark: float) -> bool:
@@ -304,7 +309,7 @@ def _holds(when: str, run: _Stretch, mark: float) -> bool:
 
 
 def _alert(labels: Mapping[str, Any], since: object, state: str) -> LogRecord:
-    """Gives an alert: what a rule made of the metrics, which may be wrong."""
+    """Build a record for an alert, which may be a false alarm."""
     name = str(labels.get("alertname", "?"))
     stamp = Stamp(since, 1e-3) if isinstance(since, float) else full(str(since)) if since else None
     firing = state in ("firing", "active")
@@ -317,15 +322,15 @@ def _alert(labels: Mapping[str, Any], since: object, state: str) -> LogRecord:
 
 
 def _target(one: Mapping[str, Any]) -> LogRecord:
-    """Gives a target of ``/api/v1/targets``: whether Prometheus could read from it."""
+    """Parse the scrape health of an entry of ``/api/v1/targets``."""
     labels = within(one.get("labels"))
     error = str(one.get("lastError") or "")
-    well = one.get("health") == "up"
-    of = _of(labels) or str(one.get("scrapeUrl", ""))
-    text = f"Prometheus scrapes {of}" if well else f"Prometheus could not scrape {of}: {error}"
-    kind, level = ("healthy", "info") if well else ("unhealthy", "warning")
+    healthy = one.get("health") == "up"
+    subject = _of(labels) or str(one.get("scrapeUrl", ""))
+    text = f"Prometheus scrapes {subject}" if healthy else f"Prometheus could not scrape {subject}: {error}"
+    kind, level = ("healthy", "info") if healthy else ("unhealthy", "warning")
     return LogRecord(
-        text, full(str(one.get("lastScrape", ""))), level, "prometheus", of, kind, {"error": error}
+        text, full(str(one.get("lastScrape", ""))), level, "prometheus", subject, kind, {"error": error}
     )
 
 
@@ -337,7 +342,7 @@ def _value(text: str) -> float:
 
 
 def _whose(labels: Mapping[str, Any]) -> dict[str, Any]:
-    """Gives which series it is, what it measures, and from where it is read."""
+    """Return the fields that identify a series, its metric and its target."""
     target = _of(labels)
     job = str(labels.get("job", ""))
     fields = {"metric": _name(labels), "series": _title(labels), "target": target, "job": job}
@@ -350,11 +355,11 @@ def _name(labels: Mapping[str, Any]) -> str:
 
 
 def _of(labels: Mapping[str, Any]) -> str:
-    """Gives what a series is about: its instance, else its node or pod, else who is called."""
+    """Return the first of the `_SUBJECT_LABELS` that the series has."""
     return str(next((labels[name] for name in _ABOUT_WHOM if labels.get(name)), ""))
 
 
 def _title(labels: Mapping[str, Any]) -> str:
-    """Gives a series as PromQL writes it."""
+    """Format a series as a PromQL selector."""
     inner = ", ".join(f'{key}="{value}"' for key, value in labels.items() if key != "__name__")
     return _name(labels) + (f"{{{inner}}}" if inner else "") or "a series"

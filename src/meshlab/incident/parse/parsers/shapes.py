@@ -1,7 +1,8 @@
-"""What was understood of a line's shape: lines that differ only in numbers and ids are parsed once.
+"""The fast path: parse lines that differ only in numbers and IDs just once.
 
-Nearly all lines of a log are like one before, but for numbers. So a reader is asked of the first what all of them say,
-and where in the line the rest stands: the time, how long it took, whom it is about.
+Nearly every log line repeats an earlier one with different numbers. A parser describes the first such line as a
+`LineShape`, which locates the timestamp, duration and subject. NumPy then extracts those from all matching
+lines.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     import numpy as np
 
 NUMBERS_THAT_TELL = (b"x509", b"v3store", b":53: i/o timeout", b"controllerv2")
-"""Words in which readers look for a certain digit: with another one they are other words."""
+"""Tokens whose digits affect classification and must not be masked."""
 _LIKE = bytes(ord("0") if byte in b"0123456789" else byte for byte in range(256))
 _TIME = re.compile(r"\d\d:\d\d:\d\d(?:\.\d{1,9})?(?![\d.,])", re.ASCII)
 CRI = re.compile(r"([\d-]{10}T[\d:.]{8,18}(?:Z|[+-]\d\d:\d\d)) (stdout|stderr) F ", re.ASCII)
@@ -26,27 +27,29 @@ CRI = re.compile(r"([\d-]{10}T[\d:.]{8,18}(?:Z|[+-]\d\d:\d\d)) (stdout|stderr) F
 _ID = 0xFF
 """Replaces the bytes of a hexadecimal identifier. It does not occur in UTF-8."""
 _KEPT = tuple((word, bytes(byte | 0x80 for byte in word)) for word in NUMBERS_THAT_TELL)
-"""How they are written in a shape: in bytes that no text has."""
+"""Each significant token with its high bits set, which protects it from masking."""
 
 
 @dataclass(eq=False, slots=True)  # frozen ones take four times as long to make
 class Shape:
-    """What all lines of a shape say, but for their words, of which a glance is enough.
+    """The attributes shared by lines that differ only in numbers and IDs. Such lines have no `IDENTITY_FIELDS`.
 
     Parameters
     ----------
-    reader, program, of, level, kind
-        Those of what they say: see `LogRecord`. Nothing in them is in `NAMES`.
-    stamp, clock
+    reader
+        The name of the parser.
+    program, level, kind
+        See `LogRecord`.
+    stamp, parse_timestamp
         The position of the timestamp, and its parser.
     resolution, lacks
-        Those of the timestamp; `Shapes` fills them in.
-    took, unit
-        Where the number stands that says how long it took, and how many seconds one of it is.
-    name
-        Where the name of what they are about stands; it goes on from `of`.
-    whole
-        Where whole numbers begin that JSON would not have with a 0.
+        See `ParsedTimestamp`. `ShapeCache` fills them in.
+    duration, unit_s
+        The position of the duration's number, and its unit in seconds.
+    subject_prefix, name
+        The constant start of the subject, and the position of the rest.
+    number_starts
+        The positions of JSON numbers, where a leading zero would make the line invalid.
     """
 
     reader: str
@@ -65,19 +68,19 @@ class Shape:
     time: slice = field(init=False, repr=False)
     """The position of the time of day."""
     prefix: int = 0
-    """Length of the `CRI` prefix. All positions count from its end."""
+    """Length of the CRI prefix. All positions count from its end."""
     outer: Shape | None = None
     """The shape of that prefix."""
 
     def about(self, text: str) -> str:
-        """Gives what a line of this shape is about."""
+        """Return the subject of a line of this shape."""
         return self.of if self.name is None else self.of + text[self.name]
 
 
 class Glances(NamedTuple):
-    """What a glance at each of many lines tells: its shape, the seconds of its stamp, how long it took, and of whom.
+    """The shape, timestamp, duration and subject of each line of a block, as columns.
 
-    `codes` are places in `shapes`, -1 where a line must be read; `about` are places in `names`.
+    `codes` indexes `shapes`, with -1 for lines that need a full parse. `subject_codes` indexes `names`.
     """
 
     shapes: list[Shape]
@@ -93,8 +96,8 @@ def alike(data: bytes) -> bytes:
     """Mask digits, and hexadecimal words of at least eight characters. The length does not change."""
     import numpy as np
 
-    for word, kept in _KEPT:
-        data = data.replace(word, kept)
+    for word, protected in _KEPT:
+        data = data.replace(word, protected)
     masked = np.frombuffer(bytearray(b" %b " % data.translate(_LIKE)), np.uint8)
     letters = masked - ord("a") < 6
     runs = letters | (masked == ord("0"))
@@ -109,11 +112,11 @@ def alike(data: bytes) -> bytes:
 
 
 class Shapes:
-    """Remembers the shapes of a file's lines, for readers that can tell them."""
+    """Caches the line shapes of one file."""
 
     MOST = 20_000
     LONGEST = 4_000
-    """Bytes of a line; longer ones are read."""
+    """Longer lines always get a full parse."""
 
     def __init__(self, glances: Sequence[Callable[[str], Shape | None]]) -> None:
         self._glances = glances
@@ -121,30 +124,33 @@ class Shapes:
         self._alike: dict[tuple[object, ...], Shape] = {}
 
     def glance(self, block: Lines) -> Glances:
-        """Gives what a glance at each line tells."""
+        """Match each line to a shape and extract its variable parts."""
         import numpy as np
 
-        likes = block.array(0, block.count, alike(block.data)).dictionary_encode()
-        which = likes.indices.to_numpy()
-        one_of = np.empty(len(likes.dictionary), np.int64)
-        one_of[which[::-1]] = np.arange(block.count)[::-1]
+        masked = block.array(0, block.count, alike(block.data)).dictionary_encode()
+        inverse = masked.indices.to_numpy()
+        first_lines = np.empty(len(masked.dictionary), np.int64)
+        first_lines[inverse[::-1]] = np.arange(block.count)[::-1]
         known = self._known
         table = dict[Shape, int]()
-        counts = np.bincount(which).tolist()
-        each = (
-            known[like] if like in known else self._ask(block.line(place), like, count)
-            for like, place, count in zip(likes.dictionary.to_pylist(), one_of.tolist(), counts, strict=True)
+        counts = np.bincount(inverse).tolist()
+        shapes = (
+            known[masked_line] if masked_line in known else self._ask(block.line(index), masked_line, count)
+            for masked_line, index, count in zip(
+                masked.dictionary.to_pylist(), first_lines.tolist(), counts, strict=True
+            )
         )
-        codes = np.array([table.setdefault(shape, len(table)) if shape else -1 for shape in each], np.int32)[
-            which
-        ]
-        seconds, took, outer = np.zeros((3, block.count))
-        found = Glances(list(table), codes, seconds, took, [], np.zeros(block.count, np.int32), outer)
+        shape_codes = [table.setdefault(shape, len(table)) if shape else -1 for shape in shapes]
+        codes = np.array(shape_codes, np.int32)[inverse]
+        seconds, durations_s, outer = np.zeros((3, block.count))
+        matches = Glances(
+            list(table), codes, seconds, durations_s, [], np.zeros(block.count, np.int32), outer
+        )
         for code, shape in enumerate(table):
-            _fill(found, block, shape, np.flatnonzero(codes == code))
-        possible = (np.minimum(seconds, outer) > EARLIEST) & (np.maximum(seconds, outer) < LATEST)
-        codes[~(possible & (took < LONGEST_S))] = -1
-        return found
+            _fill(matches, block, shape, np.flatnonzero(codes == code))
+        plausible = (np.minimum(seconds, outer) > EARLIEST) & (np.maximum(seconds, outer) < LATEST)
+        codes[~(plausible & (durations_s < LONGEST_S))] = -1
+        return matches
 
     def _ask(self, line: Line, like: bytes, count: int) -> Shape | None:
         cri = CRI.match(line.text)
@@ -152,7 +158,7 @@ class Shapes:
             return None
         prefix = cri.end() if cri else 0
         text = clean(line.text, line.number)[prefix:]
-        shape = next(filter(None, (glance(text) for glance in self._glances)), None)
+        shape = next(filter(None, (detect(text) for detect in self._glances)), None)
         if shape and cri:
             outer = Shape("containers", "", "", "", slice(*cri.span(1)), full)
             shape.prefix, shape.outer = prefix, self._in_bytes(outer, line.text, line.text, like)
@@ -164,11 +170,11 @@ class Shapes:
         return self._known[like]
 
     def _in_bytes(self, shape: Shape, text: str, written: str, like: bytes) -> Shape | None:
-        """Gives a shape whose places are those of the bytes too; lines of many shapes say the same, and share one."""
+        """Return a shared instance of the shape, or None if its positions cannot be used as byte offsets."""
         spans = [
-            (one.start or 0, one.stop) if one else (0, 0) for one in (shape.stamp, shape.took, shape.name)
+            (part.start or 0, part.stop) if part else (0, 0) for part in (shape.stamp, shape.took, shape.name)
         ]
-        head = text[: max(*(stop for _, stop in spans), *(place + 1 for place in shape.whole))]
+        head = text[: max(*(stop for _, stop in spans), *(position + 1 for position in shape.whole))]
         stamp = shape.clock(text[shape.stamp])
         time = _TIME.search(text, *spans[0])
         if not (stamp and (time or shape.clock is unix) and head.isascii() and written.startswith(head)):
@@ -177,26 +183,26 @@ class Shapes:
             return None
         spans.append(time.span() if time else spans[0])
         shape.time, shape.resolution, shape.lacks = slice(*spans[-1]), stamp.resolution, stamp.lacks
-        said = shape.reader, shape.program, shape.level, shape.kind, shape.of, shape.clock, *stamp[1:]
-        return self._alike.setdefault((*said, shape.unit, shape.whole, shape.outer, *spans), shape)
+        attributes = shape.reader, shape.program, shape.level, shape.kind, shape.of, shape.clock, *stamp[1:]
+        return self._alike.setdefault((*attributes, shape.unit, shape.whole, shape.outer, *spans), shape)
 
 
 def _fill(found: Glances, block: Lines, shape: Shape, rows: np.ndarray) -> None:
-    """Notes what differs among the lines of one shape; of a line that cannot be so, no time."""
+    """Extract the variable parts of the lines of one shape. Invalid lines get a NaN timestamp."""
     import numpy as np
 
     data = np.frombuffer(block.data, np.uint8)
-    begins = block.edges[rows] + shape.prefix
-    invalid = (data[begins[:, None] + np.array(shape.whole, int)] == ord("0")).any(axis=1)
-    found.seconds[rows] = np.where(invalid, np.nan, _seconds(shape, _column(data, begins, shape.stamp)))
+    starts = block.edges[rows] + shape.prefix
+    invalid = (data[starts[:, None] + np.array(shape.whole, int)] == ord("0")).any(axis=1)
+    found.seconds[rows] = np.where(invalid, np.nan, _seconds(shape, _column(data, starts, shape.stamp)))
     if outer := shape.outer:
         found.outer_seconds[rows] = _seconds(outer, _column(data, block.edges[rows], outer.stamp))
     if shape.took:
-        found.took[rows] = _column(data, begins, shape.took).astype(float) * shape.unit
-    names, which = (
-        np.unique(_column(data, begins, shape.name), return_inverse=True) if shape.name else ([b""], 0)
+        found.took[rows] = _column(data, starts, shape.took).astype(float) * shape.unit
+    names, inverse = (
+        np.unique(_column(data, starts, shape.name), return_inverse=True) if shape.name else ([b""], 0)
     )
-    found.about[rows] = len(found.names) + which
+    found.about[rows] = len(found.names) + inverse
     found.names.extend(shape.of + name.decode() for name in names)
 
 
@@ -216,15 +222,14 @@ def _seconds(shape: Shape, stamps: np.ndarray) -> np.ndarray:
     if shape.clock is unix:
         return stamps.astype(float)
     start = shape.stamp.start
-    time = stamps.view(np.uint8).reshape(len(stamps), -1)[
-        :, shape.time.start - start : shape.time.stop - start
-    ]
+    characters = stamps.view(np.uint8).reshape(len(stamps), -1)
+    time = characters[:, shape.time.start - start : shape.time.stop - start]
     digits = time.astype(np.int64) - ord("0")
     hour, minute, second = (10 * digits[:, 0:8:3] + digits[:, 1:8:3]).T
     places = digits[:, 9:].shape[1]
     fraction = digits[:, 9:] @ 10 ** np.arange(places)[::-1] / 10**places
     time[(digits > 0) & (digits < 10)] = ord("0")  # turns `stamps` into midnights
-    turns = np.flatnonzero(np.concatenate(([True], stamps[1:] != stamps[:-1])))
-    days = [day.seconds if (day := shape.clock(text.decode())) else np.nan for text in stamps[turns]]
-    seconds = np.repeat(days, np.diff(turns, append=len(stamps))) + (hour * 3600 + minute * 60 + second)
+    day_changes = np.flatnonzero(np.concatenate(([True], stamps[1:] != stamps[:-1])))
+    days = [day.seconds if (day := shape.clock(text.decode())) else np.nan for text in stamps[day_changes]]
+    seconds = np.repeat(days, np.diff(day_changes, append=len(stamps))) + (hour * 3600 + minute * 60 + second)
     return np.where((hour < 24) & (minute < 60) & (second < 60), seconds + fraction, np.nan)

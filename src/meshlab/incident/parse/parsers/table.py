@@ -1,4 +1,4 @@
-"""The readers of evidence, in the order in which a line is offered to them."""
+"""The registry of log parsers, in the order in which they are tried."""
 
 from __future__ import annotations
 
@@ -36,5 +36,7 @@ READERS: tuple[Reader, ...] = (
     Kubernetes(),
     SavedSnapshot(),
 )
-"""Ethereum comes before etcd: the JSON of Lighthouse has the keys of etcd's, and is known by its levels. Talos comes
-before the host: its lines stand in the kernel's log."""
+"""Ethereum precedes etcd because Lighthouse's JSON has the same keys and differs only in its level names.
+
+Talos precedes the host parser because its lines appear in the kernel log.
+"""

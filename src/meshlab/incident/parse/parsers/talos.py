@@ -1,8 +1,9 @@
-"""Talos: its kernel log and services as talosctl and the log delivery give them, and what talosctl prints.
+"""Parse Talos kernel and service logs, from talosctl or log forwarding, and other talosctl output.
 
-The messages are those of Talos 1.0 to 1.14 (internal/app/machined, pkg/logging, pkg/cluster/check). Stamps of the
-kernel log are reckoned from the uptime in whole seconds at the moment of the call (siderolabs/go-kmsg): they are up to
-a second late, and a clock that was set meanwhile moves all of them. A machine without a clock boots in 1970.
+The messages are those of Talos 1.0 to 1.14 (internal/app/machined, pkg/logging, pkg/cluster/check). Kernel log
+timestamps are derived from the uptime, in whole seconds, at the time of the request (siderolabs/go-kmsg). They
+can be up to a second late, and a clock step shifts all of them. A machine without a hardware clock boots in
+1970.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ _DONE = re.compile(r"(?:phase|task) (\S+) \((\d+/\d+)\): done, (\S+)")
 _ESCAPED = re.compile(r"(?:\\x[0-9a-f]{2})+")
 _PAIRS = re.compile(r'"([\w-]+)": ?"((?:[^"\\]|\\.)*)')
 _OWN_NODE = re.compile(r"/api/v1/nodes/([\w.-]+)")
-"""What a Talos machine asks the API for is its own node: it may see no other."""
+"""A Talos machine may only read its own Node object, so this path reveals its name."""
 _CHECK = re.compile(
     r"waiting for ((?:all |etcd|apid|kubelet|kube-proxy|coredns|bootkube|no diagnostics)[^:]*): (.*)",
     re.S,
@@ -88,7 +89,7 @@ _SIZES = {"B": 0, "KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40}
 
 
 class Talos(Family):
-    """What Talos machines log, and what talosctl prints of them."""
+    """Parses Talos logs and talosctl output."""
 
     name = "talos"
 
@@ -132,8 +133,8 @@ class Talos(Family):
         if "talos-time" in item:
             return (_delivered(item),)
         if "metadata" in item:
-            said = resource(item, "talos.dev")
-            return (said,) if said else None
+            record = resource(item, "talos.dev")
+            return (record,) if record else None
         if "ID" in item and ("STATE" in item or "EVENTS" in item):
             return list(form(item))
         server = item.get("Server")
@@ -152,19 +153,19 @@ class Talos(Family):
 
 
 def _clock(text: str) -> Stamp | None:
-    """Gives a stamp of the kernel log, known to a second; None where the machine had no clock yet."""
+    """Parse a timestamp with one-second resolution. Return None if the clock was not yet set."""
     stamp = full(text)
     return None if stamp is None or text.startswith("1970-") else stamp._replace(resolution=1.0)
 
 
 def _kernel(facility: str, priority: str, node: str, stamp: Stamp | None, text: str) -> LogRecord:
     match = _MACHINED.match(text)
-    if match:  # all that Talos itself says has the priority `warning`
-        said = _message(match[3], stamp, "info")
-        return said._replace(of=node)
-    # The errors of what Talos tried again stand below its own line, each behind a tab (siderolabs/go-retry).
-    if _unescaped(text).startswith("\t") and (said := _message(_unescaped(text)[1:], stamp, "info")).kind:
-        return said._replace(of=node)
+    if match:  # Talos logs all its messages at `warning` priority
+        record = _message(match[3], stamp, "info")
+        return record._replace(of=node)
+    # Errors of retried operations follow on tab-indented lines (siderolabs/go-retry).
+    if _unescaped(text).startswith("\t") and (record := _message(_unescaped(text)[1:], stamp, "info")).kind:
+        return record._replace(of=node)
     level = level_of(priority)
     if facility != "kern":
         return LogRecord(_unescaped(text), stamp, level, "", node, inner=_unescaped(text))
@@ -172,33 +173,53 @@ def _kernel(facility: str, priority: str, node: str, stamp: Stamp | None, text: 
 
 
 def _machined(match: re.Match[str]) -> LogRecord:
-    """Gives a line of machined's own log: with the date of a container, with the uptime of a console, or neither."""
+    """Parse a machined line, which has a date in a container, an uptime on a console, or neither."""
     stamp = slashed(match[2]) if match[2] else None
-    said = _message(match[3], stamp, "info")
-    return said._replace(fields={**said.fields, "uptime": float(match[1])}) if match[1] else said
+    record = _message(match[3], stamp, "info")
+    return record._replace(fields={**record.fields, "uptime": float(match[1])}) if match[1] else record
 
 
 def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any] = NOTHING) -> LogRecord:
-    """Gives what machined or one of its controllers says: a message, and its fields as JSON behind it."""
+    """Parse a message of machined or a controller, followed by optional JSON fields."""
     text = _unescaped(text)
     message, fields = _parted(text)
     message = message.rstrip(": ")
-    # Whole specifications stand in lines of level DEBUG: they may hold keys.
+    # Drop nested objects: DEBUG lines contain whole resource specs, which may hold secrets.
     fields = {key: value for key, value in (*fields.items(), *rest.items()) if not isinstance(value, dict)}
-    of_service = _SERVICE.match(message)
-    if of_service:
-        sense = service(of_service[1], of_service[2], of_service[3])
-        told = f"{of_service[1]} is {of_service[2]}: {of_service[3]}"
-        return LogRecord(told, stamp, sense.severity, "talos", "", sense.kind, {**fields, **sense.fields})
+    service_match = _SERVICE.match(message)
+    if service_match:
+        classification = service(service_match[1], service_match[2], service_match[3])
+        summary = f"{service_match[1]} is {service_match[2]}: {service_match[3]}"
+        return LogRecord(
+            summary,
+            stamp,
+            classification.severity,
+            "talos",
+            "",
+            classification.kind,
+            {**fields, **classification.fields},
+        )
     done = _DONE.match(message)
     if done:
         return LogRecord(message, stamp, "info", "talos", "", "", {"step": done[1]}, span(done[3]) or 0.0)
-    of_sequence = _SEQUENCE.match(message)
-    if of_sequence:
-        action = "START" if of_sequence[2] else "STOP" if of_sequence[3] else "FAILED"
-        sense = sequence(of_sequence[1], action, "failed" if of_sequence[5] else "")
-        took = span(of_sequence[4]) if of_sequence[4] else None
-        return LogRecord(message, stamp, sense.severity, "talos", "", sense.kind, sense.fields, took or 0.0)
+    sequence_match = _SEQUENCE.match(message)
+    if sequence_match:
+        if sequence_match[2]:
+            action = "START"
+        else:
+            action = "STOP" if sequence_match[3] else "FAILED"
+        classification = sequence(sequence_match[1], action, "failed" if sequence_match[5] else "")
+        duration_s = span(sequence_match[4]) if sequence_match[4] else None
+        return LogRecord(
+            message,
+            stamp,
+            classification.severity,
+            "talos",
+            "",
+            classification.kind,
+            classification.fields,
+            duration_s or 0.0,
+        )
     error = str(fields.get("error", ""))
     meaning = _WORDS.of(f"{message}: {error}" if error else message)
     if not meaning.kind and (error or level in ("error", "warning")):
@@ -212,56 +233,58 @@ def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any]
     if "k8s." in str(fields.get("controller")) and (node := _OWN_NODE.search(error)):
         fields["self"] = node[1]
     severity = meaning.severity or ("warning" if error and level == "info" else level)
-    more = {
+    details = {
         key: value
         for key, value in fields.items()
         if key not in ("component", "error", "self", "ready", *meaning.fields)
     }
-    whole = message + (f": {error}" if error not in message else "") + (f", {in_words(more)}" if more else "")
-    return LogRecord(whole, stamp, severity, "talos", "", kind, fields)
+    full_text = message if error in message else f"{message}: {error}"
+    if details:
+        full_text += f", {in_words(details)}"
+    return LogRecord(full_text, stamp, severity, "talos", "", kind, fields)
 
 
 def _parted(text: str) -> tuple[str, dict[str, Any]]:
-    """Gives a message and the fields behind it; of fields that were cut (at 976 bytes), those that are there."""
-    at = text.find(' {"')
-    if at < 0:
+    """Split a message from its JSON fields, salvaging those that survive truncation at 976 bytes."""
+    start = text.find(' {"')
+    if start < 0:
         return text, {}
     try:
-        fields = orjson.loads(text[at + 1 :])
+        fields = orjson.loads(text[start + 1 :])
     except ValueError:
-        fields = dict(_PAIRS.findall(text, at))
+        fields = dict(_PAIRS.findall(text, start))
         if not fields or re.search(r'": "(?:[^"\\]|\\.)*"[^,}]', text):  # malformed, not just truncated
             return text, fields | ({"error": text.partition('"error": "')[2]} if "error" in fields else {})
-    return (text[:at], fields) if isinstance(fields, dict) else (text, {})
+    return (text[:start], fields) if isinstance(fields, dict) else (text, {})
 
 
 def _unescaped(text: str) -> str:
-    """Gives a text without the kernel's escapes: ``\\x5c"`` for ``\\"``."""
+    """Decode the kernel's hexadecimal byte escapes."""
     if "\\x" not in text:
         return text
     return _ESCAPED.sub(lambda m: bytes.fromhex(m[0].replace("\\x", "")).decode("utf-8", "replace"), text)
 
 
 def _delivered(item: Item) -> LogRecord:
-    """Gives a line of the log delivery (``json_lines``): of the kernel, or of a service whose own line is within."""
+    """Parse a kernel or service entry from Talos log forwarding (``json_lines``)."""
     text = str(item.get("msg", "")).rstrip("\n")
     stamp = full(str(item["talos-time"]))
     name = str(item.get("talos-service", ""))
-    of = str(item.get("node") or item.get("machine") or item.get("hostname") or "")
+    node = str(item.get("node") or item.get("machine") or item.get("hostname") or "")
     if "facility" in item:
         return _kernel(
-            str(item["facility"]), str(item.get("priority", "")), of, _clock(str(item["talos-time"])), text
+            str(item["facility"]), str(item.get("priority", "")), node, _clock(str(item["talos-time"])), text
         )
     level = level_of(str(item.get("talos-level", "")))
-    own = {key: value for key, value in item.items() if not key.startswith("talos-")}
+    payload = {key: value for key, value in item.items() if not key.startswith("talos-")}
     if name in ("machined", "controller-runtime", ""):
-        rest = {key: value for key, value in own.items() if key != "msg"}
-        return _message(text.removeprefix("[talos] "), stamp, level, rest)._replace(of=of)
+        extra_fields = {key: value for key, value in payload.items() if key != "msg"}
+        return _message(text.removeprefix("[talos] "), stamp, level, extra_fields)._replace(of=node)
     inner = text
-    if "caller" in item:  # a JSON line, of which Talos took time and level
-        own |= {"ts": item["talos-time"], "level": item.get("talos-level", "info")}
-        inner = orjson.dumps(own).decode()
-    return LogRecord(text, stamp, level, name, of, inner=inner)
+    if "caller" in item:  # restore the time and level that Talos removed from a JSON line
+        payload |= {"ts": item["talos-time"], "level": item.get("talos-level", "info")}
+        inner = orjson.dumps(payload).decode()
+    return LogRecord(text, stamp, level, name, node, inner=inner)
 
 
 def _service_line(text: str) -> LogRecord | None:
@@ -281,34 +304,37 @@ def _called(match: re.Match[str], stamp: Stamp | None) -> LogRecord:
     """Parse the log line of a Talos API call."""
     code = match[1]
     method = match[2]
-    answer = match[4]
+    response = match[4]
     metadata = ""
-    if begin := re.search(r" \((?=[:\w-]+=|\)$)", answer):
-        answer, metadata = answer[: begin.start()], answer[begin.end() :].removesuffix(")")
-    asked = dict(pair.split("=", 1) for pair in metadata.split(";") if "=" in pair)
-    who = asked.get("x-forwarded-for") or asked.get("peer") or ""
-    fields = {"method": method, "code": code, "from": who, "agent": asked.get("user-agent", "")}
-    text = f"{method} was called" + (f" from {who}" if who else "") + f": {code}, {answer}"
+    if begin := re.search(r" \((?=[:\w-]+=|\)$)", response):
+        response, metadata = response[: begin.start()], response[begin.end() :].removesuffix(")")
+    headers = dict(pair.split("=", 1) for pair in metadata.split(";") if "=" in pair)
+    caller = headers.get("x-forwarded-for") or headers.get("peer") or ""
+    fields = {"method": method, "code": code, "from": caller, "agent": headers.get("user-agent", "")}
+    text = f"{method} was called" + (f" from {caller}" if caller else "") + f": {code}, {response}"
     failed = code != "OK"
-    kind = FAILURES.of(answer).kind if failed else "change" if CHANGING.fullmatch(method) else ""
+    if failed:
+        kind = FAILURES.of(response).kind
+    else:
+        kind = "change" if CHANGING.fullmatch(method) else ""
     level = "info" if code in ("OK", "Canceled", "NotFound") else "warning"
     # A stream that fails after hours was healthy until then.
-    took = 0.0 if failed else span(match[3]) or 0.0
-    return LogRecord(text, stamp, level, "talos", "", kind, fields, took)
+    duration_s = 0.0 if failed else span(match[3]) or 0.0
+    return LogRecord(text, stamp, level, "talos", "", kind, fields, duration_s)
 
 
 def _printed(text: str) -> LogRecord | None:
-    """Gives what talosctl's checks, its errors and ``wg show`` say, none of which has a time."""
+    """Parse output without timestamps: talosctl health checks and errors, ``wg show`` and nftables rules."""
     start = text[:1]
     if start in "◰◳◲◱":
         text = text.lstrip("◰◳◲◱ ")
     if text.startswith("waiting for ") and (match := _CHECK.match(text)):
-        about = match[1]
-        answer = match[2]
-        kind = "healthy" if answer == "OK" else "" if answer in ("...", "SKIP") else "unhealthy"
+        check = match[1]
+        result = match[2]
+        kind = {"OK": "healthy", "...": "", "SKIP": ""}.get(result, "unhealthy")
         level = "error" if kind == "unhealthy" else "info"
         return LogRecord(
-            f"{about}: {answer}", None, level, "talosctl", "", kind, {"check": about, "answer": answer}
+            f"{check}: {result}", None, level, "talosctl", "", kind, {"check": check, "answer": result}
         )
     if text.startswith(("discovered nodes: [", "watching nodes: [", "console logs for nodes [")):
         return LogRecord(text, None, "info", "talosctl")
@@ -325,53 +351,67 @@ def _printed(text: str) -> LogRecord | None:
 
 
 def _tunnel(text: str, match: re.Match[str]) -> LogRecord:
-    """Gives an interface or a peer of ``wg show``. Without a line on the handshake there never was one."""
+    """Parse an interface or peer of ``wg show``. A peer without a handshake line has never connected."""
     lines = (line.strip().split(": ", 1) for line in text.split("\n")[1:])
-    told = {pair[0]: pair[1] for pair in lines if len(pair) == 2 and "key" not in pair[0]}
+    attributes = {pair[0]: pair[1] for pair in lines if len(pair) == 2 and "key" not in pair[0]}
     if match[1]:
-        about = in_words(told)
+        summary = in_words(attributes)
         return LogRecord(
-            f"interface {match[1]}: {about}",
+            f"interface {match[1]}: {summary}",
             None,
             "info",
             "wireguard",
             "",
             "state",
-            {"link": match[1], **told},
+            {"link": match[1], **attributes},
         )
-    handshake = told.get("latest handshake", "")
-    ago = 0.0 if handshake.startswith("Now") else spelled_span(handshake)
-    state = "up" if ago is not None and ago < PEER_DOWN_S else "down"
-    received, sent = (_bytes(part) for part in (told.get("transfer", "") + ",").split(",")[:2])
-    fields = {"key": match[2], "state": state, "endpoint": told.get("endpoint", ""), "handshake_ago": ago}
-    fields |= {"received": received, "sent": sent, "allowed": told.get("allowed ips", "")}
-    shaken = "no handshake yet" if ago is None else f"last handshake {ago:.0f} s ago"
-    whole = f"tunnel to {match[2]}: {state}, {shaken}, {received} B received, {sent} B sent"
+    handshake = attributes.get("latest handshake", "")
+    age_s = 0.0 if handshake.startswith("Now") else spelled_span(handshake)
+    state = "up" if age_s is not None and age_s < PEER_DOWN_S else "down"
+    received, sent = (_bytes(part) for part in (attributes.get("transfer", "") + ",").split(",")[:2])
+    fields = {
+        "key": match[2],
+        "state": state,
+        "endpoint": attributes.get("endpoint", ""),
+        "handshake_ago": age_s,
+    }
+    fields |= {"received": received, "sent": sent, "allowed": attributes.get("allowed ips", "")}
+    handshake_text = "no handshake yet" if age_s is None else f"last handshake {age_s:.0f} s ago"
+    full_text = f"tunnel to {match[2]}: {state}, {handshake_text}, {received} B received, {sent} B sent"
     level = "info" if state == "up" else "warning"
     message = LogRecord(
-        f"{whole}, endpoint {fields['endpoint'] or 'unknown'}", None, level, "wireguard", "", "mesh", fields
+        f"{full_text}, endpoint {fields['endpoint'] or 'unknown'}",
+        None,
+        level,
+        "wireguard",
+        "",
+        "mesh",
+        fields,
     )
     peer = system_record("KubeSpanPeer", match[2], Health(state, state), "", wireguard=True)
-    return with_state(message, peer, age=ago)
+    return with_state(message, peer, age=age_s)
 
 
 _OF_TABLE = re.compile(r"\s|\}")
 
 
 def _ruleset(text: str, table: str) -> LogRecord:
-    """Gives Talos' own table of ``nft list ruleset``: its chains of KubeSpan name what is sent into the mesh."""
-    found = [
-        part.strip() for match in _ADDRESSED.finditer(text) if not match[1] for part in match[2].split(",")
-    ]
-    addresses = list(dict.fromkeys(filter(None, found)))
-    own = table.startswith("talos") and "kubespan" in text
-    about = (
-        f"sends {', '.join(addresses) or 'nothing'} into the mesh" if own else f"{text.count(chr(10))} lines"
+    """Parse the Talos table of ``nft list ruleset``. Its KubeSpan chains list the addresses routed into the mesh."""
+    address_sets = [match[2] for match in _ADDRESSED.finditer(text) if not match[1]]
+    entries = [entry.strip() for address_set in address_sets for entry in address_set.split(",")]
+    addresses = list(dict.fromkeys(filter(None, entries)))
+    is_kubespan = table.startswith("talos") and "kubespan" in text
+    summary = (
+        f"sends {', '.join(addresses) or 'nothing'} into the mesh"
+        if is_kubespan
+        else f"{text.count(chr(10))} lines"
     )
     fields = {"table": table, "addresses": addresses}
-    kind = "mesh" if own else "state"
-    more = _OF_TABLE if table.startswith("talos") else None
-    return LogRecord(f"nft table {table}: {about}", None, "info", "nftables", "", kind, fields, more=more)
+    kind = "mesh" if is_kubespan else "state"
+    continuation = _OF_TABLE if table.startswith("talos") else None
+    return LogRecord(
+        f"nft table {table}: {summary}", None, "info", "nftables", "", kind, fields, more=continuation
+    )
 
 
 def _bytes(text: str) -> int:

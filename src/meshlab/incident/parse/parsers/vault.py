@@ -1,8 +1,9 @@
-"""Vault and OpenBao: their log as text and as JSON, the audit log, and what their command line says of the cluster.
+"""Parse the text, JSON and audit logs of Vault and OpenBao, and the cluster status that their CLIs print.
 
-Both log through hashicorp/go-hclog (intlogger.go). The messages are those of hashicorp/raft 1.1 to 1.7 (raft.go,
-replication.go), raft-autopilot 0.1 to 0.3, Vault 1.4 to 2.0 and OpenBao 2.0 to 2.6 (vault/core.go, ha.go, raft.go,
-expiration.go, request_handling.go, audit_broker.go). Consul writes the same lines and is told by its modules.
+Both log through hashicorp/go-hclog (intlogger.go). The messages are those of hashicorp/raft 1.1 to 1.7
+(raft.go, replication.go), raft-autopilot 0.1 to 0.3, Vault 1.4 to 2.0 and OpenBao 2.0 to 2.6 (vault/core.go,
+ha.go, raft.go, expiration.go, request_handling.go, audit_broker.go). Consul uses the same format and is
+recognized by its modules.
 """
 
 from __future__ import annotations
@@ -38,12 +39,12 @@ _LINE = re.compile(
     r"(?!plugin/|CoreDNS-|linux/)(.*)",
     re.S,
 )
-"""CoreDNS writes its lines in the same form."""
+"""Excludes CoreDNS, which uses the same format."""
 _OLD = re.compile(
     r"(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})?) \[(TRACE|DEBUG|INFO|WARN|ERROR) ?\]\s+([\w./]+: .*)",
     re.S,
 )
-"""Before 0.10 there was no zone."""
+"""Timestamps had no time zone before Vault 0.10."""
 _TIMELESS = re.compile(
     r"\[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+((?:(?:core|storage|seal|expiration|identity|rollback|secrets|auth)"
     r"(?:\.[\w.-]+)?: |failed to unseal core|proxy environment).*)",
@@ -53,7 +54,7 @@ _PLAIN = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) \[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+"
     r"([a-z][\w./()-]*): (?:raft: )?([^:=\"\n]+)(?:: ([^\s=\"]+=[^\"\n]*))?$"
 )
-"""A line with at most one sentence and its pairs, none of which is quoted."""
+"""A line with a single message and only unquoted pairs."""
 _MODULE = re.compile(r"(?:[\w.-]+\.go:\d+: )?([\w./()-]+): ")
 _FIELDS = re.compile(
     r":(?= (?:backoff time|vault version|upgrade time|commit date|[^\s=\"]+)=|\n\s*[^\s=]+=(?:\n|$))"
@@ -72,18 +73,18 @@ _ENDED = re.compile(
 )
 _BELOW = re.compile(r"\s+\S")
 _REFUSED = re.compile(r"(?:Error [\w ]{1,60}: )?Error making API request\.")
-"""What ``vault`` and ``bao`` print where a server refuses what they ask …"""
+"""Printed by ``vault`` and ``bao`` when the server rejects a request."""
 _ANSWERED = re.compile(r"URL: |Code: \d|\* |[a-z][\w ]{8,80}: ")
-"""… and the lines below it: what was asked, and why not."""
+"""The following lines, with the request and the reason."""
 _KEEPER = re.compile(
     r"fetching stored unseal keys failed|decrypt encrypted stored keys|error (?:decrypting|encrypting) data|KMS"
     r"|seal (?:health test|backend may be unreachable)|[Ee]rror (?:parsing Seal|finalizing seals|creating auto seal)"
     r"|unseal with stored key failed|seal wrapper|transit seal"
 )
-"""A server that unseals itself asks another service for its key; these errors are of that way (vault/seal.go)."""
+"""Errors from the external key service that auto-unseal depends on (vault/seal.go)."""
 _CONSUL = re.compile(r"agent(?:$|\.(?:server|client|anti_entropy|fsm|http)\b)")
 _AUDIT = re.compile(r"(?:write|open|dial) (?:\w+ )?([^\s:]+(?::\d+)?): ([^;\n]+)")
-"""Which audit device failed, and why, in the words of the system."""
+"""Captures the failed audit device and the system error."""
 _SECRET = re.compile(r"hmac-sha\d+:\w*|\b(?:hv[sbr]|[sb])\.[\w-]{20,}")
 _PEER = re.compile(r"\{(Voter|Nonvoter|Staging) (\S+) (\S+)\}")
 _SERVER = re.compile(r"\{Suffrage:(\w+) ID:(\S+) Address:(\S+)\}")
@@ -93,7 +94,7 @@ _SPANS = frozenset(("time", "elapsed", "backoff_time", "retry", "reconcile_inter
 _IDS = ("server_id", "follower_server_id", "id", "candidate_id", "from")
 _ADDRESSES = ("server_addr", "address", "peer", "target", "candidate", "from")
 _READ = NAMES.union(_IDS, _ADDRESSES, ("error", "err", "follower", "leader", "servers", "command"))
-"""Fields that a glance is not enough for."""
+"""Keys that rule out the fast path."""
 _CHANGED = {
     "AddVoter": "added",
     "AddStaging": "added",
@@ -109,7 +110,7 @@ _MANAGED = re.compile(
 
 
 class Vault(Family):
-    """Vault's and OpenBao's logs, and what their command line prints."""
+    """Parses the logs and CLI output of Vault and OpenBao."""
 
     name = "vault"
 
@@ -127,27 +128,29 @@ class Vault(Family):
             match = _BANNER.match(text)
             return _banner(text, match) if match else None
         if start in ("E", "e", "F") and _ENDED.match(text):
-            keeper = {"keeper": True} if _KEEPER.search(text) else {}
+            seal_fields = {"keeper": True} if _KEEPER.search(text) else {}
             return LogRecord(
-                text, None, "critical", "vault", "", "crash", {"error": text, **keeper}, more=_BELOW
+                text, None, "critical", "vault", "", "crash", {"error": text, **seal_fields}, more=_BELOW
             )
         if start == "E" and _REFUSED.match(text):
-            told = " ".join(text.split())
-            meaning = _WORDS.of(told)
+            details = " ".join(text.split())
+            meaning = _WORDS.of(details)
             severity = meaning.severity or "error"
-            return LogRecord(told, None, severity, "vault", "", meaning.kind, meaning.fields, more=_ANSWERED)
+            return LogRecord(
+                details, None, severity, "vault", "", meaning.kind, meaning.fields, more=_ANSWERED
+            )
         return None
 
     def glance(self, text: str) -> Shape | None:
         match = _PLAIN.match(text)
         if match is None:
             return None
-        written, level, module, message, rest = match.groups()
+        timestamp, level, module, message, rest = match.groups()
         if rest and not _READ.isdisjoint([pair.partition("=")[0] for pair in rest.split()]):
             return None
         if _WORDS.of(message).kind or module.startswith("agent"):
             return None
-        return Shape(self.name, "vault", level_of(level), "", slice(0, len(written)), full)
+        return Shape(self.name, "vault", level_of(level), "", slice(0, len(timestamp)), full)
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "@message" in item:
@@ -168,18 +171,18 @@ class Vault(Family):
         if cells.keys() == {"node", "address", "state", "voter"}:
             return _member(cells["node"], cells["address"], cells["state"], cells["voter"] == "true")
         if "active node" in cells and "cluster address" in cells:
-            what = "the active node" if cells["active node"] == "true" else "a standby"
+            role = "the active node" if cells["active node"] == "true" else "a standby"
             text = (
-                f"{cells['host name']} is {what}, {cells.get('version', '')}, at {cells['cluster address']}"
+                f"{cells['host name']} is {role}, {cells.get('version', '')}, at {cells['cluster address']}"
             )
             return LogRecord(text, None, "info", "vault", cells["host name"], "state", dict(cells))
         return None
 
 
 def _logged(text: str, stamp: Stamp | None, level: str) -> LogRecord:
-    """Gives what a line of text says: module, message, pairs, and values that go over several lines."""
-    found = _MODULE.match(text)
-    module, text = (found[1], text[found.end() :]) if found else ("", text)
+    """Parse the module, message, pairs and multi-line values of a text log entry."""
+    module_match = _MODULE.match(text)
+    module, text = (module_match[1], text[module_match.end() :]) if module_match else ("", text)
     begin = _FIELDS.search(text)
     message, rest = (text[: begin.start()], text[begin.end() :]) if begin else (text, "")
     fields: dict[str, Any] = {}
@@ -193,8 +196,8 @@ def _logged(text: str, stamp: Stamp | None, level: str) -> LogRecord:
         key = next((key for key in ("error", "err") if key in fields), "detail")
         fields[key] = f"{fields.get(key, '')} {remainder}".lstrip()
     for name, value in lines:
-        whole = " ".join(filter(None, (part.strip(" \t|") for part in value.split("\n"))))
-        fields[_key(name)] = whole.replace(": * ", ": ").replace(" * ", "; ")
+        joined = " ".join(filter(None, (part.strip(" \t|") for part in value.split("\n"))))
+        fields[_key(name)] = joined.replace(": * ", ": ").replace(" * ", "; ")
     return _said(module, message.rstrip(": "), fields, stamp, level)
 
 
@@ -206,36 +209,36 @@ def _said(module: str, message: str, rest: dict[str, Any], stamp: Stamp | None, 
     if not meaning.kind:
         meaning = failure
     elif failure.kind:
-        more = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
-        fields |= {"failure": failure.kind, **more}
+        failure_fields = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
+        fields |= {"failure": failure.kind, **failure_fields}
     if meaning.kind and not _foreign(meaning) and _KEEPER.search(f"{message}: {error}"):
         fields["keeper"] = True
     if meaning.kind == "audit-blocked" and (device := _AUDIT.search(error)):
         fields |= {"device": device[1], "reason": device[2]}
     kind = meaning.kind
-    took = 0.0
+    duration_s = 0.0
     if message.startswith("failed to contact") and isinstance(fields.get("time"), float):
-        took = fields["time"]
+        duration_s = fields["time"]
     if kind == "campaign" and rest.get("last_leader_addr", rest.get("last_leader")):
         kind = "leader-lost"
-    told = "".join(
+    details = "".join(
         f", {key.replace('_', ' ')} {_shown(fields[key])}"
         for key, value in rest.items()
         if value not in ("", None)
     )
     program = "consul" if _CONSUL.match(module) else "vault"
     severity = meaning.severity or level_of(level)
-    text = _hidden(("autopilot: " if module.endswith("autopilot") else "") + message + told)
-    return LogRecord(text, stamp, severity, program, "", kind, {**fields, **meaning.fields}, took)
+    text = _hidden(("autopilot: " if module.endswith("autopilot") else "") + message + details)
+    return LogRecord(text, stamp, severity, program, "", kind, {**fields, **meaning.fields}, duration_s)
 
 
 def _foreign(meaning: Meaning) -> bool:
-    """Tells a key that does not fit the data from one that was not to be had."""
+    """Return whether the unseal key was wrong for the data, rather than unavailable."""
     return any(name.startswith("foreign") for name in meaning.fields)
 
 
 def _plain(rest: Mapping[str, Any], module: str, message: str) -> dict[str, Any]:
-    """Gives a line's fields in plain types: whom it is about (`server`, `address`), seconds, the list of servers."""
+    """Redact secrets, convert durations to seconds, and extract `server`, `address` and `servers`."""
     fields = {key: _hidden(value) if isinstance(value, str) else value for key, value in rest.items()}
     if module:
         fields["module"] = module
@@ -246,16 +249,19 @@ def _plain(rest: Mapping[str, Any], module: str, message: str) -> dict[str, Any]
         elif isinstance(value, str) and (seconds := span(value)) is not None:
             fields[key] = seconds
     for key in ("node", "follower", "leader"):
-        if isinstance(value := fields.get(key), str) and (own := _NODE.match(value)):
-            fields["self"] = own[1]
+        if isinstance(value := fields.get(key), str) and (node_match := _NODE.match(value)):
+            fields["self"] = node_match[1]
     if "raft" not in module and "server_id" not in fields and "follower_server_id" not in fields:
         return fields
     for key in (*_IDS, *_ADDRESSES):
         if value := fields.get(key):
             fields = _about(value, key in _IDS) | fields
     if "servers" in fields:
-        found = _SERVER.findall(str(fields["servers"]))
-        fields["servers"] = [{"suffrage": a, "id": b, "address": c} for a, b, c in found]
+        servers = _SERVER.findall(str(fields["servers"]))
+        fields["servers"] = [
+            {"suffrage": suffrage, "id": server_id, "address": address}
+            for suffrage, server_id, address in servers
+        ]
     if command := fields.get("command"):
         fields["change"] = _CHANGED.get(str(command), str(command))
     elif message.startswith(("removed ", "removing ", "Attempting removal")):
@@ -264,7 +270,7 @@ def _plain(rest: Mapping[str, Any], module: str, message: str) -> dict[str, Any]
 
 
 def _about(value: Any, ids: bool) -> dict[str, Any]:
-    """Gives whom a value names, as raft writes it: by id, by address, or by both and whether it votes."""
+    """Parse a Raft server reference: an ID, an address, or both with the suffrage."""
     if isinstance(value, Mapping):
         number = value.get("Suffrage")
         suffrage = _SUFFRAGE[number] if number in (0, 1, 2) else str(number)
@@ -272,7 +278,9 @@ def _about(value: Any, ids: bool) -> dict[str, Any]:
     text = str(value)
     if peer := _PEER.match(text):
         return {"server": peer[2], "address": peer[3], "suffrage": peer[1]}
-    return {"address": text} if ":" in text else {"server": text} if ids or " " not in text else {}
+    if ":" in text:
+        return {"address": text}
+    return {"server": text} if ids or " " not in text else {}
 
 
 def _key(name: str) -> str:
@@ -291,56 +299,60 @@ def _shown(value: Any) -> str:
 
 
 def _hidden(text: str) -> str:
-    """Gives a text without tokens and hashes of secrets."""
-    found = "hmac" in text or "hv" in text or "s." in text or "b." in text
-    return _SECRET.sub("(hidden)", text) if found else text
+    """Redact tokens and HMACs."""
+    may_contain_secret = "hmac" in text or "hv" in text or "s." in text or "b." in text
+    return _SECRET.sub("(hidden)", text) if may_contain_secret else text
 
 
 def _banner(text: str, match: re.Match[str]) -> LogRecord:
-    """Gives what a server says when it starts or ends: without time, and its version is no event."""
+    """Parse a startup or shutdown banner. It has no timestamp, and its configuration is not an event."""
     pairs = (line.split(":", 1) for line in text.split("\n")[bool(match[1]) :] if ":" in line)
     fields = {_key(key.strip().lower()): value.strip() for key, value in pairs}
-    what = match[2] or ""
-    if fields or "configuration" in what:
-        told = ", ".join(f"{key.replace('_', ' ')} {fields[key]}" for key in _SHOWN if fields.get(key))
+    headline = match[2] or ""
+    if fields or "configuration" in headline:
+        details = ", ".join(f"{key.replace('_', ' ')} {fields[key]}" for key in _SHOWN if fields.get(key))
         return LogRecord(
-            f"{match[1] or 'Vault'}'s configuration: {told}", None, "info", "vault", "", "", fields
+            f"{match[1] or 'Vault'}'s configuration: {details}", None, "info", "vault", "", "", fields
         )
-    kind = "started" if "started" in what else "stopped" if "shutdown" in what or "shut down" in what else ""
-    return LogRecord(f"{match[1]} {what}", None, "info", "vault", "", kind)
+    kind = ""
+    if "started" in headline:
+        kind = "started"
+    elif "shutdown" in headline or "shut down" in headline:
+        kind = "stopped"
+    return LogRecord(f"{match[1]} {headline}", None, "info", "vault", "", kind)
 
 
 def _audited(item: Item) -> LogRecord:
-    """Gives who did what by the audit log. Of a line that was cut, its pairs stand side by side."""
+    """Parse an audit entry. The pairs salvaged from a truncated line are flat rather than nested."""
     request, auth = (
         part if isinstance(part := item.get(name), Mapping) else item for name in ("request", "auth")
     )
-    who = str(auth.get("display_name") or "somebody")
+    actor = str(auth.get("display_name") or "somebody")
     operation = str(request.get("operation", ""))
     path = _hidden(str(request.get("path", "")))
     error = _hidden(str(item.get("error") or ""))
-    answered = item["type"] == "response"
+    is_response = item["type"] == "response"
     fields = {
         "request": str(request.get("id", "")),
-        "who": who,
+        "who": actor,
         "operation": operation,
         "path": path,
         "from": str(request.get("remote_address", "")),
-        "answered": answered,
+        "answered": is_response,
         "error": error,
     }
-    changes = operation in ("create", "update", "delete", "patch") and _MANAGED.match(path) is not None
-    # Sealing and stepping down are never answered; the rest counts once, when it is.
-    told = answered != path.startswith(("sys/seal", "sys/step-down"))
-    kind = "change" if changes and told and not error else ""
-    what = f"{operation} {path}".strip() or "unknown request (truncated line)"
-    text = f"{who} {'was answered' if answered else 'asked'}: {what}" + (f": {error}" if error else "")
+    is_admin_write = operation in ("create", "update", "delete", "patch") and _MANAGED.match(path) is not None
+    # Seal and step-down requests have no response entry. Other requests count once, at their response.
+    is_final_entry = is_response != path.startswith(("sys/seal", "sys/step-down"))
+    kind = "change" if is_admin_write and is_final_entry and not error else ""
+    action = f"{operation} {path}".strip() or "unknown request (truncated line)"
+    text = f"{actor} {'was answered' if is_response else 'asked'}: {action}" + (f": {error}" if error else "")
     stamp = rfc3339(str(item["time"]))
     return LogRecord(text, stamp, "warning" if error else "info", "vault-audit", "", kind, fields)
 
 
 def _status(item: Item) -> LogRecord:
-    """Gives ``vault status`` or the answer of ``sys/health``, which has a time."""
+    """Parse ``vault status`` or a ``sys/health`` response. Only the latter has a timestamp."""
     sealed = item.get("sealed") in (True, "true")
     fields = {
         key: value for key, value in item.items() if isinstance(value, (str, int, bool)) and key != "nonce"
@@ -356,7 +368,9 @@ def _status(item: Item) -> LogRecord:
         text = f"Vault is unsealed{', active' if mode else ''}"
     text += f", version {item['version']}" if item.get("version") else ""
     kind = "sealed" if sealed or not item["initialized"] else "state"
-    status = "not initialized" if not item["initialized"] else "sealed" if sealed else "unsealed"
+    status = "sealed" if sealed else "unsealed"
+    if not item["initialized"]:
+        status = "not initialized"
     message = LogRecord(text, stamp, "error" if kind == "sealed" else "info", "vault", "", kind, fields)
     return with_state(message, _server_record(str(item.get("pod", "")), status))
 
@@ -369,7 +383,7 @@ def _server_record(name: str, status: str) -> Record:
 
 
 def _sheet(item: Item) -> LogRecord:
-    """Gives a table of ``Key`` and ``Value``: a status, or a secret, of which only the names are told."""
+    """Parse a status table. Any other table may be a secret, so only its keys are kept."""
     if "Sealed" not in item:
         names = ", ".join(str(key) for key in item if key not in ("Key", "---"))
         return LogRecord(f"vault printed {names} (values are not shown)", None, "info", "vault")
@@ -396,8 +410,8 @@ def _member(server: str, address: str, state: str, voter: bool) -> LogRecord:
 
 
 def _cluster(item: Item) -> Iterable[LogRecord] | None:
-    """Gives the members by ``operator raft list-peers`` or the state of autopilot; None where it is neither."""
-    enveloped = "request_id" in item or ("pod" in item and "data" in item)  # the second as it is collected
+    """Parse ``operator raft list-peers`` or the autopilot state. Return None for anything else."""
+    enveloped = "request_id" in item or ("pod" in item and "data" in item)  # by Vault or the collector
     data = item.get("data") if enveloped else item
     if not isinstance(data, Mapping):
         return None
@@ -405,12 +419,12 @@ def _cluster(item: Item) -> Iterable[LogRecord] | None:
     if enveloped and isinstance(config, Mapping) and isinstance(config.get("servers"), list):
         return [
             _member(
-                str(one.get("node_id", "")),
-                str(one.get("address", "")),
-                "leader" if one.get("leader") else "follower",
-                bool(one.get("voter")),
+                str(entry.get("node_id", "")),
+                str(entry.get("address", "")),
+                "leader" if entry.get("leader") else "follower",
+                bool(entry.get("voter")),
             )
-            for one in objects(config["servers"])
+            for entry in objects(config["servers"])
         ]
     state = folded_keys(data)
     return list(_autopilot(state)) if "failuretolerance" in state and "healthy" in state else None
@@ -430,18 +444,26 @@ def _autopilot(state: Mapping[str, Any]) -> Iterator[LogRecord]:
     servers = state.get("servers")
     for name, server in servers.items() if isinstance(servers, Mapping) else ():
         if isinstance(server, Mapping):
-            of = folded_keys(server)
-            good = str(of.get("healthy")).lower() == "true"
-            known = {"server": name, "address": of.get("address", ""), "status": of.get("status", "")}
-            known |= {"last_contact": span(str(of.get("lastcontact", ""))), "index": of.get("lastindex")}
-            told = f"{name} is {'healthy' if good else 'unhealthy'}, {known['status']}, at {known['address']}"
-            told += f", last contact {of.get('lastcontact') or 'never'}"
+            attributes = folded_keys(server)
+            server_healthy = str(attributes.get("healthy")).lower() == "true"
+            server_fields = {
+                "server": name,
+                "address": attributes.get("address", ""),
+                "status": attributes.get("status", ""),
+            }
+            server_fields |= {
+                "last_contact": span(str(attributes.get("lastcontact", ""))),
+                "index": attributes.get("lastindex"),
+            }
+            health = "healthy" if server_healthy else "unhealthy"
+            details = f"{name} is {health}, {server_fields['status']}, at {server_fields['address']}"
+            details += f", last contact {attributes.get('lastcontact') or 'never'}"
             yield LogRecord(
-                told,
+                details,
                 None,
-                "info" if good else "warning",
+                "info" if server_healthy else "warning",
                 "vault",
                 str(name),
-                "healthy" if good else "unhealthy",
-                known,
+                health,
+                server_fields,
             )

@@ -1,1 +1,1 @@
-"""Chain nodes: a file per chain, and how their messages are known."""
+"""Parsers for blockchain nodes: `ethereum`, `solana` and `tron`. They share `pairs` and `limits`."""

@@ -1,14 +1,14 @@
-"""Ethereum: the logs of its execution and consensus clients, and what their APIs answer.
+"""Parse the logs and API responses of Ethereum execution and consensus clients.
 
-Formats and messages are those of go-ethereum 1.9 to 1.17 (log/format.go, core/blockchain.go, eth/catalyst/api.go),
-Erigon 2 and 3 (eth/stagedsync), Reth 1 and 2 (crates/node/events), Nethermind 1.x (NLog.config), Besu 22 to 26
-(XmlExtensionConfiguration.java), Lighthouse 3 to 8 (common/logging, client/src/notifier.rs), Prysm 5
-(logrus-prefixed-formatter), Teku 22 to 26 (ConsolePatternSelector.java, EventLogger.java) and Nimbus 24
-(nimbus_beacon_node.nim).
+Formats and messages are those of go-ethereum 1.9 to 1.17 (log/format.go, core/blockchain.go,
+eth/catalyst/api.go), Erigon 2 and 3 (eth/stagedsync), Reth 1 and 2 (crates/node/events), Nethermind 1.x
+(NLog.config), Besu 22 to 26 (XmlExtensionConfiguration.java), Lighthouse 3 to 8 (common/logging,
+client/src/notifier.rs), Prysm 5 (logrus-prefixed-formatter), Teku 22 to 26 (ConsolePatternSelector.java,
+EventLogger.java) and Nimbus 24 (nimbus_beacon_node.nim).
 
-What is decided by later has one name, whoever says it: ``block`` and ``slot`` (where the node is), ``head`` (where
-it should be), ``behind`` (blocks or slots), ``behind_s`` (seconds), ``peers``, ``error``, ``version``; and
-``from_block`` and ``to_block`` of a node that went back.
+Field names are normalized across clients: ``block`` and ``slot`` (the node's position), ``head`` (the sync
+target), ``behind`` (blocks or slots), ``behind_s``, ``peers``, ``error`` and ``version``. A rewind has
+``from_block`` and ``to_block``.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ ANYWHERE = (
     ("oo many open files", "overload", "error"),
     ("annot allocate memory", "overload", "error"),
 )
-"""What decides wherever it stands in a warning or an error; it is often only in the error's text."""
+"""Substrings that classify any warning or error. Most omit their first letter to match either case."""
 _LACKS = (
     ("consensus client", re.compile(r"(?i:consensus (?:updates|client)|beacon client)")),
     ("execution client", re.compile(r"No execution client|[Ee]xecution (?:engine|endpoint)")),
@@ -49,8 +49,10 @@ TOO_OLD = re.compile(
     r"|missing (?:withdrawalsHash|withdrawals root|excessBlobGas|blobGasUsed|(?:parent)?[bB]eaconRoot|requestsHash)"
     r"|does not appear to support the required engine api methods|received an undefined execution engine error"
 )
-"""Errors of a client that knows nothing of the fork that the chain has taken (go-ethereum's consensus/beacon and
-eth/catalyst, Lighthouse's types and execution_layer)."""
+"""Errors of a client that does not support the active fork.
+
+From go-ethereum's consensus/beacon and eth/catalyst, and Lighthouse's types and execution_layer.
+"""
 _NAMES = {
     "number": "block",
     "latest_block": "block",
@@ -62,12 +64,12 @@ _NAMES = {
     "err": "error",
 }
 _ENDS_BY_IT = ("geth", "prysm", "nimbus")
-"""Clients whose process ends with a message of the highest level (log.Crit, log.Fatal, quit after fatal)."""
+"""Clients that exit after logging at the highest level (log.Crit, log.Fatal, quit after fatal)."""
 
 _ASKED = re.compile(r"host: Some\(\w+\(\"?([\w.:-]{1,253}?)\"?\)\), port: Some\((\d+)\)")
-"""Whom a request of Lighthouse went to, in the words of reqwest."""
+"""The host and port in Lighthouse's reqwest errors."""
 _BELOW = "what stands below"
-"""The text of a message that begins with the next line."""
+"""Used when the message starts on the next line."""
 _WIDE = re.compile("  +")
 _GETH = re.compile(
     r"\[?(TRACE|DEBUG|INFO|WARN|ERROR|CRIT|EROR|DBUG|TRCE)\]? *"
@@ -86,11 +88,11 @@ _TRACING = re.compile(
     re.S,
 )
 _SPANS = re.compile(r"(?:[^{}=]{1,80}\{[^}]{0,2000}\}:? ?){1,9}(?:([a-z_]\w*(?:::\w+)*): )?")
-"""In what a message was said, in front of it: ``make_canonical{block_hash=0x31…}: blockchain_tree: …``."""
+"""Tracing spans before a message: ``make_canonical{block_hash=0x31…}: blockchain_tree: …``."""
 _RETH = re.compile(
     r"(?:op_)?reth|(?:engine|sync|net|rpc|consensus|providers|storage|trie|blockchain_tree|pruner|payload_builder|txpool)(?:::|$)"
 )
-"""Beginnings of what Reth names as the target of a message; the same format with others is of other programs."""
+"""Prefixes of Reth's tracing targets. Other programs use the same format with other targets."""
 _NETHERMIND = re.compile(
     r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{4})\|(?:(TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\|\d*\|)?(.*)", re.S
 )
@@ -123,8 +125,8 @@ def _geth(text: str) -> LogRecord | None:
         return None
     level, month, day, hours, minutes, seconds, fraction, message = match.groups()
     stamp = yearless(month, day, time_of_day(hours, minutes, seconds, fraction), fraction)
-    said = _said("erigon" if text[0] == "[" else "geth", stamp, level_of(level), message)
-    return said if message else said._replace(text=_BELOW, more=_GETH_MORE)
+    record = _said("erigon" if text[0] == "[" else "geth", stamp, level_of(level), message)
+    return record if message else record._replace(text=_BELOW, more=_GETH_MORE)
 
 
 def _logfmt(text: str) -> LogRecord | None:
@@ -142,14 +144,16 @@ def _lighthouse(text: str) -> LogRecord | None:
     month, day, hours, minutes, seconds, fraction, level, message = match.groups()
     stamp = yearless(month, day, time_of_day(hours, minutes, seconds, fraction), fraction)
     colon = message.find(": ")
-    parted = message.rfind(" ", 0, colon) if colon > 0 else 0
-    if message[parted - 1 : parted] == ",":  # files have a comma where a terminal has blanks
-        message = message[: parted - 1] + message[parted:]
+    fields_start = message.rfind(" ", 0, colon) if colon > 0 else 0
+    if (
+        message[fields_start - 1 : fields_start] == ","
+    ):  # log files use a comma where the terminal uses padding
+        message = message[: fields_start - 1] + message[fields_start:]
     return _said("lighthouse", stamp, level_of(level), message, _of_lighthouse)
 
 
 def _dated(text: str) -> LogRecord | None:
-    """Reads what begins with a date in figures: Reth, Nethermind, Besu, Teku with a date."""
+    """Parse a line that starts with a digit: Reth, Besu, Nethermind or Teku."""
     match = _TRACING.match(text)
     if match:
         target = match[3]
@@ -161,10 +165,10 @@ def _dated(text: str) -> LogRecord | None:
         return _said(program, full(match[1]), level_of(match[2].strip()), message)
     match = _BESU.match(text)
     if match:
-        # Teku's file has Besu's layout; most of what it says there comes from loggers named teku-…
+        # Teku's log file uses Besu's layout, but most of its logger names start with "teku".
         program = "teku" if match[4].startswith("teku") else "besu"
-        said = _said(program, full(match[1]), level_of(match[3]), match[5])
-        return said if match[5] else said._replace(text=_BELOW, more=_BESU_MORE)
+        record = _said(program, full(match[1]), level_of(match[3]), match[5])
+        return record if match[5] else record._replace(text=_BELOW, more=_BESU_MORE)
     match = _NETHERMIND.match(text)
     if match:
         return _said("nethermind", full(match[1]), level_of(match[2] or ""), match[3])
@@ -198,7 +202,7 @@ def _nimbus(text: str) -> LogRecord | None:
 
 
 def _fatal(text: str) -> LogRecord | None:
-    """Reads what geth says as it ends, without a time (cmd/utils/cmd.go: Fatalf)."""
+    """Parse geth's exit message, which has no timestamp (cmd/utils/cmd.go: Fatalf)."""
     if not re.match(r"Fatal: [A-Z]", text):
         return None
     return _said("geth", None, "critical", text)
@@ -216,7 +220,7 @@ _parse_line = by_first_character(
 
 
 class Ethereum(Family):
-    """Execution and consensus clients of Ethereum."""
+    """Parses the output of Ethereum execution and consensus clients."""
 
     name = "ethereum"
 
@@ -224,12 +228,12 @@ class Ethereum(Family):
         return _parse_line(text)
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
-        said = _logged(item)
-        if said is None and ("result" in item or "error" in item) and "jsonrpc" in item:
-            said = _answered(item)
-        if said is None and isinstance(item.get("data"), dict):
-            said = _beacon(item["data"])
-        return None if said is None else (said,)
+        record = _logged(item)
+        if record is None and ("result" in item or "error" in item) and "jsonrpc" in item:
+            record = _answered(item)
+        if record is None and isinstance(item.get("data"), dict):
+            record = _beacon(item["data"])
+        return None if record is None else (record,)
 
 
 def _said(
@@ -244,72 +248,79 @@ def _said(
     text = text.strip()
     kind, severity, fields = MESSAGES.of(text)
     if not kind and level in ("warning", "error", "critical", ""):
-        kind, severity = next(((kind, how) for part, kind, how in ANYWHERE if part in text), ("", ""))
+        kind, severity = next(
+            ((kind, part_level) for part, kind, part_level in ANYWHERE if part in text), ("", "")
+        )
         if not kind and level == "critical" and program in _ENDS_BY_IT:
             kind = "crash"
     if not kind:
         return LogRecord(text, stamp, level, program, fields=fields)
-    named = {_NAMES.get(key, key): value for key, value in read(text).items()}
-    if "age" in named:
-        named["behind_s" if kind == "chain-behind" else "age_s"] = span(str(named.pop("age"))) or 0.0
-    if "head" in fields and named.get("block") == fields["head"]:
-        del named["block"]  # the number is that of the head which the node is to reach
+    values = {_NAMES.get(key, key): value for key, value in read(text).items()}
+    if "age" in values:
+        values["behind_s" if kind == "chain-behind" else "age_s"] = span(str(values.pop("age"))) or 0.0
+    if "head" in fields and values.get("block") == fields["head"]:
+        del values["block"]  # this number is the sync target, not the node's position
     if kind in ("bad-block", "unhealthy", "crash") and TOO_OLD.search(text):
-        named["too_old"] = "fork"
-    if kind == "overload" and (reached := limit(text)):
-        named["limit"] = reached
-    if kind == "timeout" and (asked := _ASKED.search(text)):
-        named["peer"] = f"{asked[1]}:{asked[2]}"
-    if kind == "chain-stands" and (whom := next((name for name, words in _LACKS if words.search(text)), "")):
-        named["lacks"] = whom
-    took = span(str(named.get("elapsed", ""))) or 0.0
-    return LogRecord(text, stamp, severity or level, program, "", kind, {**named, **fields}, took)
+        values["too_old"] = "fork"
+    if kind == "overload" and (limit_name := limit(text)):
+        values["limit"] = limit_name
+    if kind == "timeout" and (target := _ASKED.search(text)):
+        values["peer"] = f"{target[1]}:{target[2]}"
+    if kind == "chain-stands":
+        missing = next((name for name, pattern in _LACKS if pattern.search(text)), "")
+        if missing:
+            values["lacks"] = missing
+    duration_s = span(str(values.get("elapsed", ""))) or 0.0
+    return LogRecord(text, stamp, severity or level, program, "", kind, {**values, **fields}, duration_s)
 
 
 def _of_lighthouse(text: str) -> Mapping[str, Any]:
-    """Gives what stands behind a message of Lighthouse: from the first ``key: `` on."""
-    found = re.search(r"(?<![\w.])[\w.]++: ", text)
-    return entries(text[found.start() :]) if found else NOTHING
+    """Parse the fields after a Lighthouse message, starting at the first ``key: value``."""
+    match = re.search(r"(?<![\w.])[\w.]++: ", text)
+    return entries(text[match.start() :]) if match else NOTHING
 
 
 def _logged(item: Item) -> LogRecord | None:
-    """Gives what a line of a client's JSON log says."""
     fields = item.get("fields")
     if "timestamp" in item and isinstance(fields, dict) and "message" in fields:
         program = "reth"
         stamp = item["timestamp"]
         level = item.get("level")
         text = fields["message"]
-        rest = {key: value for key, value in fields.items() if key != "message"}
+        extra_fields = {key: value for key, value in fields.items() if key != "message"}
     elif "msg" not in item:
         return None
     elif "lvl" in item:
         program, stamp = ("nimbus", item["ts"]) if "ts" in item else ("geth", item.get("t"))
         level = item["lvl"]
         text = item["msg"]
-        rest = {key: value for key, value in item.items() if key not in ("lvl", "t", "ts", "msg")}
+        extra_fields = {key: value for key, value in item.items() if key not in ("lvl", "t", "ts", "msg")}
     elif "ts" in item and item.get("level") in ("TRCE", "DEBG", "INFO", "WARN", "ERRO", "CRIT"):
         program = "lighthouse"
         stamp = item["ts"]
         level = item["level"]
         text = item["msg"]
-        rest = {key: value for key, value in item.items() if key not in ("level", "ts", "msg")}
+        extra_fields = {key: value for key, value in item.items() if key not in ("level", "ts", "msg")}
     elif "prefix" in item and "time" in item:
         program = "prysm"
         stamp = item["time"]
         level = item.get("level")
         text = item["msg"]
-        rest = {key: value for key, value in item.items() if key not in ("level", "time", "msg", "prefix")}
+        extra_fields = {
+            key: value for key, value in item.items() if key not in ("level", "time", "msg", "prefix")
+        }
     else:
         return None
-    between, equals = (", ", ": ") if program == "lighthouse" else (" ", "=")
-    told = between.join(f"{key}{equals}{value}" for key, value in rest.items())
-    values = {key: plain(value) if isinstance(value, str) else value for key, value in rest.items()}
-    return _said(program, full(str(stamp)), level_of(str(level), "info"), f"{text} {told}", lambda _: values)
+    separator, equals = (", ", ": ") if program == "lighthouse" else (" ", "=")
+    details = separator.join(f"{key}{equals}{value}" for key, value in extra_fields.items())
+    values = {key: plain(value) if isinstance(value, str) else value for key, value in extra_fields.items()}
+    return _said(
+        program, full(str(stamp)), level_of(str(level), "info"), f"{text} {details}", lambda _: values
+    )
 
 
 def _answered(item: Item) -> LogRecord | None:
-    """Gives what an answer of the JSON-RPC says; it does not say what was asked, so a bare number is only that."""
+    """Parse a JSON-RPC response. The method is unknown, so a bare number is not interpreted."""
     result = item.get("result")
     if isinstance(result, dict) and "currentBlock" in result and "highestBlock" in result:
         block = number(result["currentBlock"])
@@ -328,7 +339,7 @@ def _answered(item: Item) -> LogRecord | None:
 
 
 def _beacon(data: Mapping[str, Any]) -> LogRecord | None:
-    """Gives what the beacon API answers to /eth/v1/node/syncing and /eth/v1/node/peer_count."""
+    """Parse a response to /eth/v1/node/syncing or /eth/v1/node/peer_count."""
     if "sync_distance" in data and "head_slot" in data:
         slot = number(data["head_slot"])
         behind = number(data["sync_distance"])
@@ -342,7 +353,9 @@ def _beacon(data: Mapping[str, Any]) -> LogRecord | None:
         text = f"the beacon node is at slot {slot}, {behind} behind" + (
             "; its execution client is offline" if offline else ""
         )
-        kind = "chain-stands" if offline else "chain-behind" if data.get("is_syncing") else "state"
+        kind = "chain-behind" if data.get("is_syncing") else "state"
+        if offline:
+            kind = "chain-stands"
         return LogRecord(text, None, "info" if kind == "state" else "warning", "", "", kind, fields)
     if "connected" in data and "disconnected" in data:
         peers = number(data["connected"])

@@ -1,4 +1,4 @@
-"""Limits of the system that a chain node runs into, by the words in which it fails."""
+"""Identify the operating system limit behind a chain node's error message."""
 
 from __future__ import annotations
 
@@ -8,10 +8,13 @@ _LIMITS = (
     ("ap the data file", "vm.max_map_count"),
     ("max_map_count", "vm.max_map_count"),
 )
-"""The last two are of Solana's validator, which maps hundreds of thousands of files (accounts-db/src/append_vec.rs):
-the kernel answers "Cannot allocate memory" where a process has too many maps, however much memory is free."""
+"""The last two come from the Solana validator, which maps hundreds of thousands of files.
+
+With too many mappings, the kernel reports "Cannot allocate memory" regardless of free memory
+(accounts-db/src/append_vec.rs).
+"""
 
 
 def limit(text: str) -> str:
-    """Gives the limit that an error is about; nothing where it is about none."""
+    """Return the name of the limit in an error message, or an empty string."""
     return next((name for part, name in _LIMITS if part in text), "")

@@ -1,4 +1,4 @@
-"""What stands behind a message, ``key=value`` or ``key: value``, in plain types; and numbers as APIs write them."""
+"""Parse the ``key=value`` and ``key: value`` fields of log messages, and the numbers in API responses."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _ESCAPED = re.compile(r'\\(["\\])')
 
 
 def plain(text: str) -> Plain:
-    """Gives a value as it is meant: ``17,120,441`` and ``123i`` are numbers, quotes are taken off."""
+    """Unquote a value and convert booleans and numbers, including ``17,120,441`` and ``123i``."""
     text = text.strip()
     if text[:1].isdigit() or text[:1] == "-":
         if _INTEGER.match(text):
@@ -30,7 +30,7 @@ def plain(text: str) -> Plain:
 
 
 def number(value: object) -> int:
-    """Gives a whole number that an API wrote as such, as text or in hex (``0x10d4f``); 0 where it is none."""
+    """Parse a decimal or hexadecimal (``0x10d4f``) integer. Return 0 if it is invalid."""
     try:
         return int(str(value), 0)
     except ValueError:
@@ -38,23 +38,23 @@ def number(value: object) -> int:
 
 
 def pairs(text: str) -> dict[str, Plain]:
-    """Gives the ``key=value`` of a text; a value without quotes goes on to the next key."""
+    """Parse ``key=value`` pairs. An unquoted value extends to the next key."""
     return {key: plain(value) for key, value in _PAIR.findall(text)}
 
 
 def entries(text: str) -> dict[str, Plain]:
-    """Gives the ``key: value, key: value`` of a text; commas within brackets and quotes part nothing."""
+    """Parse ``key: value, key: value``, ignoring commas inside brackets and quotes."""
     parts = []
     begin = 0
     depth = 0
     for match in _INSIDE.finditer(text):
-        sign = match[0][0]
-        if sign in "([{":
+        delimiter = match[0][0]
+        if delimiter in "([{":
             depth += 1
-        elif sign in ")]}":
+        elif delimiter in ")]}":
             depth -= 1
-        elif sign == "," and depth <= 0:
+        elif delimiter == "," and depth <= 0:
             parts.append(text[begin : match.start()])
             begin = match.end()
     parts.append(text[begin:])
-    return {found[1]: plain(found[2]) for part in parts if (found := _KEY.match(part))}
+    return {pair[1]: plain(pair[2]) for part in parts if (pair := _KEY.match(part))}

@@ -1,8 +1,8 @@
-"""Solana: the log of a validator (Agave, Jito's fork of it, the older Solana Labs one), and what its API answers.
+"""Parse the logs and API responses of Solana validators (Agave, Jito and Solana Labs).
 
 Formats and messages are those of Agave 4 (core/src/replay_stage.rs, validator.rs, system_monitor_service.rs;
-rpc/src/rpc_health.rs; metrics/src/datapoint.rs) and, where they were others, of Agave 2 and Solana 1.10 to 1.18.
-The names of fields are those of the Ethereum reader: ``slot``, ``head``, ``behind``, ``peers``, ``error``, ``version``.
+rpc/src/rpc_health.rs; metrics/src/datapoint.rs) and, where they differ, of Agave 2 and Solana 1.10 to 1.18.
+Field names match the Ethereum parser: ``slot``, ``head``, ``behind``, ``peers``, ``error`` and ``version``.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from meshlab.incident.parse.timestamps import full, spelled_span
 
 _WORDS = Words("solana.validator", plain)
 _POINTS = Words("solana.datapoints", plain)
-"""Points of measurement (``datapoint: name[,tag=…] key=value …``) that decide; most of a validator's log is points."""
+"""Classifies metrics (``datapoint: name[,tag=…] key=value …``), which make up most of a validator's log."""
 _LINE = re.compile(
     r"\[(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) (INFO|WARN|ERROR|DEBUG|TRACE) +([\w:-]+)\] ?(.*)",
     re.S,
@@ -30,12 +30,12 @@ _PANIC = re.compile(
     re.S,
 )
 _TRACE = re.compile(r"stack backtrace:|note: .*RUST_BACKTRACE")
-"""What belongs to a panic, where lines of other threads came between."""
+"""Parts of a panic that other threads' output can separate from it."""
 _PLACE = re.compile(r"(?P<place>[\w./-]+\.rs:\d+:\d+):?\n?")
 _CRATES = re.compile(
     r"(?:accounts-db|core|gossip|ledger|local-cluster|poh|rpc|runtime|svm|turbine|validator)/src/"
 )
-"""Folders of the validator's source, by which a panic without a thread's name is known."""
+"""Source directories that identify a validator panic if the thread name does not."""
 _ANYWHERE = (
     ("oo many open files", "crash"),
     ("annot allocate memory", "crash"),
@@ -45,9 +45,9 @@ _ANYWHERE = (
     ("failed to load bank: ", "corrupt"),
     ("Snapshot bank ", "corrupt"),
 )
-"""What decides in the words of a panic; the first that is found counts."""
+"""The first match wins. Some omit their first letter to match either case."""
 _UNSTAMPED = re.compile(r"(?!\[?\d{4}-\d\d-\d\d|\{|\$ |thread ')")
-"""What follows a panic, and a value that goes on, until the next line with a time."""
+"""A panic or multi-line value continues up to the next timestamped line."""
 _CATCHUP = re.compile(
     r"(?:\S+ )?(?P<behind>\d+) slot\(s\) (?P<where>behind|ahead) \(us:(?P<slot>\d+) them:(?P<head>\d+)\)(?P<rest>.*)"
 )
@@ -55,7 +55,7 @@ _CAUGHT_UP = re.compile(r"\w{32,44} has caught up \(us:(?P<slot>\d+) them:(?P<he
 
 
 class Solana(Family):
-    """A validator of Solana; and panics of programs written in Rust, which look alike whoever made them."""
+    """Parses Solana validator output, and the panics of any Rust program."""
 
     name = "solana"
 
@@ -76,14 +76,14 @@ class Solana(Family):
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "jsonrpc" not in item:
             return None
-        said = _answered(item.get("result"), item.get("error"))
-        return None if said is None else (said,)
+        record = _answered(item.get("result"), item.get("error"))
+        return None if record is None else (record,)
 
 
 def _logged(stamp: str, level: str, module: str, text: str) -> LogRecord:
     program = "solana" if module.startswith(("solana", "agave", "jito")) else module.split("::")[0]
-    point = text.startswith("datapoint: ")
-    if point:
+    is_datapoint = text.startswith("datapoint: ")
+    if is_datapoint:
         kind, severity, fields = _POINTS.of(text[11:])
         if kind:
             fields = {"point": re.split("[ ,]", text[11:], maxsplit=1)[0], **pairs(text)}
@@ -97,28 +97,36 @@ def _logged(stamp: str, level: str, module: str, text: str) -> LogRecord:
         if not kind and level in ("WARN", "ERROR") and "o space left on device" in text:
             kind = "nospace"
             severity = "critical"
-    if kind in ("overload", "crash") and (reached := limit(text)):
-        fields = {**fields, "limit": reached}
-    took = spelled_span(str(fields.get("took", ""))) or 0.0
-    more = _UNSTAMPED if (point and text.count('"') % 2) or not text else None
+    if kind in ("overload", "crash") and (limit_name := limit(text)):
+        fields = {**fields, "limit": limit_name}
+    duration_s = spelled_span(str(fields.get("took", ""))) or 0.0
+    continuation = _UNSTAMPED if (is_datapoint and text.count('"') % 2) or not text else None
     text = text or "what stands below"
     return LogRecord(
-        text, full(stamp), severity or level_of(level), program, "", kind, fields, took, more=more
+        text,
+        full(stamp),
+        severity or level_of(level),
+        program,
+        "",
+        kind,
+        fields,
+        duration_s,
+        more=continuation,
     )
 
 
 def _panic(thread: str, said: str) -> LogRecord:
-    """Gives what a panic says: its words stand in quotes (before Rust 1.73) or on the next line."""
+    """Parse a panic. Its message is quoted (before Rust 1.73) or on the next line."""
     said = said.split("\nstack backtrace:")[0].split("\nnote: ")[0].strip()
-    place = _PLACE.search(said)
-    words = _PLACE.sub("", said).strip(" ,'\n") or "the process exited"
-    fields = {"thread": thread, "error": words, **({"place": place["place"]} if place else {})}
-    if reached := limit(words):
-        fields["limit"] = reached
-    own = thread.startswith("sol") or (place is not None and _CRATES.match(place["place"]))
-    program = "solana" if own else ""
-    text = f"panic in {thread}: {words}"
-    return LogRecord(text, None, "critical", program, "", _decided(words), fields, more=_UNSTAMPED)
+    location = _PLACE.search(said)
+    message = _PLACE.sub("", said).strip(" ,'\n") or "the process exited"
+    fields = {"thread": thread, "error": message, **({"place": location["place"]} if location else {})}
+    if limit_name := limit(message):
+        fields["limit"] = limit_name
+    is_validator = thread.startswith("sol") or (location is not None and _CRATES.match(location["place"]))
+    program = "solana" if is_validator else ""
+    text = f"panic in {thread}: {message}"
+    return LogRecord(text, None, "critical", program, "", _decided(message), fields, more=_UNSTAMPED)
 
 
 def _decided(panic: str) -> str:
@@ -126,7 +134,7 @@ def _decided(panic: str) -> str:
 
 
 def _catchup(text: str) -> LogRecord | None:
-    """Gives what ``solana catchup`` says."""
+    """Parse the output of ``solana catchup``."""
     match = _CATCHUP.match(text)
     if match:
         behind = int(match["behind"]) if match["where"] == "behind" else -int(match["behind"])
@@ -141,7 +149,7 @@ def _catchup(text: str) -> LogRecord | None:
 
 
 def _answered(result: object, error: object) -> LogRecord | None:
-    """Gives what an answer of the JSON-RPC says; it does not say what was asked, so a bare number is only that."""
+    """Parse a JSON-RPC response. The method is unknown, so a bare number is not interpreted."""
     if isinstance(error, dict):
         data = error.get("data")
         behind = data.get("numSlotsBehind") if isinstance(data, dict) else None
@@ -172,7 +180,7 @@ def _object(result: Mapping[str, Any]) -> LogRecord | None:
             f"the validator has version {version}", None, "info", "solana", "", "state", {"version": version}
         )
     if "current" in result and "delinquent" in result:
-        lagging = [str(one.get("nodePubkey")) for one in objects(result["delinquent"])]
+        lagging = [str(validator.get("nodePubkey")) for validator in objects(result["delinquent"])]
         text = f"{len(lagging)} of {len(lagging) + len(objects(result['current']))} validators are delinquent"
         return LogRecord(text, None, "info", "solana", "", "state", {"delinquent": lagging[:100]})
     context = result.get("context")

@@ -1,9 +1,9 @@
-"""TRON: the log of java-tron, and what its node says of itself.
+"""Parse the log and API responses of java-tron.
 
 Format and messages are those of java-tron 3 to 4.8 (framework/src/main/resources/logback.xml, Manager.java,
-SyncService.java, TronNetDelegate.java, PeerManager.java). Its lines have a time of day only; what follows without one
-(stack traces, and every ten seconds a list of peers) belongs to the line above. The names of fields are those of the
-Ethereum reader: ``block``, ``behind``, ``peers``, ``error``, ``version``.
+SyncService.java, TronNetDelegate.java, PeerManager.java). Timestamps have no date. Lines without a timestamp,
+such as stack traces and the peer list logged every ten seconds, continue the previous entry. Field names match
+the Ethereum parser: ``block``, ``behind``, ``peers``, ``error`` and ``version``.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ _ANYWHERE = (
     ("UnLinkedBlockException", "corrupt", "error"),
     ("orrupt", "corrupt", "error"),
 )
-"""What decides in the stack trace of an error, whatever the message says."""
+"""Substrings of a stack trace that classify an error regardless of its message."""
 _TOO_OLD = re.compile(r"Bad chain parameter id|[Nn]ot support code|not yet hard forked")
-"""Errors of a release that does not know what the network has decided since (ProposalUtil.java)."""
+"""Errors of a release that predates an approved network proposal (ProposalUtil.java)."""
 _LINE = re.compile(
     r"(\d\d):(\d\d):(\d\d)\.(\d{3}) (TRACE|DEBUG|INFO|WARN|ERROR) +\[([^\]]*)\] \[([\w.$]+)\]"
     r"\((\w+\.java:\d+|\?:\?)\) ?(.*)",
@@ -42,7 +42,7 @@ _REMAINING = re.compile(r"\nremainNum:(\d+)")
 
 
 class Tron(Family):
-    """java-tron."""
+    """Parses java-tron output."""
 
     name = "tron"
 
@@ -50,9 +50,9 @@ class Tron(Family):
         match = _LINE.match(text) if text[2:3] == ":" else None
         if match is None:
             return None
-        hours, minutes, seconds, fraction, level, _, _, place, message = match.groups()
+        hours, minutes, seconds, fraction, level, _, _, location, message = match.groups()
         stamp = dateless(time_of_day(hours, minutes, seconds, fraction), fraction)
-        if place.startswith(("PeerManager", "SyncPool")) and (peers := _PEERS.search(message)):
+        if location.startswith(("PeerManager", "SyncPool")) and (peers := _PEERS.search(message)):
             return _peers(stamp, peers, message)
         return _said(stamp, level_of(level), message.strip())
 
@@ -69,17 +69,17 @@ def _said(stamp: Stamp | None, level: str, text: str) -> LogRecord:
     kind, severity, fields = _WORDS.of(text)
     causes = _CAUSE.findall(text) if "\n" in text else []
     if level in ("warning", "error") and kind in ("", "bad-block"):
-        for part, its_kind, its_severity in _ANYWHERE:
+        for part, part_kind, part_severity in _ANYWHERE:
             if part in text:
-                kind = its_kind
-                severity = its_severity
+                kind = part_kind
+                severity = part_severity
                 break
     if causes:
         fields = {**fields, "cause": causes[-1]}
     if kind == "bad-block" and _TOO_OLD.search(text):
         fields = {**fields, "too_old": "rule"}
-    if kind == "overload" and (reached := limit(text)):
-        fields = {**fields, "limit": reached}
+    if kind == "overload" and (limit_name := limit(text)):
+        fields = {**fields, "limit": limit_name}
     return LogRecord(
         _FRAMES.sub("", text) or "what stands below",
         stamp,
@@ -93,10 +93,12 @@ def _said(stamp: Stamp | None, level: str, text: str) -> LogRecord:
 
 
 def _peers(stamp: Stamp | None, counted: re.Match[str], message: str) -> LogRecord:
-    """Gives what the list of peers says in all: how many there are, and how far the farthest is ahead of us."""
+    """Summarize a peer list as the peer count and the largest block lag."""
     peers = int(counted[1])
-    behind = max((int(one) for one in _REMAINING.findall(message)), default=0)
-    kind = "chain-stands" if not peers else "chain-behind" if behind else ""
+    behind = max((int(remaining) for remaining in _REMAINING.findall(message)), default=0)
+    kind = "chain-behind" if behind else ""
+    if not peers:
+        kind = "chain-stands"
     text = f"{peers} peers ({counted[2]} active)" + (f", {behind} blocks behind them" if behind else "")
     level = "warning" if kind else "info"
     fields: dict[str, Any] = {"peers": peers, "behind": behind, **({} if peers else {"lacks": "peers"})}
@@ -104,9 +106,9 @@ def _peers(stamp: Stamp | None, counted: re.Match[str], message: str) -> LogReco
 
 
 def _node(item: Item) -> LogRecord:
-    """Gives what ``/wallet/getnodeinfo`` says, at the time at which it was asked."""
-    asked = item.get("currentTimeMillis")
-    stamp = Stamp(asked / 1000, 1e-3) if isinstance(asked, int) else None
+    """Parse a ``/wallet/getnodeinfo`` response, which includes the time of the request."""
+    time_ms = item.get("currentTimeMillis")
+    stamp = Stamp(time_ms / 1000, 1e-3) if isinstance(time_ms, int) else None
     peers = objects(item.get("peerList"))
     config = item.get("configNodeInfo")
     fields = {
@@ -120,12 +122,14 @@ def _node(item: Item) -> LogRecord:
     text = (
         f"the node has version {fields['version']}, block {fields['block']}{behind}, {fields['peers']} peers"
     )
-    kind = "chain-behind" if fields["behind"] else "chain-stands" if fields["peers"] == 0 else "state"
+    kind = "chain-stands" if fields["peers"] == 0 else "state"
+    if fields["behind"]:
+        kind = "chain-behind"
     return LogRecord(text, stamp, "info" if kind == "state" else "warning", "tron", "", kind, fields)
 
 
 def _head(block: Mapping[str, Any]) -> LogRecord:
-    """Gives what ``/wallet/getnowblock`` says. The block's time is that of the chain, not of the question."""
+    """Parse a ``/wallet/getnowblock`` response. Its timestamp is the block's, not the request's."""
     fields = {"block": block.get("number", 0), "block_time_s": number(block.get("timestamp")) / 1000}
     return LogRecord(
         f"the node's newest block is {fields['block']}", None, "info", "tron", "", "state", fields
@@ -133,5 +137,5 @@ def _head(block: Mapping[str, Any]) -> LogRecord:
 
 
 def _number(block: object) -> int:
-    found = re.match(r"Num:(\d+)", str(block))
-    return int(found[1]) if found else 0
+    match = re.match(r"Num:(\d+)", str(block))
+    return int(match[1]) if match else 0

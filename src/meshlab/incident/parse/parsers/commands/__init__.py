@@ -1,1 +1,1 @@
-"""What commands print that people run in an incident: it has no time of its own, or hardly any."""
+"""Parse the output of diagnostic commands, which rarely has timestamps. Start at `reader`."""

@@ -1,7 +1,7 @@
-"""What stands between a machine and the network: its interfaces, packet filters, and the packets it saw.
+"""Parse network interfaces, packet captures and firewall rules.
 
-As iproute2 5 and 6, tcpdump 4, nftables 0.9 and 1.0 and iptables 1.8 print it. Only filters that did keep packets out
-are of note: those whose counters say so.
+Formats follow iproute2 5 and 6, tcpdump 4, nftables 0.9 and 1.0, and iptables 1.8. A rule gets an event kind
+only if its counters show blocked packets.
 """
 
 from __future__ import annotations
@@ -25,14 +25,17 @@ _PACKET = re.compile(
     re.S,
 )
 _ENDS = re.compile(r"(?:^IP6? |, length \d+: |\n +)(\S+) > (\S+): ")
-"""Who sent a packet, and to whom: on the second line with ``-v``, behind the addresses of both cards with ``-e``."""
+"""Source and destination. They are on the second line with ``-v``, and after the MAC addresses with ``-e``."""
 _TOO_BIG = re.compile(r"(?:need to frag \(mtu |packet too big, mtu )(\d+)")
 _ASKS = re.compile(
     r"(?P<wireguard>UDP, length (?:(?P<initiation>148)|92)$)"
     r"|(?P<tcp>Flags \[(?:(?P<syn>S)|S\.)\])"
     r"|(?P<icmp>ICMP6?,? echo (?:(?P<request>request)|reply))"
 )
-"""Packets that ask for an answer at once, and the answers: WireGuard's handshake has 148 and 92 bytes (paper, 5.4)."""
+"""Packets that expect an immediate reply, and the replies.
+
+WireGuard handshake messages have 148 and 92 bytes (WireGuard paper, section 5.4).
+"""
 _TCPDUMP = re.compile(
     r"tcpdump: |listening on \S+, link-type |\d+ packets? (?:captured|received by filter|dropped by)"
 )
@@ -61,7 +64,7 @@ _FACTORS = {"K": 1_000, "M": 1_000_000, "G": 1_000_000_000, "T": 1_000_000_000_0
 
 
 def link(text: str) -> LogRecord | None:
-    """Gives how an interface stands, as ``ip address`` and ``ip link`` show it, and packet sizes in one line."""
+    """Parse an interface from ``ip address`` or ``ip link``, or a one-line list of MTUs."""
     match = _LINK.match(text)
     if match:
         name = match["name"].partition("@")[0]
@@ -69,29 +72,33 @@ def link(text: str) -> LogRecord | None:
         fields = {"interface": name, "mtu": int(match["mtu"]), "state": state[1] if state else ""}
         if addresses := _INET.findall(match["rest"]):
             fields["addresses"] = " ".join(addresses)
-        if dropped := [int(one) for found in _DROPS.findall(match["rest"]) for one in found]:
+        if dropped := [int(count) for counters in _DROPS.findall(match["rest"]) for count in counters]:
             fields["errors"] = sum(dropped)
         down = fields["state"] in ("DOWN", "LOWERLAYERDOWN") or "NO-CARRIER" in match["flags"]
-        told = f"{name} has MTU {match['mtu']}, {fields['state'] or 'state unknown'}"
+        summary = f"{name} has MTU {match['mtu']}, {fields['state'] or 'state unknown'}"
         kind, level = ("link", "warning") if down else ("mtu", "info")
-        return LogRecord(told, None, level, "ip", name, kind, fields)
+        return LogRecord(summary, None, level, "ip", name, kind, fields)
     sizes = dict(_SIZES.findall(text)) if _SIZES.match(text) else {}
     if sizes:
-        told = ", ".join(f"{name} has MTU {size}" for name, size in sizes.items())
-        each = {name: int(size) for name, size in sizes.items()}
-        return LogRecord(told, None, "info", "ip", "", "mtu", {"interfaces": each, "mtu": min(each.values())})
+        summary = ", ".join(f"{name} has MTU {size}" for name, size in sizes.items())
+        mtus = {name: int(size) for name, size in sizes.items()}
+        return LogRecord(
+            summary, None, "info", "ip", "", "mtu", {"interfaces": mtus, "mtu": min(mtus.values())}
+        )
     brief = _BRIEF.match(text)
     if brief:
         name = brief[1].partition("@")[0]
-        stands = brief[2]
-        kind = "link" if "DOWN" in stands else "state"
-        seen = {"interface": name, "state": stands, "addresses": brief[3] or ""}
-        return LogRecord(f"{name} is {stands} {brief[3] or ''}".strip(), None, "info", "ip", name, kind, seen)
+        link_state = brief[2]
+        kind = "link" if "DOWN" in link_state else "state"
+        link_fields = {"interface": name, "state": link_state, "addresses": brief[3] or ""}
+        return LogRecord(
+            f"{name} is {link_state} {brief[3] or ''}".strip(), None, "info", "ip", name, kind, link_fields
+        )
     return None
 
 
 def packet(text: str) -> LogRecord | None:
-    """Gives a packet that tcpdump saw."""
+    """Parse a line of tcpdump output."""
     match = _PACKET.match(text)
     if match is None:
         return LogRecord(text, None, "info", "tcpdump") if _TCPDUMP.match(text) else None
@@ -101,41 +108,48 @@ def packet(text: str) -> LogRecord | None:
         stamp = full(text)
     else:
         stamp = dateless(time_of_day(match["h"], match["m"], match["s"], match["f"]), match["f"])
-    said = match["said"]
-    ends = _ENDS.search(match["said"])
-    fields = {"source": ends[1], "target": ends[2]} if ends else {}
-    if big := _TOO_BIG.search(said):
+    description = match["said"]
+    endpoints = _ENDS.search(match["said"])
+    fields = {"source": endpoints[1], "target": endpoints[2]} if endpoints else {}
+    if too_big := _TOO_BIG.search(description):
         return LogRecord(
-            said, stamp, "warning", "tcpdump", "", "mtu", {**fields, "mtu": int(big[1]), "passed": False}
+            description,
+            stamp,
+            "warning",
+            "tcpdump",
+            "",
+            "mtu",
+            {**fields, "mtu": int(too_big[1]), "passed": False},
         )
-    asks = _ASKS.search(said) if ends else None
-    if ends and asks and asks.lastgroup:
-        protocol = next(name for name in ("wireguard", "tcp", "icmp") if asks[name])
-        hosts = [end if protocol == "icmp" else end.rpartition(".")[0] for end in ends.groups()]
-        question = bool(asks["initiation"] or asks["syn"] or asks["request"])
-        fields = {"source": hosts[0], "target": hosts[1], "protocol": protocol, "asks": question}
+    exchange = _ASKS.search(description) if endpoints else None
+    if endpoints and exchange and exchange.lastgroup:
+        protocol = next(name for name in ("wireguard", "tcp", "icmp") if exchange[name])
+        hosts = [
+            endpoint if protocol == "icmp" else endpoint.rpartition(".")[0] for endpoint in endpoints.groups()
+        ]
+        is_request = bool(exchange["initiation"] or exchange["syn"] or exchange["request"])
+        fields = {"source": hosts[0], "target": hosts[1], "protocol": protocol, "asks": is_request}
         if stamp is not None:
-            fields["second"] = (
-                stamp.seconds
-            )  # of a capture without a date, how far packets lie apart is known all the same
-        return LogRecord(said, stamp, "info", "tcpdump", "", "packet", fields)
-    reset = "Flags [R" in said or "unreachable" in said
-    return LogRecord(said, stamp, "info", "tcpdump", "", "refused" if reset else "", fields)
+            # Intervals between packets are valid even if the capture has no date.
+            fields["second"] = stamp.seconds
+        return LogRecord(description, stamp, "info", "tcpdump", "", "packet", fields)
+    reset = "Flags [R" in description or "unreachable" in description
+    return LogRecord(description, stamp, "info", "tcpdump", "", "refused" if reset else "", fields)
 
 
 def rule(text: str) -> LogRecord | None:
-    """Gives a rule of nft or iptables; one that kept packets out is of note."""
+    """Parse a line of nft or iptables output."""
     match = _RULE.match(text) or _LISTED.match(text) or _APPENDED.match(text)
     if match:
         packets = _count(match["packets"])
         verdict = match["verdict"]
         blocks = bool(packets) and verdict.lower().startswith(("drop", "reject"))
         fields = {"packets": packets, "bytes": _count(match["bytes"]), "verdict": verdict.lower()}
-        told = " ".join(f"{match['rule']} {verdict}".split())
+        summary = " ".join(f"{match['rule']} {verdict}".split())
         if blocks:
-            told = f"{packets} packets were blocked by: {told}"
+            summary = f"{packets} packets were blocked by: {summary}"
         return LogRecord(
-            told, None, "warning" if blocks else "info", "filter", "", "blocked" if blocks else "", fields
+            summary, None, "warning" if blocks else "info", "filter", "", "blocked" if blocks else "", fields
         )
     chain = _CHAIN.match(text)
     if chain:
@@ -154,7 +168,7 @@ def rule(text: str) -> LogRecord | None:
 
 
 def _count(text: str | None) -> int:
-    """Gives a count as iptables prints it: ``12``, ``13K``."""
+    """Parse an iptables counter such as ``12`` or ``13K``."""
     if not text:
         return 0
     return int(text[:-1]) * _FACTORS[text[-1]] if text[-1] in _FACTORS else int(text)

@@ -1,4 +1,4 @@
-"""What commands print about the network, disks and memory of a machine."""
+"""Dispatch the output of network, disk and memory commands to the matching parser."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _NUMBERED = re.compile(
     r"|\d{9,11}\.\d{6} |\d+ packets? [crd])"
     r"|(?P<ping>\d+ (?:bytes from|packets transm)|\[\d{9,11}\.\d+\] )|(?P<path>\d+\??:  )|(?P<rule>\[\d+:\d+\] -)"
 )
-"""What begins with a number, as the lines of many others do."""
+"""Many other formats also start with a number, so the first character is not enough."""
 _READ = {
     "link": interfaces.link,
     "packet": interfaces.packet,
@@ -40,11 +40,11 @@ _READ = {
 _NAMED = re.compile(
     r"[\w.@-]+(?:(?P<link>: mtu \d| +(?:UP|DOWN|UNKNOWN|LOWERLAYERDOWN) )|(?P<job>: \(g)|(?P<rule> +\w+ +-- ))"
 )
-"""What begins with a name that anybody may have given: an interface, a job of fio, a chain of iptables."""
+"""Lines that start with a user-chosen name: an interface, a fio job or an iptables chain."""
 
 
 class Commands(Family):
-    """Outputs of commands: ping, mtr, curl, ip, nft, df, iostat, smartctl and their like."""
+    """Parses the output of ping, mtr, curl, ip, nft, df, iostat, smartctl and similar commands."""
 
     name = "commands"
 
@@ -52,15 +52,15 @@ class Commands(Family):
         first = text[:1]
         if record := _parse_line(text):
             return record
-        known = (_NUMBERED if first.isdigit() or first == "[" else _NAMED).match(text)
-        return _READ[known.lastgroup](text) if known and known.lastgroup else None
+        match = (_NUMBERED if first.isdigit() or first == "[" else _NAMED).match(text)
+        return _READ[match.lastgroup](text) if match and match.lastgroup else None
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         report = item.get("report")
         if not isinstance(report, dict) or not isinstance(report.get("hubs"), list):
             return None
-        said = reach.hubs(report["hubs"])
-        return None if said is None else (said,)
+        record = reach.hubs(report["hubs"])
+        return None if record is None else (record,)
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         return disks.row(cells)

@@ -1,7 +1,7 @@
-"""What a system allows its processes, as ``sysctl`` and ``ulimit -a`` print it.
+"""Parse the output of ``sysctl`` and ``ulimit -a``.
 
-As procps 3 and 4, BusyBox, and the shells bash and dash print it. The names are those of the kernel's documentation
-(admin-guide/sysctl); of note are those that stop databases and chain nodes.
+Formats follow procps 3 and 4, BusyBox, bash and dash. Names are those of the kernel's admin-guide/sysctl. Only
+limits that can stop a database or chain node get an event kind.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _DECIDE = frozenset(
 
 
 def setting(text: str) -> LogRecord | None:
-    """Gives a setting of the kernel, or a limit of a shell and what it starts."""
+    """Parse a kernel parameter or a shell resource limit."""
     match = _SYSCTL.match(text)
     if match:
         name = match[1].replace("/", ".")

@@ -1,3 +1,3 @@
-"""What a machine itself says: its journal, syslog, kernel, service manager and clock, and what was typed on it."""
+"""Parse Linux host logs (`reader`) and commands in pasted shell sessions (`shell`)."""
 
 from meshlab.incident.parse.parsers.host.reader import Host as Host

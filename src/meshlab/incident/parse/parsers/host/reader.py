@@ -1,7 +1,8 @@
-"""The journal of systemd, syslog and the kernel's own log, in all the ways in which they are printed.
+"""Parse the systemd journal, syslog and the kernel log.
 
-Formats after systemd's src/shared/logs-show.c (short, short-iso, short-precise, short-full, short-unix, verbose, JSON,
-export), RFC 3164 and 5424, rsyslog's RSYSLOG_FileFormat, and util-linux' dmesg (plain, -T, -x, iso).
+Formats follow systemd's src/shared/logs-show.c (short, short-iso, short-precise, short-full, short-unix,
+verbose, JSON, export), RFC 3164 and 5424, rsyslog's RSYSLOG_FileFormat, and util-linux dmesg (plain, -T, -x,
+iso).
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ _IN_KERNEL_LOG = re.compile(
 _UNSTAMPED = re.compile(
     rf"(?!Trace\[){_PROGRAM}\[\d{{1,10}}\]: (?!segfault|general prot|trap )(?P<text>\S.*)", re.S
 )
-"""A line of the journal of which people copied only what is behind the host."""
+"""A journal line that was pasted without its timestamp and host."""
 _HEADER = re.compile(
     r"-- (?:Logs begin|Journal begins) at (?P<begin>.+?), ends? at (?P<end>.+?)\. --"
     r"|-- (?P<again>Reboot|Boot)(?: (?P<boot>[0-9a-f]{32}))? --"
@@ -75,7 +76,7 @@ ALONE = re.compile(
     r"|INFO: task \S+ blocked|(?:blk_update_request: |print_req_error: )?I/O error, dev "
     r"|wireguard: \S+: Handshake for |oom_reaper: reaped process "
 )
-"""How lines of the kernel begin that are known for certain without anything around them."""
+"""Kernel messages that are unambiguous without a prefix."""
 DAEMONS = {
     "kernel": Words("linux.kernel"),
     "sudo": Words("linux.sudo"),
@@ -89,7 +90,7 @@ DAEMONS = {
 
 
 class Host(Family):
-    """The journal, syslog and dmesg of a machine, and what was typed on it."""
+    """Parses journal, syslog and dmesg output, and shell prompts."""
 
     name = "host"
 
@@ -141,10 +142,9 @@ def _zoned(text: str) -> LogRecord | None:
 
 
 def _stamp(text: str) -> Stamp | None:
-    """Gives the stamp of a journal's line: with a weekday and a zone's name, in Unix seconds, or a time of day."""
+    """Parse an ISO timestamp with an optional weekday, a time of day, or Unix seconds."""
     if text[0].isalpha():
-        stamp = full(text[4:])
-        return stamp
+        return full(text[4:])
     if len(text) == 8:
         return dateless(time_of_day(text[:2], text[3:5], text[6:]))
     return full(text) if text[4] == "-" else Stamp(float(text), 1e-6)
@@ -154,12 +154,12 @@ def _rfc_5424(text: str) -> LogRecord | None:
     match = _RFC_5424.match(text)
     if match is None:
         return None
-    host, program = (match[name].replace("-", "", match[name] == "-") for name in ("host", "program"))
+    host, program = ("" if match[name] == "-" else match[name] for name in ("host", "program"))
     return said_by(program, match["text"], full(match["stamp"]), _severity(match["priority"]), host)
 
 
 def _uptime(text: str) -> LogRecord | None:
-    """Gives a line of the kernel that says only how long the machine had run."""
+    """Parse a kernel line that has an uptime instead of a timestamp."""
     match = _UPTIME.match(text)
     if match is None:
         return None
@@ -186,19 +186,19 @@ def _alone(text: str) -> LogRecord | None:
 
 
 def _header(text: str) -> LogRecord | None:
-    """Gives what the journal prints between its entries: from when to when it is, and where a boot begins."""
+    """Parse journalctl's own lines, such as the covered period and boot separators."""
     match = _HEADER.match(text)
     if match is None:
         return None
     if match["begin"]:
         stamps = {name: full(match[name][4:]) for name in ("begin", "end")}
-        ends = {name: stamp.seconds for name, stamp in stamps.items() if stamp and not stamp.lacks}
+        bounds = {name: stamp.seconds for name, stamp in stamps.items() if stamp and not stamp.lacks}
         return LogRecord(
             text.strip("- "),
             None,
             "info",
             "journald",
-            fields={**ends, "zone": match["end"].rsplit(" ", 1)[-1]},
+            fields={**bounds, "zone": match["end"].rsplit(" ", 1)[-1]},
         )
     if match["again"]:
         boot = {"boot": match["boot"]} if match["boot"] else NOTHING
@@ -207,7 +207,7 @@ def _header(text: str) -> LogRecord | None:
 
 
 def _status(text: str) -> LogRecord | None:
-    """Gives what ``systemctl status`` says of a unit, with the moment since which it is so."""
+    """Parse a unit's state and its start time from ``systemctl status``."""
     match = _UNIT.match(text)
     if match is None:
         return None
@@ -233,19 +233,19 @@ def _verbose(text: str) -> LogRecord | None:
 
 
 def _entry(item: Item) -> LogRecord:
-    """Gives an entry of the journal, from JSON, from its export format or as it is printed in full."""
+    """Parse the fields of a journal entry in JSON, export or verbose format."""
     message = item.get("MESSAGE")
-    if isinstance(message, list):  # bytes that are no UTF-8, or several values
-        parts = [one for one in message if isinstance(one, int) and 0 <= one < 256]
+    if isinstance(message, list):  # non-UTF-8 bytes, or multiple values
+        parts = [byte for byte in message if isinstance(byte, int) and 0 <= byte < 256]
         message = bytes(parts).decode("utf-8", "replace") if parts else "\n".join(map(str, message))
     text = "" if message is None else str(message)
     program = str(item.get("SYSLOG_IDENTIFIER") or item.get("_COMM") or "journald")
     level = _severity(str(item.get("PRIORITY", "")))
-    fields: dict[str, Any] = {
-        name: number
-        for name, key, size in (("uptime", "__MONOTONIC_TIMESTAMP", 1e6), ("pid", "_PID", 1))
-        if (number := _number(item.get(key), size)) is not None
-    }
+    fields: dict[str, Any] = {}
+    for name, key, divisor in (("uptime", "__MONOTONIC_TIMESTAMP", 1e6), ("pid", "_PID", 1)):
+        number = _number(item.get(key), divisor)
+        if number is not None:
+            fields[name] = number
     for name, key in (
         ("boot", "_BOOT_ID"),
         ("unit", "_SYSTEMD_UNIT"),
@@ -256,9 +256,9 @@ def _entry(item: Item) -> LogRecord:
             fields[name] = str(item[key])
     seconds = _number(item.get("__REALTIME_TIMESTAMP"), 1e6)
     stamp = None if seconds is None else Stamp(seconds, 1e-6)
-    said = said_by(program, text, stamp, level, str(item.get("_HOSTNAME", "")), fields)
-    cut = item.get("CONTAINER_PARTIAL_MESSAGE") == "true" or item.get("_LINE_BREAK") == "line-max"
-    return said._replace(cut=True) if cut and said.inner else said
+    record = said_by(program, text, stamp, level, str(item.get("_HOSTNAME", "")), fields)
+    is_partial = item.get("CONTAINER_PARTIAL_MESSAGE") == "true" or item.get("_LINE_BREAK") == "line-max"
+    return record._replace(cut=True) if is_partial and record.inner else record
 
 
 def said_by(
@@ -269,7 +269,7 @@ def said_by(
     of: str = "",
     fields: Mapping[str, Any] = NOTHING,
 ) -> LogRecord:
-    """Gives what a program of a machine says; the line of one that is no part of it is read as that program's own."""
+    """Classify a kernel or system daemon message. Other programs' lines are wrapped for their own parsers."""
     if program == "kernel":
         return _kernel(text, stamp, level, of, fields)
     if program not in DAEMONS:
@@ -288,19 +288,19 @@ def _kernel(text: str, stamp: Stamp | None, level: str, of: str, fields: Mapping
         fields = {**fields, "uptime": float(match["uptime"])}
     if text[:8] == "[talos] ":
         return LogRecord(text, stamp, level, "kernel", of, fields=fields, inner=text)
-    other = _IN_KERNEL_LOG.match(text)
-    if other and other["program"] in DAEMONS:
-        return said_by(other["program"], other["text"], stamp, level, of, fields)
+    daemon_line = _IN_KERNEL_LOG.match(text)
+    if daemon_line and daemon_line["program"] in DAEMONS:
+        return said_by(daemon_line["program"], daemon_line["text"], stamp, level, of, fields)
     return _classified(LogRecord(text, stamp, level, "kernel", of, fields=fields))
 
 
 def _classified(record: LogRecord) -> LogRecord:
     """Add the kind, level and duration of a daemon's message, and its values in bytes and seconds."""
-    kind, level, named = DAEMONS[record.program].of(record.text)
+    kind, level, captured = DAEMONS[record.program].of(record.text)
     if not kind:
         return record
     fields = dict(record.fields)
-    for name, value in named.items():
+    for name, value in captured.items():
         if name.endswith("_kb"):
             fields[name[:-3]] = value * 1024 if isinstance(value, int) else value
         elif name == "state":
@@ -312,8 +312,10 @@ def _classified(record: LogRecord) -> LogRecord:
             fields[name] = stamp.seconds if stamp else value
         else:
             fields[name] = value
-    took = fields.pop("took", 0)
-    seconds = float(took) if isinstance(took, int) else span(took.replace("min", "m").replace(" ", ""))
+    duration = fields.pop("took", 0)
+    seconds = (
+        float(duration) if isinstance(duration, int) else span(duration.replace("min", "m").replace(" ", ""))
+    )
     return record._replace(kind=kind, level=level or record.level, fields=fields, took=seconds or 0.0)
 
 

@@ -1,4 +1,4 @@
-"""Lines that a person typed: what stands behind a prompt in a paste."""
+"""Recognize commands after a shell prompt in a pasted terminal session."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _VERBS = {
     "nft": r"add|insert|delete|flush",
     "(?:reboot|shutdown|poweroff|kill|killall|pkill|ansible-playbook)": r"",
 }
-"""What each tool changes with; with all other words it only looks."""
+"""The subcommands of each tool that change state. All others count as read-only."""
 _OPTIONS = r"(?:-\S+ (?:[^-\s]\S* )?)*"
 _CHANGES = re.compile(
     rf"(?:sudo {_OPTIONS})?(?:"
@@ -53,14 +53,16 @@ _SECRET = re.compile(
 
 
 def typed(text: str) -> LogRecord | None:
-    """Gives the command that a line holds behind a prompt, without what is secret in it; None where there is none."""
+    """Parse the command after a prompt and redact its secrets. Return None for other lines."""
     match = _TYPED.match(text)
     if match is None or match.lastgroup is None:
         return None
-    command = _SECRET.sub(lambda found: (found[1] or "") + "…", match[match.lastgroup])
+    command = _SECRET.sub(lambda secret: (secret[1] or "") + "…", match[match.lastgroup])
     user = match["user"] or match["admin"] or ""
     fields: dict[str, object] = {"command": command, "changes": _CHANGES.match(command) is not None}
     if user:
         fields["actor"] = user
-    of = match["host"] or match["machine"] or ""
-    return LogRecord(f"{user or 'somebody'} typed: {command}", None, "notice", "shell", of, "command", fields)
+    host = match["host"] or match["machine"] or ""
+    return LogRecord(
+        f"{user or 'somebody'} typed: {command}", None, "notice", "shell", host, "command", fields
+    )

@@ -1,3 +1,3 @@
-"""Kubernetes: what its programs log, its events, its audit log, its objects, and what kubectl prints of them."""
+"""Parse Kubernetes logs, events, audit entries, objects and kubectl output. Start at `reader`."""
 
 from meshlab.incident.parse.parsers.kubernetes.reader import Kubernetes as Kubernetes

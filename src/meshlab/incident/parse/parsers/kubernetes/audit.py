@@ -1,4 +1,4 @@
-"""The audit log of the API server: who did what to which object, and what came of it (audit.k8s.io/v1 and v1beta1)."""
+"""Parse the Kubernetes API server's audit log (audit.k8s.io/v1 and v1beta1)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _QUIET = frozenset(
         "selfsubjectreviews",
     )
 )
-"""What is written all the time without anything being changed."""
+"""Constantly written resources. Writes to them do not count as changes."""
 _REPORTS = frozenset(("status", "token", "binding"))
 _PATH = re.compile(
     r"/apis?/(?:[^/]+/)?v\d\w*/(?:namespaces/(?P<namespace>[^/?]+)/)?(?P<resource>[^/?]+)(?:/(?P<name>[^/?]+))?"
@@ -41,72 +41,80 @@ _PATH = re.compile(
 
 
 def entry(item: Item) -> LogRecord:
-    """Gives an entry; of one that was cut, what is whole."""
+    """Parse an audit entry, or the fields salvaged from a truncated one."""
     user = part(item, "user")
-    concerned = part(item, "objectRef")
-    answer = part(item, "responseStatus")
+    object_ref = part(item, "objectRef")
+    response = part(item, "responseStatus")
     path = _PATH.match(str(item.get("requestURI", "")))
-    told: Mapping[str, Any] = {**(path.groupdict() if path else {}), **concerned}
+    target: Mapping[str, Any] = {**(path.groupdict() if path else {}), **object_ref}
     verb = str(item.get("verb", ""))
     stage = str(item.get("stage", ""))
-    resource = str(told.get("resource") or "")
-    name = str(told.get("name") or "")
-    within = str(told.get("subresource") or "")
+    resource = str(target.get("resource") or "")
+    name = str(target.get("name") or "")
+    subresource = str(target.get("subresource") or "")
     actor = str(user.get("username") or item.get("username") or "somebody")
-    code = number(answer.get("code") or item.get("code")) or 0
-    asked = when(item.get("requestReceivedTimestamp"))
-    ended = when(item.get("stageTimestamp"))
-    took = ended.seconds - asked.seconds if asked and ended and verb != "watch" else 0.0
+    code = number(response.get("code") or item.get("code")) or 0
+    received = when(item.get("requestReceivedTimestamp"))
+    completed = when(item.get("stageTimestamp"))
+    duration_s = completed.seconds - received.seconds if received and completed and verb != "watch" else 0.0
 
     kind = ""
     level = "info"
     refused = code >= 400
-    reason = str(answer.get("message") or answer.get("reason") or "")
+    reason = str(response.get("message") or response.get("reason") or "")
     if stage == "RequestReceived":
         level = "debug"
     elif refused:
         level = "warning" if code != 404 else "info"
         failure = FAILURES.of(reason)
-        kind = (
-            "overload" if code == 429 else "timeout" if code == 504 else failure.kind if code >= 500 else ""
-        )
-    elif within in ("exec", "attach", "portforward"):
+        if code == 429:
+            kind = "overload"
+        elif code == 504:
+            kind = "timeout"
+        elif code >= 500:
+            kind = failure.kind
+    elif subresource in ("exec", "attach", "portforward"):
         kind = "command"
         level = "notice"
-    elif within == "eviction":
+    elif subresource == "eviction":
         kind = "evicted"
         level = "notice"
     elif verb in ("delete", "deletecollection") and resource not in _QUIET:
         kind = "deleted"
         level = "notice"
-    elif verb in _WRITES and resource not in _QUIET and within not in _REPORTS:
+    elif verb in _WRITES and resource not in _QUIET and subresource not in _REPORTS:
         kind = "change"
         level = "notice"
 
-    single = resource.removesuffix("s")
-    what = f"{single} {name}" if name else resource or str(item.get("requestURI", ""))
-    text = f"{actor} {'asked to ' + verb if refused or not ended else _DONE.get(verb, verb)} {what}"
-    text += f"/{within}" if within else ""
-    text += f" in {told['namespace']}" if told.get("namespace") and told["namespace"] != name else ""
+    singular = resource.removesuffix("s")
+    description = f"{singular} {name}" if name else resource or str(item.get("requestURI", ""))
+    text = (
+        f"{actor} {'asked to ' + verb if refused or not completed else _DONE.get(verb, verb)} {description}"
+    )
+    text += f"/{subresource}" if subresource else ""
+    text += f" in {target['namespace']}" if target.get("namespace") and target["namespace"] != name else ""
     if refused:
         text += f": refused with {code} {reason}".rstrip()
-    fields = {
-        key: value
-        for key, value in {
-            "actor": actor,
-            "verb": verb,
-            "resource": resource,
-            "name": name,
-            "namespace": told.get("namespace"),
-            "code": code,
-            "agent": item.get("userAgent"),
-            "from": next(iter(item.get("sourceIPs") or ()), None)
-            if isinstance(item.get("sourceIPs"), list)
-            else None,
-            "id": item.get("auditID"),
-        }.items()
-        if value
+    source_ips = item.get("sourceIPs")
+    candidates = {
+        "actor": actor,
+        "verb": verb,
+        "resource": resource,
+        "name": name,
+        "namespace": target.get("namespace"),
+        "code": code,
+        "agent": item.get("userAgent"),
+        "from": source_ips[0] if isinstance(source_ips, list) and source_ips else None,
+        "id": item.get("auditID"),
     }
+    fields = {key: value for key, value in candidates.items() if value}
     return LogRecord(
-        text, ended or asked, level, "kube-apiserver", about(single, name), kind, fields, max(took, 0.0)
+        text,
+        completed or received,
+        level,
+        "kube-apiserver",
+        about(singular, name),
+        kind,
+        fields,
+        max(duration_s, 0.0),
     )

@@ -1,6 +1,6 @@
-"""What the termination handler of AWS says of nodes that are about to end: who ends them stands in the event's name.
+"""Parse the drain messages of aws-node-termination-handler. The event ID shows what terminates the node.
 
-Messages of aws-node-termination-handler 1.13 to 1.25 (pkg/monitor, pkg/logging), which logs for zerolog's console.
+The messages are those of versions 1.13 to 1.25 (pkg/monitor, pkg/logging), in zerolog's console format.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _NAMED = re.compile(
     r"\b(InstanceID|LocalHostname|NodeName|EventID)\"?: ?\"?(asg-lifecycle-term|spot-itn|rebalance-recommendation"
     r"|ec2-state-change|aws-health|[\w.-]+)"
 )
-"""How versions before 1.13, and the store of events, name the same."""
+"""The field names of the event store, and of versions before 1.13."""
 _PAIR = re.compile(r" (instance-id|node-name|kind)=(\S+)")
 _BY = {
     "asg-lifecycle-term": ("group", "its Auto Scaling group is terminating it"),
@@ -30,23 +30,28 @@ _BY = {
 
 
 def drained(text: str, stamp: Stamp) -> LogRecord | None:
-    """Gives a node that the handler empties because its instance ends soon."""
+    """Parse a message about draining a node whose instance is about to terminate."""
     match = _DRAIN.match(text)
     if match:
         event = match["event"]
         pairs = dict(_PAIR.findall(match["rest"]))
         instance = pairs.get("instance-id", "")
         node = pairs.get("node-name", "")
-    elif _TOLD.match(text) and "EventID" in (told := dict(_NAMED.findall(text))):
-        event = told["EventID"]
-        instance = told.get("InstanceID", "")
-        node = told.get("NodeName") or told.get("LocalHostname", "")
+    elif _TOLD.match(text) and "EventID" in (event_fields := dict(_NAMED.findall(text))):
+        event = event_fields["EventID"]
+        instance = event_fields.get("InstanceID", "")
+        node = event_fields.get("NodeName") or event_fields.get("LocalHostname", "")
     else:
         return None
-    by, why = _BY.get(event, ("", "its instance is terminating"))
-    fields = {"instance": instance, "node": node, "became": "ended", **({"by": by} if by else {})}
-    if event == "rebalance-recommendation":  # it may end, and mostly does not
+    initiator, reason = _BY.get(event, ("", "its instance is terminating"))
+    fields = {
+        "instance": instance,
+        "node": node,
+        "became": "ended",
+        **({"by": initiator} if initiator else {}),
+    }
+    if event == "rebalance-recommendation":  # usually not followed by a termination
         fields.pop("became")
-        why = "AWS recommends rebalancing"
-    said = f"{node or instance} is being drained: {why}"
-    return LogRecord(said, stamp, "notice", "termination-handler", node or instance, "instance", fields)
+        reason = "AWS recommends rebalancing"
+    summary = f"{node or instance} is being drained: {reason}"
+    return LogRecord(summary, stamp, "notice", "termination-handler", node or instance, "instance", fields)

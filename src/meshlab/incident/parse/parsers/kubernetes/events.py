@@ -1,7 +1,8 @@
-"""Events of Kubernetes, from JSON, from a log or from a table of kubectl.
+"""Parse Kubernetes Events from JSON, log lines and kubectl tables.
 
-Reasons after pkg/kubelet/events/event.go, pkg/controller, pkg/scheduler, cloud-provider and the node problem detector.
-Either family of time stamps may be missing (core/v1 and events.k8s.io/v1), and a table has ages only.
+Reasons follow pkg/kubelet/events/event.go, pkg/controller, pkg/scheduler, cloud-provider and
+node-problem-detector. Either set of timestamps (core/v1 or events.k8s.io/v1) may be missing, and tables have
+only ages.
 """
 
 from __future__ import annotations
@@ -56,10 +57,10 @@ _REASONS = {
     ("clock", "warning"): "NTPProblem",
 }
 REASONS = {reason: meaning for meaning, reasons in _REASONS.items() for reason in reasons.split()}
-"""What kind of thing an event's reason says, and how bad that is."""
+"""The event kind and level for each reason."""
 
 _OF_A_NODE = ("oom-kill", "overload", "nospace", "stalled", "hardware", "clock")
-"""Kinds of events that are about the machine, whoever's object they hang on."""
+"""Kinds that concern the node, whichever object the Event refers to."""
 _LOGGED = re.compile(
     r"Event\((?:v1|api)\.ObjectReference\{(?P<about>[^}]*)\}\): type: '(?P<type>\w*)' reason: '(?P<reason>\w*)' ?"
     r"(?P<text>.*)",
@@ -90,38 +91,50 @@ def told(
     actor: str = "",
     fields: Mapping[str, Any] | None = None,
 ) -> LogRecord:
-    """Gives what an event says: its reason decides the kind, its message the rest."""
-    what, level = REASONS.get(reason, ("", ""))
+    """Build the record of an Event, classified by its reason and message. `kind` and `name` identify its object."""
+    event_kind, level = REASONS.get(reason, ("", ""))
     if reason == "BackOff" and "pull" in message:
-        what = "pending"
+        event_kind = "pending"
     elif reason == "Killing" and "probe" in message:
-        what = "killed"
+        event_kind = "killed"
         level = "warning"
-    named = FAILURES.of(message).fields if what in ("unhealthy", "pending", "nospace", "") else {}
-    if what == "pending" and "runtime" in named:
-        what = "unhealthy"
-    if not name and fields and fields.get("host") and (what in _OF_A_NODE or "runtime" in named):
-        kind, name = (
-            "Node",
-            str(fields["host"]),
-        )  # the object was not copied, and older versions say where it was
-    found = {"reason": reason, "object": kind, "name": name, **named, **(fields or {})}
+    failure_fields = (
+        FAILURES.of(message).fields if event_kind in ("unhealthy", "pending", "nospace", "") else {}
+    )
+    if event_kind == "pending" and "runtime" in failure_fields:
+        event_kind = "unhealthy"
+    if (
+        not name
+        and fields
+        and fields.get("host")
+        and (event_kind in _OF_A_NODE or "runtime" in failure_fields)
+    ):
+        # The pasted text lacks the object, but older kubectl versions print the reporting host.
+        kind = "Node"
+        name = str(fields["host"])
+    event_fields = {"reason": reason, "object": kind, "name": name, **failure_fields, **(fields or {})}
     if actor:
-        found["actor"] = actor
+        event_fields["actor"] = actor
     text = f"{kind.lower()} {name}: ".lstrip(": ") + (
         message if reason in message else f"{reason}: {message}".strip(": ")
     )
-    count = found.get("count")
+    count = event_fields.get("count")
     if isinstance(count, int) and count > 1:
         text += f" ({count} times)"
     return LogRecord(
-        text, stamp, level or ("warning" if warning else "info"), actor, about(kind, name), what, found
+        text,
+        stamp,
+        level or ("warning" if warning else "info"),
+        actor,
+        about(kind, name),
+        event_kind,
+        event_fields,
     )
 
 
 def event(item: Item) -> Iterator[LogRecord]:
-    """Gives an Event object: when it was last seen, and before that when it was first, where it came again."""
-    concerned = part(item, "involvedObject") or part(item, "regarding")
+    """Yield the first occurrence of an Event if it repeated, then its last occurrence."""
+    object_ref = part(item, "involvedObject") or part(item, "regarding")
     series = part(item, "series")
     meta = part(item, "metadata")
     source = part(item, "source") or part(item, "deprecatedSource")
@@ -140,8 +153,8 @@ def event(item: Item) -> Iterator[LogRecord]:
     fields: dict[str, Any] = {
         key: value
         for key, value in {
-            "namespace": concerned.get("namespace"),
-            "uid": concerned.get("uid"),
+            "namespace": object_ref.get("namespace"),
+            "uid": object_ref.get("uid"),
             "resourceVersion": meta.get("resourceVersion"),
             "host": source.get("host"),
         }.items()
@@ -149,12 +162,12 @@ def event(item: Item) -> Iterator[LogRecord]:
     }
     actor = item.get("reportingComponent") or item.get("reportingController") or source.get("component") or ""
 
-    def seen(stamp: Stamp | None, count: int | None) -> LogRecord:
+    def make_occurrence(stamp: Stamp | None, count: int | None) -> LogRecord:
         return told(
             str(item.get("reason") or ""),
             message,
-            str(concerned.get("kind") or ""),
-            str(concerned.get("name") or ""),
+            str(object_ref.get("kind") or ""),
+            str(object_ref.get("name") or ""),
             stamp,
             warning=item.get("type") == "Warning",
             actor=str(actor),
@@ -162,24 +175,24 @@ def event(item: Item) -> Iterator[LogRecord]:
         )
 
     if count and count > 1 and first and last and first.seconds < last.seconds:
-        yield seen(first, None)
-    yield seen(last, count)
+        yield make_occurrence(first, None)
+    yield make_occurrence(last, count)
 
 
 def logged(text: str) -> LogRecord | None:
-    """Gives an event as a program that recorded it logs it: ``Event(v1.ObjectReference{…}): type: …``."""
+    """Parse an Event that its recorder logged: ``Event(v1.ObjectReference{…}): type: …``."""
     match = _LOGGED.match(text)
     if match is None:
         return None
-    concerned = dict(_FIELD.findall(match["about"]))
-    fields = {"namespace": concerned["Namespace"]} if concerned.get("Namespace") else {}
-    kind = concerned.get("Kind", "")
-    name = concerned.get("Name", "")
+    object_ref = dict(_FIELD.findall(match["about"]))
+    fields = {"namespace": object_ref["Namespace"]} if object_ref.get("Namespace") else {}
+    kind = object_ref.get("Kind", "")
+    name = object_ref.get("Name", "")
     return told(match["reason"], match["text"], kind, name, warning=match["type"] == "Warning", fields=fields)
 
 
 def listed(text: str) -> LogRecord | None:
-    """Gives a row of ``kubectl get events`` or of a description whose headings were left out."""
+    """Parse a row of ``kubectl get events`` or ``kubectl describe`` that has no table header."""
     if "Normal" not in text and "Warning" not in text:
         return None
     match = _ROW.match(text) or _DESCRIBED.match(text)
@@ -187,7 +200,7 @@ def listed(text: str) -> LogRecord | None:
 
 
 def row(cells: Mapping[str, str]) -> LogRecord | None:
-    """Gives a row of a table of events: how long ago it was seen, for the table does not say when it was made."""
+    """Parse a row of an event table. It has only an age, because the time of the listing is unknown."""
     if "reason" not in cells or "message" not in cells or not ("type" in cells or "last seen" in cells):
         return None
     kind, _, name = cells.get("object", "").rpartition("/")

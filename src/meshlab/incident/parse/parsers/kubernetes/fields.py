@@ -1,4 +1,4 @@
-"""Small things that all of Kubernetes' formats share: parts of objects, stamps, names."""
+"""Field accessors and converters shared by the Kubernetes parsers."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ _SPELLED = re.compile(
 
 
 def part(item: Mapping[str, Any], name: str) -> Mapping[str, Any]:
-    """Gives an object within an object; an empty one where there is none."""
+    """Return a nested object, or an empty mapping."""
     return within(item.get(name))
 
 
 def parts(item: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
-    """Gives the objects of a list within an object."""
+    """Return the objects of a nested list."""
     return objects(item.get(name))
 
 
 def when(value: object) -> Stamp | None:
-    """Gives a stamp as the API writes it, or as kubectl describes it (``Fri, 05 Jun 2026 11:27:58 +0000``)."""
+    """Parse an RFC 3339 time, or the ``Fri, 05 Jun 2026 11:27:58 +0000`` of ``kubectl describe``."""
     text = str(value or "")
     match = _SPELLED.match(text)
     if match is None:
@@ -36,7 +36,7 @@ def when(value: object) -> Stamp | None:
 
 
 def number(value: object) -> int | None:
-    """Gives a whole number, however it was written; None where it is none."""
+    """Convert an integer or a decimal string. Return None for anything else."""
     if isinstance(value, bool) or not isinstance(value, (int, str)):
         return None
     text = str(value)
@@ -44,5 +44,5 @@ def number(value: object) -> int | None:
 
 
 def about(kind: str, name: str) -> str:
-    """Gives what an object is called: a node by its name alone, anything else by kind and name."""
+    """Return the bare name of a node, or ``kind/name`` for any other object."""
     return name if kind in ("Node", "node", "") or not name else f"{kind.lower()}/{name}"

@@ -1,7 +1,7 @@
-"""Lines of Kubernetes' programs: klog as text and as JSON, controller-runtime's console, and Go's plain log.
+"""Parse Kubernetes component logs: klog text and JSON, controller-runtime, CoreDNS and Go's log package.
 
-Formats after kubernetes/klog v2 (internal/buffer, internal/serialize), component-base/logs/json, and the console
-encoder of go.uber.org/zap as controller-runtime uses it.
+Formats follow kubernetes/klog v2 (internal/buffer, internal/serialize), component-base/logs/json, and the
+go.uber.org/zap console encoder as controller-runtime uses it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,6 @@ from meshlab.incident.parse.timestamps import Stamp, full, slashed, span, time_o
 
 _KLOG = re.compile(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)
 _KLOG_CUT = re.compile(r"([IWEF])\d{4} ([\w-]+\.go):\d+\] ?(.*)", re.S)
-"""A line of it whose time somebody cut out."""
 _CONSOLE = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\S+|\d\.\d{1,20}e\+09)(?:\t| {4})"
     r"(?P<level>DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL)(?:\t| {4})(?P<rest>.*)",
@@ -37,7 +36,7 @@ _GO_LOG = re.compile(
     re.S,
 )
 _GO_LEVEL = re.compile(r" ?(DEBUG|DBG|INFO|INF|WARN|WRN|ERROR|ERR|FTL) +(?=\S)")
-"""The level behind the time, as log/slog and zerolog write it."""
+"""The level after the timestamp, as log/slog and zerolog write it."""
 _DNS = re.compile(
     r"(?:(\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d\S*) )?\[(INFO|WARNING|ERROR|FATAL|DEBUG)\] "
     r"((?:plugin/|CoreDNS-|linux/|[\d.]+:\d+ - |\[[\da-f:]+\]:\d+ - ).*)",
@@ -60,14 +59,14 @@ _PANIC = re.compile(r"\npanic: ([^\n]+)")
 _MOST_PAIRS = 200
 _DECODER = json.JSONDecoder()
 _TELL = ("err", "error", "containerMessage", "newState", "detail")
-"""Fields that hold what a message only announces."""
+"""Fields that are appended to the message before it is classified."""
 _EVENT_OR_DURATION = re.compile(r'\] ?"?Event\(|total time: ')
 _POD = re.compile(r'.* pod="?(?:[^\s"]*/)?([^\s"/]+)')
 _OWN = ("ts", "caller", "msg", "v", "logger", "level", "stacktrace")
 
 
 def text_line(text: str) -> LogRecord | None:
-    """Gives a line of klog: ``Lmmdd hh:mm:ss.ffffff thread file:line] message``."""
+    """Parse a klog line: ``Lmmdd hh:mm:ss.ffffff thread file:line] message``."""
     match = _KLOG.match(text)
     stamp = _stamp(text) if match else None
     match = match if stamp else _KLOG_CUT.match(text)
@@ -79,7 +78,7 @@ def text_line(text: str) -> LogRecord | None:
     fields: Mapping[str, Any] = NOTHING
     if "\n" in message:
         message, panic = _STACK.split(message, 1)[0], _PANIC.search(message)
-        if panic:  # the last words of the program, which stand below its last line
+        if panic:  # a panic was joined to the last log line as a continuation
             return _said(f"panic: {panic[1]}", NOTHING, stamp, "critical", PROGRAMS.get(file, ""))
     if message[:1] == '"' and (quoted := _QUOTED.match(message)):
         fields = pairs(message, quoted.end())
@@ -114,16 +113,16 @@ def _stamp(text: str) -> Stamp | None:
 
 
 def console_line(text: str) -> LogRecord | None:
-    """Gives a line of controller-runtime: stamp, level, logger, message and fields, parted by tabs."""
+    """Parse a controller-runtime line: tab-separated timestamp, level, logger, message and fields."""
     match = _CONSOLE.match(text)
     if match is None:
         return None
-    written = match["stamp"]
-    stamp = full(written) if "T" in written else Stamp(float(written), 1e-3)
+    timestamp = match["stamp"]
+    stamp = full(timestamp) if "T" in timestamp else Stamp(float(timestamp), 1e-3)
     columns = re.split(r"\t| {4}", match["rest"].split("\n", 1)[0])
     fields: Mapping[str, Any] = {}
-    if (found := json_object(columns[-1])) is not None:
-        fields = found
+    if (values := json_object(columns[-1])) is not None:
+        fields = values
         columns = columns[:-1]
     message = columns[-1] if columns else ""
     if len(columns) > 1:
@@ -135,26 +134,28 @@ def console_line(text: str) -> LogRecord | None:
 
 
 def dns_line(text: str) -> LogRecord | None:
-    """Gives a line of CoreDNS: those of newer versions have no time of their own."""
+    """Parse a CoreDNS line. Newer versions log no timestamp."""
     match = _DNS.match(text)
     if match is None:
         return LogRecord(text, None, "info", "coredns") if _DNS_BEGINS.match(text) else None
-    stamp, level, said = match.groups()
+    stamp, level, message = match.groups()
     level = level_of(level)
-    if level == "info" and "/reflector.go:" in said and ": failed to " in said:
-        level = "warning"  # client-go's warnings come out as notes (plugin/kubernetes/logger.go)
-    if "plugin/loop: " in said and level == "critical":
+    if level == "info" and "/reflector.go:" in message and ": failed to " in message:
+        level = "warning"  # CoreDNS logs client-go warnings as INFO (plugin/kubernetes/logger.go)
+    if "plugin/loop: " in message and level == "critical":
         meaning = Meaning("dns", "critical", {"loop": True})
-    elif " SERVFAIL " in said:
+    elif " SERVFAIL " in message:
         meaning = Meaning("dns", "error")
     else:
-        meaning = FAILURES.of(said) if level != "info" else NO_MEANING
-    when = slashed(stamp) if stamp else None
-    return LogRecord(said, when, meaning.severity or level, "coredns", "", meaning.kind, meaning.fields)
+        meaning = FAILURES.of(message) if level != "info" else NO_MEANING
+    timestamp = slashed(stamp) if stamp else None
+    return LogRecord(
+        message, timestamp, meaning.severity or level, "coredns", "", meaning.kind, meaning.fields
+    )
 
 
 def go_line(text: str) -> LogRecord | None:
-    """Gives a line of Go's plain log, or one that begins with a time as Go prints it; whose it is, the file says."""
+    """Parse a line of Go's log package, or one that starts with a Go time. The program is left empty."""
     match = _GO_TIME.match(text)
     if match:
         return LogRecord(match["text"], full(match["stamp"]), inner=match["text"])
@@ -164,18 +165,18 @@ def go_line(text: str) -> LogRecord | None:
         return None
     level = match["level"] or ""
     text = match["text"]
-    if behind := _GO_LEVEL.match(text):
-        level = behind[1]
-        text = text[behind.end() :]
+    if level_match := _GO_LEVEL.match(text):
+        level = level_match[1]
+        text = text[level_match.end() :]
     return drained(text, stamp) or _said(text, {}, stamp, level_of(level), "")
 
 
 def json_line(item: Item) -> LogRecord:
-    """Gives a line of klog's JSON format: milliseconds, and no level but that errors have no ``v``."""
-    written = item["ts"]
-    stamp = full(str(written))
-    if isinstance(written, (int, float)) and 0 < written < 1e15:
-        stamp = Stamp(written / 1000 if written > 1e11 else float(written), 1e-6)
+    """Parse klog's JSON format. Times are in milliseconds, and errors are the entries without ``v``."""
+    timestamp = item["ts"]
+    stamp = full(str(timestamp))
+    if isinstance(timestamp, (int, float)) and 0 < timestamp < 1e15:
+        stamp = Stamp(timestamp / 1000 if timestamp > 1e11 else float(timestamp), 1e-6)
     fields = {key: value for key, value in item.items() if key not in _OWN}
     file = str(item.get("caller", "")).rsplit("/", 1)[-1].split(":")[0]
     level = "info" if "v" in item else "error"
@@ -183,7 +184,7 @@ def json_line(item: Item) -> LogRecord:
 
 
 def controller_item(item: Item) -> LogRecord:
-    """Gives a line of a controller that logs JSON with a level, as Karpenter does."""
+    """Parse the JSON log of a controller that includes a level, such as Karpenter."""
     fields = {key: value for key, value in item.items() if key not in (*_OWN, "time", "message", "commit")}
     level = level_of(str(item["level"]), "critical")
     return _said(str(item["message"]), fields, full(str(item["time"])), level, "controller-runtime")
@@ -192,55 +193,57 @@ def controller_item(item: Item) -> LogRecord:
 def _said(
     message: str, fields: Mapping[str, Any], stamp: Stamp | None, level: str, program: str
 ) -> LogRecord:
-    """Gives what a message and its fields say; an event that is only logged is that event."""
+    """Classify a message and its fields. A logged Kubernetes Event is treated as that Event."""
     if message[:6] == "Event(" and (event := events.logged(message)):
         return event._replace(stamp=stamp, program=event.program or program)
     if "reason" in fields and "object" in fields:
         return _event(message, fields, stamp, program)
-    whole = message
+    full_text = message
     for key in _TELL:
         if fields.get(key):
-            whole += f": {fields[key]}"
-    meaning = _meaning(whole, fields, level)
+            full_text += f": {fields[key]}"
+    meaning = _meaning(full_text, fields, level)
     for key, value in fields.items():
         if key not in _TELL and value not in ("", None):
-            whole += f", {key} {value}"
+            full_text += f", {key} {value}"
     if not meaning.kind:
-        return LogRecord(whole, stamp, level, program, _of(fields), "", fields)
-    found = {**fields, **meaning.fields}
-    took = span(str(found.pop("took", ""))) or 0.0
-    return LogRecord(whole, stamp, meaning.severity or level, program, _of(found), meaning.kind, found, took)
+        return LogRecord(full_text, stamp, level, program, _of(fields), "", fields)
+    values = {**fields, **meaning.fields}
+    duration_s = span(str(values.pop("took", ""))) or 0.0
+    return LogRecord(
+        full_text, stamp, meaning.severity or level, program, _of(values), meaning.kind, values, duration_s
+    )
 
 
 def _meaning(whole: str, fields: Mapping[str, Any], level: str) -> Meaning:
     meaning = MESSAGES.of(whole)
-    noted = fields.get("event") or meaning.fields.get("event")
-    reason = str(noted.get("Type") if isinstance(noted, Mapping) else noted or "")
-    if reason in events.REASONS or reason.startswith(
-        "Node"
-    ):  # what became of a node's condition or a container
+    event = fields.get("event") or meaning.fields.get("event")
+    reason = str(event.get("Type") if isinstance(event, Mapping) else event or "")
+    # A node condition or container state changed.
+    if reason in events.REASONS or reason.startswith("Node"):
         return Meaning(*events.REASONS.get(reason, ("", "")), meaning.fields)
     if not meaning.kind and level not in ("info", "debug"):
         meaning = FAILURES.of(whole)
     elif meaning.kind == "lease" and (failure := FAILURES.of(whole)).kind:
-        more = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
-        meaning = Meaning(meaning.kind, meaning.severity, {**meaning.fields, "failure": failure.kind, **more})
-    if (
-        level == "critical" and meaning.kind != "lease"
-    ):  # a fatal line is the last one: the process ends itself
+        failure_fields = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
+        meaning = Meaning(
+            meaning.kind, meaning.severity, {**meaning.fields, "failure": failure.kind, **failure_fields}
+        )
+    # The process exits after a fatal line.
+    if level == "critical" and meaning.kind != "lease":
         return Meaning("crash", "critical", {**meaning.fields, "cause": meaning.kind})
     return meaning
 
 
 def _event(message: str, fields: Mapping[str, Any], stamp: Stamp | None, program: str) -> LogRecord:
-    concerned = fields["object"]
+    object_ref = fields["object"]
     kind = str(fields.get("kind", ""))
-    name = str(concerned)
-    if isinstance(concerned, Mapping):
-        kind = str(concerned.get("kind", ""))
-        name = str(concerned.get("name", ""))
+    name = str(object_ref)
+    if isinstance(object_ref, Mapping):
+        kind = str(object_ref.get("kind", ""))
+        name = str(object_ref.get("name", ""))
     text = str(fields.get("message") or fields.get("note") or message)
-    said = events.told(
+    record = events.told(
         str(fields["reason"]),
         text,
         kind,
@@ -248,11 +251,11 @@ def _event(message: str, fields: Mapping[str, Any], stamp: Stamp | None, program
         stamp,
         warning=fields.get("type") == "Warning",
     )
-    return said._replace(program=program)
+    return record._replace(program=program)
 
 
 def _of(fields: Mapping[str, Any]) -> str:
-    """Gives what a line is about, by the fields that Kubernetes' programs name it in."""
+    """Return the pod or node that the fields name."""
     if not fields:
         return ""
     for key in ("pod", "node"):
@@ -265,8 +268,8 @@ def _of(fields: Mapping[str, Any]) -> str:
 
 
 def pairs(text: str, at: int) -> dict[str, Any]:
-    """Gives the ``key=value`` pairs of a structured line from a place on: quoted, JSON, or over several lines."""
-    found: dict[str, Any] = {}
+    """Parse ``key=value`` pairs from `position` on. Values may be bare, quoted, JSON or multi-line."""
+    values: dict[str, Any] = {}
     for _ in range(_MOST_PAIRS):
         match = _KEY.match(text, at)
         if match is None:
@@ -274,33 +277,33 @@ def pairs(text: str, at: int) -> dict[str, Any]:
         at = match.end()
         first = text[at : at + 1]
         if first == '"' and (quoted := _QUOTED.match(text, at)):
-            found[match[1]], at = _unquoted(quoted[0]), quoted.end()
+            values[match[1]], at = _unquoted(quoted[0]), quoted.end()
             continue
         if text.startswith("<\n", at) and (end := text.find("\n >", at)) > 0:
-            found[match[1]] = text[at + 2 : end].replace("\n\t", "\n").strip()
+            values[match[1]] = text[at + 2 : end].replace("\n\t", "\n").strip()
             at = end + 3
             continue
         if first in ("{", "["):
             try:
-                found[match[1]], at = _DECODER.raw_decode(text, at)
+                values[match[1]], at = _DECODER.raw_decode(text, at)
                 continue
             except (ValueError, RecursionError):
                 pass
         after = _NEXT.search(text, at)
         end = after.start() if after else len(text)
-        found[match[1]] = text[at:end]
+        values[match[1]] = text[at:end]
         at = end
     if remainder := text[at:].rstrip():  # after an unescaped quote, or free text
-        last = next(reversed(found), "")
-        if isinstance(found.get(last), str) and not remainder[0].isspace():
-            found[last] += '"' + remainder.removesuffix('"')
+        last = next(reversed(values), "")
+        if isinstance(values.get(last), str) and not remainder[0].isspace():
+            values[last] += '"' + remainder.removesuffix('"')
         else:
-            found["detail"] = remainder.lstrip()
-    return found
+            values["detail"] = remainder.lstrip()
+    return values
 
 
 def _unquoted(text: str) -> str:
-    """Gives a text that Go has quoted."""
+    """Decode a Go string literal."""
     if "\\" not in text:
         return text[1:-1]
     try:

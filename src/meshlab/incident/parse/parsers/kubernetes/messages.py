@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.incident.parse.parsers.classifier import Words
 
 MESSAGES = Words("kubernetes.components")
-"""The messages of note, whichever program says them."""
+"""The classifier shared by all Kubernetes components."""
 
 _FILES = {
     "kubelet": """kubelet kubelet_node_status kubelet_pods kubelet_volumes kubelet_getters kuberuntime_manager
@@ -23,4 +23,4 @@ _FILES = {
     "cloud-controller-manager": "node_controller route_controller aws aws_loadbalancer",
 }
 PROGRAMS = {f"{file}.go": program for program, files in _FILES.items() for file in files.split()}
-"""The program that a source file is of; files that several are built from are left out."""
+"""The component for each Go source file. Files that several components share are omitted."""

@@ -1,6 +1,6 @@
-"""Objects of Kubernetes as the API gives them: how they stand, and what they say of when that changed.
+"""Convert Kubernetes API objects to records of their current state and past transitions.
 
-A list says nothing of when it was made, so how an object stands has no time; what its status remembers has one.
+A listing does not say when it was taken, so state records have no timestamp. Transitions in the status do.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _CONDITION = re.compile(
 
 
 def stated(item: Item) -> Iterable[LogRecord] | None:
-    """Gives what an object says; None where it is no object of Kubernetes, or a list of them."""
+    """Parse a Kubernetes object. Return None for lists and other documents."""
     meta = part(item, "metadata")
     spec = part(item, "spec")
     status = part(item, "status")
@@ -67,15 +67,15 @@ def messages(record: Record) -> Iterator[LogRecord]:
     meta = {**part(record.data, "metadata"), "name": record.name}
     spec = part(record.data, "spec")
     if record.kind == "Pod":
-        found = _pod(record)
+        log_records = _pod(record)
     elif record.kind == "Node":
-        found = _node(record)
+        log_records = _node(record)
     elif record.kind == "Lease" and "holderIdentity" in spec:
-        found = _lease(meta, spec)
+        log_records = _lease(meta, spec)
     else:
-        found = _any(record.kind, meta, record.status)
-    yield with_state(next(found), record)
-    yield from found
+        log_records = _any(record.kind, meta, record.status)
+    yield with_state(next(log_records), record)
+    yield from log_records
 
 
 def pod_level(pod: Record) -> str:
@@ -91,10 +91,10 @@ def node_role(node: Record) -> str:
 
 
 def watched(change: str, item: Item) -> Iterable[LogRecord] | None:
-    """Gives what a watch says of an object: that it is there, that it changed, or that it is gone."""
-    found = stated(item)
-    if change != "DELETED" or found is None:
-        return found
+    """Parse an ADDED, MODIFIED or DELETED notification."""
+    log_records = stated(item)
+    if change != "DELETED" or log_records is None:
+        return log_records
     kind = str(item.get("kind", ""))
     name = str(part(item, "metadata").get("name", ""))
     return (
@@ -109,14 +109,14 @@ def _pod(pod: Record) -> Iterator[LogRecord]:
     spec = part(pod.data, "spec")
     status = pod.status
     name = pod.name
-    of = about("Pod", pod.name)
+    subject = about("Pod", pod.name)
     containers = parts(status, "containerStatuses")
-    ready = sum(one.get("ready") is True for one in containers)
-    restarts = sum(number(one.get("restartCount")) or 0 for one in containers)
+    ready = sum(container.get("ready") is True for container in containers)
+    restarts = sum(number(container.get("restartCount")) or 0 for container in containers)
     phase = str(status.get("phase") or "Unknown")
-    explained = pod.health.state != "unknown" and pod.health.reason not in (phase, "NotReady")
-    reason = pod.health.reason if explained else ""
-    place = f" on {spec['nodeName']}" if spec.get("nodeName") else ""
+    has_reason = pod.health.state != "unknown" and pod.health.reason not in (phase, "NotReady")
+    reason = pod.health.reason if has_reason else ""
+    node_suffix = f" on {spec['nodeName']}" if spec.get("nodeName") else ""
     fields = _known(
         meta,
         phase=phase,
@@ -126,44 +126,48 @@ def _pod(pod: Record) -> Iterator[LogRecord]:
         restarts=restarts,
         node=spec.get("nodeName"),
     )
-    text = f"pod {name}{place}: {phase}{', ' + reason if reason else ''}, "
+    text = f"pod {name}{node_suffix}: {phase}{', ' + reason if reason else ''}, "
     text += f"{ready} of {len(containers)} ready, {restarts} restarts"
     if not pod.condition("Ready") and pod.health.message:
         text += f": {pod.health.message}"
-    yield LogRecord(text, None, pod_level(pod), "kubectl", of, "state", fields)
-    for one in (*parts(status, "initContainerStatuses"), *containers):
+    yield LogRecord(text, None, pod_level(pod), "kubectl", subject, "state", fields)
+    for container in (*parts(status, "initContainerStatuses"), *containers):
         for state in ("lastState", "state"):
             yield from _ended(
-                name, of, str(one.get("name", "")), part(part(one, state), "terminated"), fields
+                name,
+                subject,
+                str(container.get("name", "")),
+                part(part(container, state), "terminated"),
+                fields,
             )
-        running = part(part(one, "state"), "running")
+        running = part(part(container, "state"), "running")
         if running.get("startedAt"):
             yield LogRecord(
-                f"pod {name}: container {one.get('name', '')} started",
+                f"pod {name}: container {container.get('name', '')} started",
                 when(running["startedAt"]),
                 "info",
                 "kubelet",
-                of,
+                subject,
                 "started",
                 fields,
             )
     yield from _conditions("Pod", name, status)
-    grace = number(meta.get("deletionGracePeriodSeconds")) or 0
-    if asked := when(meta.get("deletionTimestamp")):  # the API sets when the grace ends
-        stamp = Stamp(asked.seconds - grace, asked.resolution)
+    grace_s = number(meta.get("deletionGracePeriodSeconds")) or 0
+    if deadline := when(meta.get("deletionTimestamp")):  # this is the end of the grace period
+        stamp = Stamp(deadline.seconds - grace_s, deadline.resolution)
         yield LogRecord(
-            f"pod {name} was to be deleted within {grace} s",
+            f"pod {name} was to be deleted within {grace_s} s",
             stamp,
             "notice",
             "kube-apiserver",
-            of,
+            subject,
             "deleted",
             fields,
         )
 
 
 def _ended(pod: str, of: str, container: str, end: Item, fields: Mapping[str, Any]) -> Iterator[LogRecord]:
-    """Gives how a container ended, at the time at which it did."""
+    """Yield a record for a terminated container, dated at its exit."""
     if not end:
         return
     code = number(end.get("exitCode")) or 0
@@ -176,17 +180,17 @@ def _ended(pod: str, of: str, container: str, end: Item, fields: Mapping[str, An
         kind = "killed"
     text = f"pod {pod}: container {container} terminated: {reason or 'no reason'}, exit code {code}"
     text += f", {end['message']}" if end.get("message") else ""
-    begun = when(end.get("startedAt"))
-    ended = when(end.get("finishedAt"))
-    ran = {"ran": ended.seconds - begun.seconds} if begun and ended else {}
+    started = when(end.get("startedAt"))
+    finished = when(end.get("finishedAt"))
+    runtime = {"ran": finished.seconds - started.seconds} if started and finished else {}
     yield LogRecord(
         text,
-        ended,
+        finished,
         level,
         "kubelet",
         of,
         kind,
-        {**fields, "container": container, "code": code, "reason": reason, **ran},
+        {**fields, "container": container, "code": code, "reason": reason, **runtime},
     )
 
 
@@ -198,9 +202,9 @@ def _node(node: Record) -> Iterator[LogRecord]:
     state = node.condition("Ready")
     ready = str(state.get("status") or "Unknown")
     cordoned = spec.get("unschedulable") is True
-    heard = when(state.get("lastHeartbeatTime"))
+    heartbeat = when(state.get("lastHeartbeatTime"))
     info = part(status, "nodeInfo")
-    taints = [f"{one.get('key')}:{one.get('effect')}" for one in parts(spec, "taints")]
+    taints = [f"{entry.get('key')}:{entry.get('effect')}" for entry in parts(spec, "taints")]
     fields = _known(
         meta,
         ready=ready,
@@ -208,24 +212,25 @@ def _node(node: Record) -> Iterator[LogRecord]:
         taints=taints,
         version=info.get("kubeletVersion"),
         boot=info.get("bootID"),
-        heard=heard and heard.seconds,
+        heard=heartbeat and heartbeat.seconds,
     )
-    stands = {"True": "ready", "False": "not ready"}.get(ready, "status unknown")
-    text = (
-        f"node {name}: {stands}{', cordoned' if cordoned else ''}{', ' + ', '.join(taints) if taints else ''}"
+    readiness = {"True": "ready", "False": "not ready"}.get(ready, "status unknown")
+    details = [readiness, "cordoned", *taints] if cordoned else [readiness, *taints]
+    text = f"node {name}: {', '.join(details)}"
+    addresses = (
+        entry.get("address") for entry in parts(status, "addresses") if entry.get("type") == "InternalIP"
     )
-    addresses = (one.get("address") for one in parts(status, "addresses") if one.get("type") == "InternalIP")
     inventory = _known(
         meta,
-        seen=heard and heard.seconds,
+        seen=heartbeat and heartbeat.seconds,
         address=next(addresses, None),
         role=node_role(node) if node.labels else None,
     )
     level = "info" if node.health.state == "up" else "error"
     yield LogRecord(text, None, level, "kubectl", name, "state", fields | inventory)
-    if made := when(meta.get("creationTimestamp")):
+    if created := when(meta.get("creationTimestamp")):
         yield LogRecord(
-            f"node {name} was registered", made, "notice", "kube-apiserver", name, "change", fields
+            f"node {name} was registered", created, "notice", "kube-apiserver", name, "change", fields
         )
     yield from _conditions("Node", name, status)
 
@@ -233,7 +238,7 @@ def _node(node: Record) -> Iterator[LogRecord]:
 def _lease(meta: Item, spec: Item) -> Iterator[LogRecord]:
     name = str(meta["name"])
     holder = str(spec["holderIdentity"] or "nobody")
-    of = name if meta.get("namespace") == "kube-node-lease" else about("Lease", name)
+    subject = name if meta.get("namespace") == "kube-node-lease" else about("Lease", name)
     fields = _known(
         meta,
         holder=holder,
@@ -241,13 +246,13 @@ def _lease(meta: Item, spec: Item) -> Iterator[LogRecord]:
         seconds=spec.get("leaseDurationSeconds"),
     )
     renewed = when(spec.get("renewTime"))
-    taken = when(spec.get("acquireTime"))
+    acquired = when(spec.get("acquireTime"))
     yield LogRecord(
-        f"lease {name} was last renewed, by {holder}", renewed, "info", "kubectl", of, "state", fields
+        f"lease {name} was last renewed, by {holder}", renewed, "info", "kubectl", subject, "state", fields
     )
-    if taken:
+    if acquired:
         yield LogRecord(
-            f"lease {name} was taken by {holder}", taken, "notice", "kubectl", of, "lease", fields
+            f"lease {name} was taken by {holder}", acquired, "notice", "kubectl", subject, "lease", fields
         )
 
 
@@ -257,10 +262,9 @@ def _any(kind: str, meta: Item, status: Item) -> Iterator[LogRecord]:
         key: value for key, value in status.items() if isinstance(value, int) and not isinstance(value, bool)
     }
     phase = status.get("phase")
-    told = [str(phase)] * bool(phase) + [
-        f"{key} {value}" for key, value in counts.items() if key != "observedGeneration"
-    ]
-    text = f"{kind.lower()} {name}: {', '.join(told) or 'exists'}"
+    details = [str(phase)] if phase else []
+    details += [f"{key} {value}" for key, value in counts.items() if key != "observedGeneration"]
+    text = f"{kind.lower()} {name}: {', '.join(details) or 'exists'}"
     yield LogRecord(
         text, None, "info", "kubectl", about(kind, name), "state", _known(meta, **{**counts, "phase": phase})
     )
@@ -268,37 +272,45 @@ def _any(kind: str, meta: Item, status: Item) -> Iterator[LogRecord]:
 
 
 def _conditions(kind: str, name: str, status: Item) -> Iterator[LogRecord]:
-    """Gives when an object became ready or not, and since when it has what it should not have."""
-    for one in parts(status, "conditions"):
-        what = str(one.get("type"))
-        state = str(one.get("status"))
-        stamp = when(one.get("lastTransitionTime"))
-        as_it_should = (what in _GOOD) == (state == "True") and state != "Unknown"
-        if stamp is None or what in _GOOD_OF_PODS or (as_it_should and what != "Ready"):
+    """Yield the last transition of the Ready condition and of each abnormal condition."""
+    for entry in parts(status, "conditions"):
+        condition_type = str(entry.get("type"))
+        state = str(entry.get("status"))
+        stamp = when(entry.get("lastTransitionTime"))
+        is_normal = (condition_type in _GOOD) == (state == "True") and state != "Unknown"
+        if stamp is None or condition_type in _GOOD_OF_PODS or (is_normal and condition_type != "Ready"):
             continue
-        reason = str(one.get("reason") or "")
-        message = str(one.get("message") or "")
-        well = what in _GOOD and state == "True"
-        said = events.told(reason, message or reason, kind, name, stamp, warning=not well)
-        named = MESSAGES.of(message) if what == "Ready" and not well else NO_MEANING
-        sort = "healthy" if well else named.kind or ("overload" if "Pressure" in what else "unhealthy")
-        fields = {**said.fields, **named.fields, "condition": what, "state": state}
-        whose = f"{kind.lower()} {name}".strip()
-        text = f"{whose}: {what} became {state}: {message or reason}".rstrip(": ")
-        yield said._replace(
-            text=text, kind=sort, level="notice" if well else "error", fields=fields, program="kubectl"
+        reason = str(entry.get("reason") or "")
+        message = str(entry.get("message") or "")
+        healthy = condition_type in _GOOD and state == "True"
+        record = events.told(reason, message or reason, kind, name, stamp, warning=not healthy)
+        classification = MESSAGES.of(message) if condition_type == "Ready" and not healthy else NO_MEANING
+        event_kind = (
+            "healthy"
+            if healthy
+            else classification.kind or ("overload" if "Pressure" in condition_type else "unhealthy")
+        )
+        fields = {**record.fields, **classification.fields, "condition": condition_type, "state": state}
+        subject = f"{kind.lower()} {name}".strip()
+        text = f"{subject}: {condition_type} became {state}: {message or reason}".rstrip(": ")
+        yield record._replace(
+            text=text,
+            kind=event_kind,
+            level="notice" if healthy else "error",
+            fields=fields,
+            program="kubectl",
         )
 
 
 def condition(text: str) -> LogRecord | None:
-    """Gives a condition of a node as its description has it, where the node's name was not copied."""
+    """Parse a condition row of ``kubectl describe node`` that was pasted without the node name."""
     match = _CONDITION.match(text)
     if match is None:
         return None
-    told = next(_conditions("Node", "", {"conditions": [match.groupdict()]}), None)
-    return told or LogRecord(" ".join(text.split()), None, "info", "kubectl")
+    record = next(_conditions("Node", "", {"conditions": [match.groupdict()]}), None)
+    return record or LogRecord(" ".join(text.split()), None, "info", "kubectl")
 
 
 def _known(meta: Item, /, **fields: Any) -> dict[str, Any]:
-    named = {"namespace": meta.get("namespace"), "uid": meta.get("uid"), **fields}
-    return {key: value for key, value in named.items() if value not in (None, "", [])}
+    candidates = {"namespace": meta.get("namespace"), "uid": meta.get("uid"), **fields}
+    return {key: value for key, value in candidates.items() if value not in (None, "", [])}

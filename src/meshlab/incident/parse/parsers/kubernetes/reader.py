@@ -1,4 +1,4 @@
-"""The reader of Kubernetes' formats: it looks at how a line begins, or at a key, and hands on to the right one."""
+"""Dispatch Kubernetes input to the matching parser, by the start of a line or the keys of an object."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ class Kubernetes(Family):
 
     def line(self, text: str) -> LogRecord | None:
         first = text[:1]
-        if first in "IWEF" and (said := klog.text_line(text)):
-            return said
-        if first.isdigit() and " [" in text[19:31] and (said := klog.dns_line(text)):
-            return said
+        if first in "IWEF" and (record := klog.text_line(text)):
+            return record
+        if first.isdigit() and " [" in text[19:31] and (record := klog.dns_line(text)):
+            return record
         if first.isdigit():
             if text[4:5] in ("-", "/"):
                 return klog.go_line(text) if text[10:11] == " " else klog.console_line(text)
             return events.listed(text) or klog.console_line(text)
         if first.isspace():
             return events.listed(text) or objects.condition(text) or klog.dns_line(text.lstrip())
-        if first in "IWEF" and (said := klog.go_line(text)):
-            return said
+        if first in "IWEF" and (record := klog.go_line(text)):
+            return record
         if first == "[" or text[:8] in ("CoreDNS-", "linux/am", "linux/ar"):
             return klog.dns_line(text) or tables.checked(text)
-        if first == "E" and (said := events.logged(text)):
-            return said
+        if first == "E" and (record := events.logged(text)):
+            return record
         return tables.printed(text)
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:

@@ -1,6 +1,6 @@
-"""What kubectl prints: tables of nodes, pods and any other resource, what it did, and why it could not.
+"""Parse kubectl's resource tables, confirmations and errors.
 
-Columns after pkg/printers/internalversion; ages are relative to a moment that the table does not say.
+Columns follow pkg/printers/internalversion. Ages are relative to the unknown time of the listing.
 """
 
 from __future__ import annotations
@@ -34,25 +34,26 @@ _COULD_NOT = re.compile(
     r"|error: (?:You must be logged in|the server |unable to |timed out|no )|No resources found"
 )
 _HEADING = re.compile(r"(?:Events|Conditions|Allocated resources|Tolerations|Volumes):\s*(?:<none>)?$")
-"""What stands above a part of a description that was copied without its beginning."""
+"""Section headings in a partial paste of ``kubectl describe``."""
 _CHECK = re.compile(r"\[(?P<sign>[+-])\](?P<check>\S+) (?:ok|failed|excluded)")
 _FAILS = {
     "CrashLoopBackOff": "crash",
     **dict.fromkeys(("ImagePullBackOff", "ErrImagePull"), "pending"),
     "OOMKilled": "oom-kill",
 }
-"""What the status of a pod says beyond how it stands."""
 _KINDS = {"deleted": "deleted", "force deleted": "deleted", "evicted": "evicted", "drained": "evicted"}
 
 
 def row(cells: Mapping[str, str]) -> LogRecord | None:
-    """Gives a row of a table: of nodes, of pods, of what is used, or of anything that has a name and an age."""
+    """Parse a row of ``kubectl top``, or of any resource table with a name and an age."""
     name = cells.get("name", "")
     if not name:
         return None
     if "cpu(cores)" in cells:
-        of = about("Pod" if "cpu%" not in cells and "cpu(%)" not in cells else "Node", name)
-        return LogRecord(f"{name} uses {_told(cells)}", None, "info", "kubectl", of, "sample", dict(cells))
+        subject = about("Pod" if "cpu%" not in cells and "cpu(%)" not in cells else "Node", name)
+        return LogRecord(
+            f"{name} uses {_told(cells)}", None, "info", "kubectl", subject, "sample", dict(cells)
+        )
     if "age" not in cells:
         return _component(name, cells) if {"status", "message", "error"} <= cells.keys() else None
     fields: dict[str, Any] = {key: value for key, value in cells.items() if value not in ("", "<none>")}
@@ -68,9 +69,9 @@ def row(cells: Mapping[str, str]) -> LogRecord | None:
         message = LogRecord(text, None, "info" if ready else "error", "kubectl", record.name, "state", fields)
         return with_state(message, record, role=node_role(record))
     level = "info" if cells.get("status", "Ready") in _WELL else "warning"
-    of = name if "/" in name else ""
+    subject = name if "/" in name else ""
     return with_state(
-        LogRecord(f"{name}: {_told(cells)}", None, level, "kubectl", of, "state", fields), record
+        LogRecord(f"{name}: {_told(cells)}", None, level, "kubectl", subject, "state", fields), record
     )
 
 
@@ -103,18 +104,24 @@ def _pod(pod: Record, cells: Mapping[str, str], fields: dict[str, Any]) -> LogRe
 
 
 def _component(name: str, cells: Mapping[str, str]) -> LogRecord:
-    """Gives a row of ``kubectl get componentstatuses``."""
-    well = cells["status"] == "Healthy"
-    kind, level = ("healthy", "info") if well else ("unhealthy", "error")
-    failure = FAILURES.of(cells["message"]) if not well else NO_MEANING
-    more = {**failure.fields, "failure": failure.kind} if failure.kind else {}
+    """Parse a row of ``kubectl get componentstatuses``."""
+    healthy = cells["status"] == "Healthy"
+    kind, level = ("healthy", "info") if healthy else ("unhealthy", "error")
+    failure = FAILURES.of(cells["message"]) if not healthy else NO_MEANING
+    failure_fields = {**failure.fields, "failure": failure.kind} if failure.kind else {}
     return LogRecord(
-        f"{name}: {_told(cells)}", None, level, "kubectl", "", kind, {**cells, "ready": well, **more}
+        f"{name}: {_told(cells)}",
+        None,
+        level,
+        "kubectl",
+        "",
+        kind,
+        {**cells, "ready": healthy, **failure_fields},
     )
 
 
 def checked(text: str) -> LogRecord | None:
-    """Gives a check of ``/healthz?verbose`` and its like: ``[-]etcd failed: reason withheld``."""
+    """Parse a line of an endpoint such as ``/healthz?verbose``: ``[-]etcd failed: reason withheld``."""
     match = _CHECK.match(text)
     if match is None:
         return None
@@ -123,20 +130,25 @@ def checked(text: str) -> LogRecord | None:
 
 
 def printed(text: str) -> LogRecord | None:
-    """Gives what kubectl says that it did, or why it could not."""
+    """Parse a kubectl confirmation, warning or error."""
     first = text[:1]
     if text[-1:] in (":", ">") and _HEADING.match(text):
         return LogRecord(text, None, "info", "kubectl")
     if text.endswith((" check passed", " check failed")) and text[:6] in ("health", "readyz", "livez "):
-        well = text.endswith("passed")
+        healthy = text.endswith("passed")
         return LogRecord(
-            text, None, "info" if well else "error", "kube-apiserver", "", "healthy" if well else "unhealthy"
+            text,
+            None,
+            "info" if healthy else "error",
+            "kube-apiserver",
+            "",
+            "healthy" if healthy else "unhealthy",
         )
     if first in "ETUNeWF" and (match := _COULD_NOT.match(text)):
         meaning = FAILURES.of(text)
         fields = {**meaning.fields, **{key: value for key, value in match.groupdict().items() if value}}
-        kind, of = ("pending", about("Pod", match["pod"])) if match["pod"] else (meaning.kind, "")
-        return LogRecord(text, None, "info" if first in "NWF" else "error", "kubectl", of, kind, fields)
+        kind, subject = ("pending", about("Pod", match["pod"])) if match["pod"] else (meaning.kind, "")
+        return LogRecord(text, None, "info" if first in "NWF" else "error", "kubectl", subject, kind, fields)
     if not first.islower() or (match := _DID.match(text)) is None:
         return None
     if match["evicted"]:
@@ -145,10 +157,16 @@ def printed(text: str) -> LogRecord | None:
         )
     kind = match["kind"] or match["kind2"]
     name = match["name"] or match["name2"]
-    did = match["did"]
-    what = "" if did in ("unchanged", "condition met") else _KINDS.get(did, "change")
+    action = match["did"]
+    event_kind = "" if action in ("unchanged", "condition met") else _KINDS.get(action, "change")
     return LogRecord(
-        text, None, "notice" if what else "info", "kubectl", about(kind, name), what, {"did": did}
+        text,
+        None,
+        "notice" if event_kind else "info",
+        "kubectl",
+        about(kind, name),
+        event_kind,
+        {"did": action},
     )
 
 

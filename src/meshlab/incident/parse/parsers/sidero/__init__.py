@@ -1,1 +1,4 @@
-"""What Talos and Omni have in common: services and events of machines, and the resources that both keep."""
+"""Code shared by the Talos and Omni parsers.
+
+`machine` classifies services and events, `resources` parses COSI resources, and `talosctl` parses tables.
+"""

@@ -1,6 +1,6 @@
-"""A Talos machine's services, sequences and events, told alike in its log, its event stream and talosctl's tables.
+"""Classify Talos services, sequences and events, whether they come from logs, the event stream or talosctl.
 
-States and words are those of Talos 1.0 to 1.14: pkg/system/service_runner.go and runner/*, api/machine/machine.proto.
+States and messages follow Talos 1.0 to 1.14: pkg/system/service_runner.go, runner/* and api/machine/machine.proto.
 """
 
 from __future__ import annotations
@@ -18,16 +18,15 @@ CHANGING = re.compile(
     r"|Etcd(?:Recover|RemoveMember\w*|LeaveCluster|ForfeitLeadership|AlarmDisarm|Defragment)|BlockDeviceWipe"
     r"|Meta(?:Write|Delete)"
 )
-"""Calls of a machine's API that change something."""
 SERVICE_LOG = re.compile(r"\[talos\] |(?:\S+ )?\w+/authz/|(?:\S+ )?\w+ \[/[\w.]+/\w+\] \S+ (?:unary|stream) ")
 """What follows the timestamp in the logs of machined, apid and trustd, which use Go's plain log format."""
 LEARNS = "rpc not supported for learner"
-"""What etcd answers to a check of its health while it has no vote: it is no fault of its own."""
+"""The expected health check response of an etcd learner. It does not indicate a fault."""
 _TASK = re.compile(r"\(PID (\d+)\)|with PID (\d+)")
 
 
 _SERVICE = (
-    # state, how the message begins, kind, severity
+    # state, message prefix, kind, level
     ("Running", "Health check successful", "healthy", "info"),
     ("Running", "Health check failed", "unhealthy", "error"),
     ("Running", "", "started", "info"),
@@ -40,21 +39,21 @@ _SERVICE = (
 
 
 def service(name: str, state: str, message: str) -> Meaning:
-    """Gives what a change of a service's state means. A runner that ends without an error was not asked to end."""
+    """Classify a service state change. A runner that exits without an error has still stopped unexpectedly."""
     fields: dict[str, Any] = {"service": name, "state": state}
     pid = _TASK.search(message)
     if pid:
         fields["pid"] = int(pid[1] or pid[2])
     if message.endswith(LEARNS):
         fields["learner"] = True
-    for of, begin, kind, level in _SERVICE:
-        if state == of and message.startswith(begin):
+    for expected_state, prefix, kind, level in _SERVICE:
+        if state == expected_state and message.startswith(prefix):
             return Meaning(kind, level, fields)
     return Meaning("", "info", fields)
 
 
 def sequence(name: str, action: str, error: str = "") -> Meaning:
-    """Gives what it means that a sequence (``boot``, ``reboot``, ``upgrade``) begins, ends or fails."""
+    """Classify the start, end or failure of a sequence such as ``boot``, ``reboot`` or ``upgrade``."""
     fields = {"sequence": name, "action": action}
     if error:
         return Meaning("crash", "error", fields | {"error": error})
@@ -66,15 +65,21 @@ def sequence(name: str, action: str, error: str = "") -> Meaning:
 
 
 def event(machine: str, identity: str, kind: str, actor: str, data: Mapping[str, Any]) -> LogRecord:
-    """Gives what an event of a machine says. Its id holds its time, to the second."""
+    """Build the record of a Talos event. Its ID encodes the timestamp, to the second."""
     name = kind.rsplit(".", 1)[-1].removesuffix("Event")
-    sense = _meant(name, data)
+    classification = _meant(name, data)
     second = xid_seconds(identity)
     stamp = Stamp(float(second), 1.0) if second is not None else None
-    fields = {"event": name, "event_id": identity, "actor": actor, **sense.fields}
-    asked = f", asked for by {actor}" if actor else ""
+    fields = {"event": name, "event_id": identity, "actor": actor, **classification.fields}
+    actor_suffix = f", asked for by {actor}" if actor else ""
     return LogRecord(
-        _worded(name, data, fields) + asked, stamp, sense.severity, "talos", machine, sense.kind, fields
+        _worded(name, data, fields) + actor_suffix,
+        stamp,
+        classification.severity,
+        "talos",
+        machine,
+        classification.kind,
+        fields,
     )
 
 
@@ -113,9 +118,9 @@ def _meant(name: str, data: Mapping[str, Any]) -> Meaning:
 
 
 def in_words(value: Any, joint: str = ", ") -> str:
-    """Gives a value of an event or a resource in words: no braces, no quotes, nothing that is empty."""
+    """Format a nested value without braces, quotes or empty entries."""
     if isinstance(value, Mapping):
-        parts = [(str(key).replace("_", " "), in_words(one)) for key, one in value.items()]
+        parts = [(str(key).replace("_", " "), in_words(entry)) for key, entry in value.items()]
         return joint.join(f"{key} {text}" for key, text in parts if text)
     if isinstance(value, (list, tuple)):
         return "; ".join(filter(None, map(in_words, value)))
@@ -123,5 +128,5 @@ def in_words(value: Any, joint: str = ", ") -> str:
 
 
 def xid_seconds(text: str) -> int | None:
-    """Gives the Unix second in which an xid (20 characters, base32hex) was made; None if it is none."""
+    """Return the Unix creation time of an xid (20 characters, base32hex), or None if it is invalid."""
     return int(text[:7], 32) >> 3 if re.fullmatch("[0-9a-v]{20}", text) else None

@@ -1,7 +1,8 @@
-"""Resources of Talos and Omni, as ``talosctl get`` and ``omnictl get`` print them: YAML, JSON, a row of a table.
+"""Parse the YAML, JSON and table output of ``talosctl get`` and ``omnictl get``.
 
-Names and fields are those of Talos 1.5 to 1.14 (pkg/machinery/resources) and Omni 0.30 to 1.10 (specs/omni.proto, whose
-YAML has lower-case keys and numbers for enums). Only the fields named here are told: others may hold secrets.
+Names and fields follow Talos 1.5 to 1.14 (pkg/machinery/resources) and Omni 0.30 to 1.10 (specs/omni.proto,
+whose YAML has lowercase keys and numeric enums). Only the listed fields are reported, because others may hold
+secrets.
 """
 
 from __future__ import annotations
@@ -74,7 +75,7 @@ _NUMBERED = {
     ("KubernetesUpgradeStatus", "phase"): _UPGRADE_PHASES,
     ("EtcdBackupStatus", "status"): ("unknown", "ok", "error", "running"),
 }
-"""What Omni's numbers mean, by resource and field."""
+"""The labels of Omni's numeric enums, by resource and field."""
 _GOOD = (
     "ready",
     "healthy",
@@ -93,45 +94,45 @@ _COLUMNS = {
     "tx": "transmitbytes",
     "healthunknown": "unknown",
 }
-"""Headings of tables that are not called as the field is."""
+"""Table headings that differ from the field name."""
 _HOSTNAME = "omni.sidero.dev/hostname"
 _CLUSTER = "omni.sidero.dev/cluster"
 
 
 def resource(item: Item, domain: str) -> LogRecord | None:
-    """Gives what a resource of a domain (``talos.dev``, ``sidero.dev``) says, from YAML or JSON."""
+    """Parse a resource if its type belongs to `domain` (``talos.dev`` or ``sidero.dev``)."""
     metadata = within(item.get("metadata"))
     kind = str(metadata.get("type", ""))
     if not kind.endswith(domain):
         return None
-    known = folded_keys(item.get("spec"))
-    known |= folded_keys(known.get("status"))  # a machine's: stage beside status{ready, unmetConditions}
-    if isinstance(network := known.get("network"), Mapping):  # Omni's MachineStatus
-        known.setdefault("hostname", network.get("hostname"))
+    spec = folded_keys(item.get("spec"))
+    spec |= folded_keys(spec.get("status"))  # MachineStatus nests ready and unmetConditions
+    if isinstance(network := spec.get("network"), Mapping):  # Omni's MachineStatus
+        spec.setdefault("hostname", network.get("hostname"))
     labels = within(metadata.get("labels"))
     name = singular(kind.split(".")[0])
-    identity = str(metadata.get("id", ""))
-    of = str(item.get("node") or labels.get(_HOSTNAME) or "")
+    resource_id = str(metadata.get("id", ""))
+    node = str(item.get("node") or labels.get(_HOSTNAME) or "")
     changed = rfc3339(str(metadata.get("updated") or "")) or rfc3339(str(metadata.get("created") or ""))
-    more: dict[str, Any] = {"cluster": labels[_CLUSTER]} if labels.get(_CLUSTER) else {}
+    extra_fields: dict[str, Any] = {"cluster": labels[_CLUSTER]} if labels.get(_CLUSTER) else {}
     if created := rfc3339(str(metadata.get("created") or "")):
-        more["created"] = created.seconds
+        extra_fields["created"] = created.seconds
     if item.get("event"):
-        more["event"] = str(item["event"])
+        extra_fields["event"] = str(item["event"])
     program = "omni" if "omni" in kind or domain == "sidero.dev" else "talos"
-    if program == "omni" and name in ("MachineStatus", "ClusterMachineIdentity") and not of:
-        of = str(known.get("nodename") or known.get("hostname") or "")
-    return _told(program, name, identity, of, known, changed, more)
+    if program == "omni" and name in ("MachineStatus", "ClusterMachineIdentity") and not node:
+        node = str(spec.get("nodename") or spec.get("hostname") or "")
+    return _told(program, name, resource_id, node, spec, changed, extra_fields)
 
 
 def listed(cells: Mapping[str, str], program: str) -> LogRecord:
-    """Gives what a row of ``get`` says: namespace, type, id and version, then columns of its own."""
-    own = {key: value for key, value in cells.items() if key not in _GENERAL}
-    known = {_COLUMNS.get(key, key): _typed(value) for key, value in folded_keys(own).items()}
-    mark = {"+": "created", "-": "destroyed"}.get(cells.get("*", ""), "")
-    more = {"event": mark} if mark else {}
-    of = cells.get("node", "")
-    return _told(program, singular(cells["type"]), cells["id"], of, known, None, more)
+    """Parse a row of ``get``: namespace, type, ID and version, then type-specific columns."""
+    specific_cells = {key: value for key, value in cells.items() if key not in _GENERAL}
+    spec = {_COLUMNS.get(key, key): _typed(value) for key, value in folded_keys(specific_cells).items()}
+    watch_event = {"+": "created", "-": "destroyed"}.get(cells.get("*", ""), "")
+    extra_fields = {"event": watch_event} if watch_event else {}
+    node = cells.get("node", "")
+    return _told(program, singular(cells["type"]), cells["id"], node, spec, None, extra_fields)
 
 
 _GENERAL = ("node", "*", "namespace", "type", "id", "version")
@@ -157,9 +158,11 @@ def _told(
     shown = {
         key: _plain(name, key, spec[key]) for key in _SHOWN.get(name, ()) if spec.get(key) not in (None, "")
     }
-    bad = any(shown.get(key) in (False, "False") for key in _GOOD) or any(shown.get(key) for key in _ERRORS)
+    unhealthy = any(shown.get(key) in (False, "False") for key in _GOOD) or any(
+        shown.get(key) for key in _ERRORS
+    )
     if name == "Service" and shown.get("unknown") is True:  # it has no health check
-        bad = False
+        unhealthy = False
     kind = _KINDS.get(name, "state")
     if name == "Service" and shown.get("unknown") is not True and "healthy" in shown:
         kind = "healthy" if shown["healthy"] else "unhealthy"
@@ -168,15 +171,15 @@ def _told(
     if name == "EtcdAuditResult":
         removed = shown.pop("etcdmemberids", None)
         shown["removed"] = (
-            [f"{one:x}" for one in removed if type(one) is int] if isinstance(removed, list) else []
+            [f"{entry:x}" for entry in removed if type(entry) is int] if isinstance(removed, list) else []
         )
-    told = in_words({key: value for key, value in shown.items() if value is not False or key in _GOOD})
+    details = in_words({key: value for key, value in shown.items() if value is not False or key in _GOOD})
     text = (
         f"{name} {identity}"
         + (f" {more['event']}" if "event" in more else "")
-        + (f": {told}" if told else "")
+        + (f": {details}" if details else "")
     )
-    severe = bad or kind in ("unhealthy", "killed") or name == "EtcdAuditResult"
+    severe = unhealthy or kind in ("unhealthy", "killed") or name == "EtcdAuditResult"
     message = LogRecord(text, changed, "warning" if severe else "info", program, of, kind, fields | shown)
     # A watch reports changes, not the final state. The EtcdMember resource has only an id.
     return message if "event" in more or name == "EtcdMember" else with_state(message, record)
@@ -185,11 +188,11 @@ def _told(
 def _peer(
     of: str, identity: str, spec: Mapping[str, Any], changed: Stamp | None, fields: dict[str, Any]
 ) -> LogRecord:
-    """Gives how one machine sees its tunnel to another. The year 1 means never."""
+    """Describe a KubeSpan tunnel from one machine's side. A time in year 1 means "never"."""
     peer = str(spec.get("label") or identity)
     state = str(spec.get("state", ""))
-    shaken = rfc3339(str(spec.get("lasthandshaketime") or ""))
-    moved = rfc3339(str(spec.get("lastendpointchange") or ""))
+    handshake = rfc3339(str(spec.get("lasthandshaketime") or ""))
+    endpoint_change = rfc3339(str(spec.get("lastendpointchange") or ""))
     received = _whole(spec.get("receivebytes"))
     sent = _whole(spec.get("transmitbytes"))
     fields |= {
@@ -203,25 +206,25 @@ def _peer(
     }
     text = f"tunnel to {peer}: {state}, {received} B received, {sent} B sent, endpoint {fields['endpoint']}"
     if "lasthandshaketime" in spec:
-        fields["handshake"] = shaken.seconds if shaken else None
-        fields["endpoint_since"] = moved.seconds if moved else None
-        text += f", last handshake {spec['lasthandshaketime']}" if shaken else ", no handshake yet"
+        fields["handshake"] = handshake.seconds if handshake else None
+        fields["endpoint_since"] = endpoint_change.seconds if endpoint_change else None
+        text += f", last handshake {spec['lasthandshaketime']}" if handshake else ", no handshake yet"
     return LogRecord(text, changed, "info" if state == "up" else "warning", "talos", of, "mesh", fields)
 
 
 def _adjusted(of: str, spec: Mapping[str, Any], changed: Stamp | None, fields: dict[str, Any]) -> LogRecord:
-    """Gives how far the kernel finds its clock off, in seconds."""
+    """Describe the kernel's estimate of its clock error, in seconds."""
     for key in ("offset", "maxerror", "esterror"):
         if (seconds := signed_span(str(spec.get(key, "")))) is not None:
             fields[key] = seconds
     synced = spec.get("syncstatus", spec.get("sync"))
     fields["synced"] = synced
-    told = ", ".join(
+    details = ", ".join(
         f"{key} {fields[key]:g} s" for key in ("offset", "maxerror", "esterror") if key in fields
     )
     level = "warning" if synced is False else "info"
     return LogRecord(
-        f"the clock is {'not ' * (synced is False)}synchronised: {told}",
+        f"the clock is {'not ' * (synced is False)}synchronised: {details}",
         changed,
         level,
         "talos",
@@ -232,19 +235,21 @@ def _adjusted(of: str, spec: Mapping[str, Any], changed: Stamp | None, fields: d
 
 
 def singular(kind: str) -> str:
-    """Gives a resource's name as tables have it: ``KubeSpanPeerStatus`` for ``KubeSpanPeerStatuses``."""
+    """Convert a resource type to its table form: ``KubeSpanPeerStatuses`` to ``KubeSpanPeerStatus``."""
     if kind.endswith(("sses", "uses")):
         return kind[:-2]
     return kind[:-1] if kind.endswith("s") and not kind.endswith(("ss", "us")) else kind
 
 
 def _plain(name: str, key: str, value: Any) -> Any:
-    """Gives a value in plain types: Omni's numbers as the words that they stand for."""
-    words = _NUMBERED.get((name, key), ())
-    if isinstance(value, int) and not isinstance(value, bool) and 0 <= value < len(words):
-        return words[value]
+    """Replace an enum number with its label, and drop the nested values of a mapping."""
+    labels = _NUMBERED.get((name, key), ())
+    if isinstance(value, int) and not isinstance(value, bool) and 0 <= value < len(labels):
+        return labels[value]
     if isinstance(value, Mapping):
-        return {str(inner): one for inner, one in value.items() if isinstance(one, (str, int, float, bool))}
+        return {
+            str(inner): entry for inner, entry in value.items() if isinstance(entry, (str, int, float, bool))
+        }
     return value
 
 

@@ -1,4 +1,4 @@
-"""What talosctl prints: its tables, and the form of one service (Talos 1.0 to 1.14, cmd/talosctl/cmd/talos/*.go)."""
+"""Parse talosctl tables and service details (Talos 1.0 to 1.14, cmd/talosctl/cmd/talos/*.go)."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ _OTHERS = {
     "response": "answer",
     "ack": "upgrade",
 }
-"""Tables that say how things stand, by a heading that no other program has in them, and what a row of each is."""
+"""Plain state tables, each identified by a heading that no other program uses."""
 
 
 def row(cells: Mapping[str, str]) -> LogRecord | None:
-    """Gives what a row of one of talosctl's tables says."""
+    """Parse a row of any talosctl table."""
     if cells.keys() >= {"namespace", "type", "id", "version"} and ("node" in cells or "*" in cells):
         return listed(cells, "talos")
     if cells.keys() >= {"service", "state", "health", "last event"}:
@@ -42,39 +42,45 @@ def row(cells: Mapping[str, str]) -> LogRecord | None:
         return _alarm(cells)
     if cells.keys() >= {"node", "namespace", "id", "image", "pid"}:
         return _state("container", cells)
-    what = next((what for heading, what in _OTHERS.items() if heading in cells), "")
-    return _state(what, cells) if what else None
+    row_type = next((row_type for heading, row_type in _OTHERS.items() if heading in cells), "")
+    return _state(row_type, cells) if row_type else None
 
 
 def form(item: Item) -> Iterator[LogRecord]:
-    """Gives how a service stands and what happened to it, from ``talosctl service etcd``."""
+    """Yield the state and event history from ``talosctl service NAME``."""
     name = str(item["ID"])
     node = str(item.get("NODE", ""))
     state = str(item.get("STATE", ""))
     health = {"OK": "OK", "Fail": "Fail"}.get(str(item.get("HEALTH", "")), "?")
-    last = str(item.get("LAST HEALTH MESSAGE", ""))
+    last_message = str(item.get("LAST HEALTH MESSAGE", ""))
     if state:
-        yield _standing(node, name, state, health, last, None)
+        yield _standing(node, name, state, health, last_message, None)
     for line in str(item.get("EVENTS", "")).split("\n"):
         match = _HAPPENED.match(line)
         if match:
             message = _AGO.sub("", match[2]).rstrip()
-            sense = service(name, match[1], message)
-            fields = {**sense.fields, "ago": _ago(line)}
+            classification = service(name, match[1], message)
+            fields = {**classification.fields, "ago": _ago(line)}
             yield LogRecord(
-                f"{name} is {match[1]}: {match[2]}", None, sense.severity, "talos", node, sense.kind, fields
+                f"{name} is {match[1]}: {match[2]}",
+                None,
+                classification.severity,
+                "talos",
+                node,
+                classification.kind,
+                fields,
             )
 
 
 def _service(cells: Mapping[str, str]) -> LogRecord:
-    ago = _ago(cells.get("last change", ""))
+    age_s = _ago(cells.get("last change", ""))
     return _standing(
-        cells.get("node", ""), cells["service"], cells["state"], cells["health"], cells["last event"], ago
+        cells.get("node", ""), cells["service"], cells["state"], cells["health"], cells["last event"], age_s
     )
 
 
 def _standing(node: str, name: str, state: str, health: str, last: str, ago: float | None) -> LogRecord:
-    """Gives how a service stands. `ago` counts from the moment of the call, which nobody wrote down."""
+    """Describe a service's state. `age_s` is relative to the unknown time of the command."""
     kind = {"OK": "healthy", "Fail": "unhealthy"}.get(health, "state")
     fields = {"service": name, "state": state, "health": health, "last": last, "ago": ago}
     if last.endswith(LEARNS):
@@ -86,23 +92,34 @@ def _standing(node: str, name: str, state: str, health: str, last: str, ago: flo
 
 
 def _clocks(cells: Mapping[str, str]) -> LogRecord | None:
-    """Gives how far a machine's clock is from a time server's: measured by the machine, so to the microsecond."""
-    own = full(cells.get("node-time", ""))
-    true = full(cells["ntp-server-time"])
-    if own is None or true is None:
+    """Parse a node's offset from its NTP server. The node measures it, so it has microsecond precision."""
+    node_time = full(cells.get("node-time", ""))
+    server_time = full(cells["ntp-server-time"])
+    if node_time is None or server_time is None:
         return None
-    off = round(own.seconds - true.seconds, 6)
+    offset_s = round(node_time.seconds - server_time.seconds, 6)
     server = cells.get("ntp-server", "")
-    fields = {"node_time": own.seconds, "server_time": true.seconds, "difference": off, "server": server}
-    ahead = "ahead of" if off > 0 else "behind"
-    text = f"the clock is {abs(off):.6g} s {ahead} {server or 'the time server'}"
+    fields = {
+        "node_time": node_time.seconds,
+        "server_time": server_time.seconds,
+        "difference": offset_s,
+        "server": server,
+    }
+    direction = "ahead of" if offset_s > 0 else "behind"
+    text = f"the clock is {abs(offset_s):.6g} s {direction} {server or 'the time server'}"
     return LogRecord(
-        text, own, "warning" if abs(off) >= 1 else "info", "talos", cells.get("node", ""), "clock", fields
+        text,
+        node_time,
+        "warning" if abs(offset_s) >= 1 else "info",
+        "talos",
+        cells.get("node", ""),
+        "clock",
+        fields,
     )
 
 
 def _happened(cells: Mapping[str, str]) -> LogRecord:
-    """Gives an event of ``talosctl events``, whose columns hold its fields in a few words."""
+    """Rebuild an event's fields from a row of ``talosctl events``."""
     kind = cells["event"]
     source = cells["source"]
     message = cells.get("message", "")
@@ -138,8 +155,8 @@ def _alarm(cells: Mapping[str, str]) -> LogRecord:
 
 
 def _state(what: str, cells: Mapping[str, str]) -> LogRecord:
-    told = in_words({key: value for key, value in cells.items() if key != "node"})
-    return LogRecord(f"{what}: {told}", None, "info", "talos", cells.get("node", ""), "state", dict(cells))
+    details = in_words({key: value for key, value in cells.items() if key != "node"})
+    return LogRecord(f"{what}: {details}", None, "info", "talos", cells.get("node", ""), "state", dict(cells))
 
 
 def _ago(text: str) -> float | None:
