@@ -1,4 +1,4 @@
-"""What is concluded when all evidence was read, column by column: who is meant, and when it was."""
+"""Resolve the component and corrected time of each stored record, after all evidence has been read."""
 
 from __future__ import annotations
 
@@ -42,23 +42,23 @@ def conclude(folder: Path, names: Names, clocks: Settled) -> None:
     import numpy as np
     import pyarrow as pa
 
-    history, copies = _talos_events(folder, names, clocks)
-    dated = np.array(list(history), np.int64)
+    history, duplicate_rows = _talos_events(folder, names, clocks)
+    history_rows = np.array(list(history), np.int64)
     times = np.array(list(history.values()))
     first = 0
-    with Writer(folder / CONCLUDED, Concluded) as concluded:
+    with Writer(folder / CONCLUDED, Concluded) as output:
         for batch in columns(folder / FILE, (*_WHO, *_WHEN, "writer")):
             components = _components([batch[name] for name in _WHO], names)
             earliest, latest = _intervals([batch[name] for name in _WHEN], clocks)
             end = first + batch.num_rows
-            here = (first <= dated) & (dated < end)
-            earliest[dated[here] - first] = times[here] - _HISTORY_S
-            latest[dated[here] - first] = times[here] + _HISTORY_S
+            in_batch = (first <= history_rows) & (history_rows < end)
+            earliest[history_rows[in_batch] - first] = times[in_batch] - _HISTORY_S
+            latest[history_rows[in_batch] - first] = times[in_batch] + _HISTORY_S
             writers = batch["writer"].dictionary_encode()
             nodes = [name and names.meant(name).component for name in writers.dictionary.to_pylist()]
             node = pa.array(nodes, pa.string()).dictionary_encode().take(writers.indices)
-            duplicate = np.isin(np.arange(first, end), copies).astype(np.int64)
-            concluded.put([components, pa.array(earliest), pa.array(latest), node, pa.array(duplicate)])
+            duplicate = np.isin(np.arange(first, end), duplicate_rows).astype(np.int64)
+            output.put([components, pa.array(earliest), pa.array(latest), node, pa.array(duplicate)])
             first = end
 
 
@@ -71,37 +71,40 @@ def _talos_events(folder: Path, names: Names, clocks: Settled) -> tuple[dict[int
     import numpy as np
 
     duplicates = Duplicates()
-    ends = dict[str, float]()
+    log_end_times = dict[str, float]()
     ages = []
     first = 0
-    for whole in columns(folder / FILE, (*_WHO, *_WHEN, "level", "text")):
-        wanted = among(whole["program"], "talos", "kernel") & ~among(whole["level"], "debug")
+    for unfiltered in columns(folder / FILE, (*_WHO, *_WHEN, "level", "text")):
+        wanted = among(unfiltered["program"], "talos", "kernel") & ~among(unfiltered["level"], "debug")
         rows = (np.flatnonzero(wanted) + first).tolist()
-        batch = whole.filter(wanted)
-        first = first + whole.num_rows
+        batch = unfiltered.filter(wanted)
+        first = first + unfiltered.num_rows
         earliest, latest = _intervals([batch[name] for name in _WHEN], clocks)
-        each = zip(rows, earliest.tolist(), latest.tolist(), values(batch, (*_WHO, "text")), strict=True)
-        for row, low, high, (of, file, program, text) in each:
-            time, (node, known_by) = (low + high) / 2, names.meant(of, file, program)
+        candidates = zip(
+            rows, earliest.tolist(), latest.tolist(), values(batch, (*_WHO, "text")), strict=True
+        )
+        for row, low, high, (subject, file, program, text) in candidates:
+            time = (low + high) / 2
+            node, resolved_by = names.meant(subject, file, program)
             directory, _, name = file.rpartition("/")
             if not math.isfinite(time):
                 if name.endswith(".state") and (age := _AGE.search(text)):
                     ages.append((row, node, file, text, directory, parse_duration(age[1])))
                 continue
             if name in ("apid.log", "machined.log"):
-                ends[directory] = max(time, ends.get(directory, time))
-            if text and known_by != "program" and not name.endswith(".yaml"):
+                log_end_times[directory] = max(time, log_end_times.get(directory, time))
+            if text and resolved_by != "program" and not name.endswith(".yaml"):
                 duplicates.add(row, node, file, text, time)
     history = {}
     for row, node, file, text, directory, seconds in ages:
-        if directory in ends and seconds is not None and seconds < LONGEST_S:
-            history[row] = ends[directory] - seconds
+        if directory in log_end_times and seconds is not None and seconds < LONGEST_S:
+            history[row] = log_end_times[directory] - seconds
             duplicates.add(row, node, file, text, history[row])
     return history, duplicates.rows()
 
 
 def span(folder: Path) -> tuple[list[str], float, float]:
-    """Gives the components that are meant, and from when to when they tell; infinity where nothing has a time."""
+    """Return the components and the first and last time in a store. The times are infinite if nothing is dated."""
     import pyarrow.compute as compute
 
     components: set[str] = set()
@@ -117,40 +120,44 @@ def span(folder: Path) -> tuple[list[str], float, float]:
 
 
 def _components(who: Sequence[pa.Array], names: Names) -> pa.Array:
-    """Gives the component that is meant in each row. There are few ways to name one, and many rows."""
+    """Return the component of each row, resolving each distinct subject, file and program only once."""
     import numpy as np
     import pyarrow as pa
 
     codes = np.zeros(len(who[0]), np.int64)
-    words = []
+    dictionaries = []
     for column in who:
         encoded = column.dictionary_encode()
-        words.append(encoded.dictionary.to_pylist())
-        codes = codes * len(words[-1]) + encoded.indices.to_numpy()
-    ways, rows = np.unique(codes, return_inverse=True)
-    meant = []
-    for way in ways.tolist():
-        way, program = divmod(way, len(words[2]))
-        of, file = divmod(way, len(words[1]))
-        meant.append(names.meant(words[0][of], words[1][file], words[2][program]).component)
-    return pa.array(meant, pa.string()).dictionary_encode().take(pa.array(rows))
+        dictionaries.append(encoded.dictionary.to_pylist())
+        codes = codes * len(dictionaries[-1]) + encoded.indices.to_numpy()
+    combinations, rows = np.unique(codes, return_inverse=True)
+    components = []
+    for combination in combinations.tolist():
+        combination, program = divmod(combination, len(dictionaries[2]))
+        subject, file = divmod(combination, len(dictionaries[1]))
+        components.append(
+            names.meant(dictionaries[0][subject], dictionaries[1][file], dictionaries[2][program]).component
+        )
+    return pa.array(components, pa.string()).dictionary_encode().take(pa.array(rows))
 
 
 def _intervals(
     when: Sequence[pa.Array], clocks: Settled
 ) -> tuple[np.ndarray[Any, Any], np.ndarray[Any, Any]]:
-    """Gives the earliest and the latest time that each row may be of."""
+    """Return the earliest and latest possible start time of each row."""
     import numpy as np
 
-    stream, seconds, resolution, took = when
+    stream, seconds, resolution, duration = when
     encoded = stream.dictionary_encode()
     codes = encoded.indices.to_numpy()
-    stamps, last, lasted = (one.fill_null(0.0).to_numpy() for one in (seconds, resolution, took))
+    stamps, resolutions, durations_s = (
+        column.fill_null(0.0).to_numpy() for column in (seconds, resolution, duration)
+    )
     earliest = np.empty(len(codes))
     latest = np.empty(len(codes))
     for code, name in enumerate(encoded.dictionary.to_pylist()):
         rows = np.flatnonzero(codes == code)
-        earliest[rows], latest[rows] = clocks.intervals(name, stamps[rows], last[rows])
+        earliest[rows], latest[rows] = clocks.intervals(name, stamps[rows], resolutions[rows])
     undated = seconds.is_null().to_numpy(zero_copy_only=False)
     earliest[undated], latest[undated] = -math.inf, math.inf
-    return earliest - lasted, latest - lasted
+    return earliest - durations_s, latest - durations_s

@@ -14,7 +14,7 @@ HISTORY_TOLERANCE_S = 120.0
 """Ages in a ``.state`` file count from the moment that file was collected, and a bundle takes a while to collect."""
 _DIFFERS = re.compile(r" \(\S+ ago\)$|, asked for by \S+$|(?<= was called) from \S+(?=:)")
 _COMPARED = 400
-"""Characters that are compared: the kernel log truncates long messages."""
+"""The kernel log truncates long messages, so only their start is compared."""
 
 
 class Duplicates:
@@ -32,7 +32,7 @@ class Duplicates:
         """Return the sorted row numbers of the copies. The original is in the log that has the event most often."""
         copies = []
         for files in self._events.values():
-            kept: list[float] = []
+            original_times: list[float] = []
             for file in sorted(
                 files, key=lambda name: (name.endswith((".state", ".json")), -len(files[name]), name)
             ):
@@ -40,12 +40,12 @@ class Duplicates:
                 index = 0
                 added = []
                 for time, row in sorted(files[file]):
-                    while index < len(kept) and kept[index] < time - tolerance:
+                    while index < len(original_times) and original_times[index] < time - tolerance:
                         index += 1
-                    if index < len(kept) and kept[index] <= time + tolerance:
+                    if index < len(original_times) and original_times[index] <= time + tolerance:
                         copies.append(row)
                         index += 1
                     else:
                         added.append(time)
-                kept = sorted(kept + added)
+                original_times = sorted(original_times + added)
         return sorted(copies)

@@ -1,4 +1,4 @@
-"""What an incident's folder keeps, as rows: in the order of time, each with the line that says it."""
+"""Read stored records as evidence rows or chronological events, together with their original lines."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 LONGEST_RAW = 64 << 10
-"""Bytes of a record that are shown as it was written."""
+"""The limit on the original text shown for one record."""
 _SHOWN = ("file", "line", "offset", "length", "kind", "text", "reader")
 _READERS = {reader.name: reader for reader in READERS}
 _AT_ONCE = 10_000
@@ -74,12 +74,12 @@ class Candidate(NamedTuple):
     def row(self, suffix: str = "") -> Row:
         """Return the record as a row, with `suffix` appended to its text."""
         entry = self.parsed()
-        when = self.concluded
+        resolved = self.concluded
         return Row(
-            when.earliest,
-            when.latest,
+            resolved.earliest,
+            resolved.latest,
             entry.stream,
-            when.component,
+            resolved.component,
             entry.kind,
             entry.text + suffix,
             entry.file,
@@ -92,14 +92,14 @@ class Candidate(NamedTuple):
 
 
 class SourceFiles:
-    """The files of an incident's folder, from which records are read again."""
+    """Reads original records from the copied files of an incident folder."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder / SOURCES
         self._open: dict[str, BinaryIO] = {}
 
     def record(self, file: str, offset: int, length: int) -> bytes:
-        """Gives a record as it was written."""
+        """Return the original bytes of a record."""
         if file not in self._open:
             if len(self._open) >= _MAX_OPEN:
                 self._open.pop(next(iter(self._open))).close()
@@ -110,14 +110,16 @@ class SourceFiles:
     def stored(self, batch: pa.RecordBatch, *, originals: bool = False) -> Iterator[Candidate]:
         """Yield the records of a batch with all columns. Without `originals`, read only the lines stored as shapes."""
         entries = map(Entry._make, values(batch, Entry._fields))
-        for entry, when in zip(entries, values(batch, Concluded._fields), strict=True):
+        for entry, resolved in zip(entries, values(batch, Concluded._fields), strict=True):
             length = entry.length if entry.reader else min(entry.length, LONGEST_RAW)
             wanted = entry.reader or (originals and entry.form != OBJECT)
             original = self.record(entry.file, entry.offset, length) if wanted else b""
             # A Kubernetes object on one line also holds its spec and past states.
             if not entry.reader and original[:1] == b"{" and b'"metadata":' in original and entry.kind:
                 original = b""
-            yield Candidate(entry, Concluded._make(when), entry.program or program_of(entry.file), original)
+            yield Candidate(
+                entry, Concluded._make(resolved), entry.program or program_of(entry.file), original
+            )
 
     def __enter__(self) -> SourceFiles:
         return self
@@ -130,72 +132,77 @@ class SourceFiles:
 def rows(
     folder: Path, *, of_note: bool = True, bursts: bool = False, whose: tuple[str, str] | None = None
 ) -> Iterator[Row]:
-    """Gives what was said, in the order in which it was read: everything, or only what is of note.
+    """Yield stored records as rows, in ingestion order.
 
-    Of `bursts` of lines that say the same, only the first is given, and how many they were. `whose` is the
-    component and the program that alone are listened to.
+    Parameters
+    ----------
+    classified_only
+        Skip duplicates and records without an event kind.
+    fold_bursts
+        Replace each burst of similar lines with its first line and a count.
+    logged_by
+        Keep only the records of this component and program.
     """
 
-    def kept(names: Sequence[str]) -> Iterator[pa.RecordBatch]:
+    def iter_batches(names: Sequence[str]) -> Iterator[pa.RecordBatch]:
         for batch in joined(folder, names):
             if of_note:
                 batch = batch.filter(~among(batch["kind"], "") & (batch["duplicate"].to_numpy() == 0))
             yield batch.filter(among(batch["component"], whose[0])) if whose else batch
 
-    def lines() -> Iterator[Line]:
-        for batch in kept(("kind", "file", "text")):
+    def iter_lines() -> Iterator[Line]:
+        for batch in iter_batches(("kind", "file", "text")):
             timed = batch.append_column("time", midpoints(batch))
             yield from values(timed, ("component", "kind", "file", "text", "time"))
 
-    suffixes = folded(lines()) if bursts else {}
+    suffixes = folded(iter_lines()) if bursts else {}
     end = 0
     with SourceFiles(folder) as sources:
-        for batch in kept(Entry._fields):
+        for batch in iter_batches(Entry._fields):
             begin, end = end, end + batch.num_rows
-            places = [place for place in range(begin, end) if not bursts or place in suffixes]
-            records = sources.stored(batch.take([place - begin for place in places])) if places else ()
-            for place, one in zip(places, records, strict=True):
-                if whose is None or whose[1] == one.program:
-                    yield one.row(suffixes.get(place, ""))
+            indices = [index for index in range(begin, end) if not bursts or index in suffixes]
+            records = sources.stored(batch.take([index - begin for index in indices])) if indices else ()
+            for index, record in zip(indices, records, strict=True):
+                if whose is None or whose[1] == record.program:
+                    yield record.row(suffixes.get(index, ""))
 
 
 def speakers(folder: Path) -> set[tuple[str, str]]:
-    """Gives the component and the program of all that said anything."""
+    """Return the distinct component and program pairs in a store."""
     import pyarrow as pa
 
     names = ["component", "program", "file"]
     tables = (pa.table(batch) for batch in joined(folder, names[1:]))
-    groups = (one.group_by(names, use_threads=False).aggregate([]) for one in tables)
-    distinct = (row for one in groups for row in values(one, names))
+    groups = (chunk.group_by(names, use_threads=False).aggregate([]) for chunk in tables)
+    distinct = (row for chunk in groups for row in values(chunk, names))
     return {(component, program or program_of(file)) for component, program, file in distinct}
 
 
 def events(folder: Path) -> Iterator[dict[str, Any]]:
-    """Gives everything that was said in the order of time, for `meshlab incident events`.
+    """Yield all records chronologically, for `meshlab incident events`.
 
-    What has no time of its own stands after what was said before it in the same file.
+    A record without a timestamp follows its predecessor in the same file.
 
     Raises
     ------
     InputError
-        The folder keeps no lines, or a file of it was changed since it was read.
+        The folder has no stored logs, or a file changed after ingestion.
     """
     import numpy as np
 
     files = table(folder / FILE, ("file",))["file"]
     insist_unchanged(folder)
-    yield from said_at(
-        folder, np.argsort(_keys(files, table(folder / CONCLUDED, Concluded._fields)), kind="stable")
-    )
+    sort_keys = _keys(files, table(folder / CONCLUDED, Concluded._fields))
+    yield from said_at(folder, np.argsort(sort_keys, kind="stable"))
 
 
 def insist_unchanged(folder: Path) -> None:
-    """Refuses a folder in which a place no longer means what it did: a file, by its hash, and bytes in it.
+    """Check the hashes of the copied files, because stored byte offsets are invalid after a change.
 
     Raises
     ------
     InputError
-        It is such a one; names the first file.
+        A file is missing or changed. The error names the first one.
     """
     for name in changed(folder)[:1]:
         hint = "read the evidence again: meshlab incident ingest"
@@ -203,42 +210,42 @@ def insist_unchanged(folder: Path) -> None:
 
 
 def said_at(folder: Path, places: np.ndarray) -> Generator[dict[str, Any], None, None]:
-    """Gives what stands at some places of what is kept, in their order, each with its line as it was written."""
-    kept = table(folder / FILE, _SHOWN)
-    concluded = table(folder / CONCLUDED, Concluded._fields)
+    """Yield the events at these row indices, in the given order, each with its original text."""
+    entries = table(folder / FILE, _SHOWN)
+    resolutions = table(folder / CONCLUDED, Concluded._fields)
     with SourceFiles(folder) as sources:
         for begin in range(0, len(places), _AT_ONCE):
-            now = places[begin : begin + _AT_ONCE]
-            some = kept.take(now).to_pylist(), concluded.take(now).to_pylist()
-            for one, when in zip(*some, strict=True):
-                text = one["text"]
-                reader = one["reader"]
-                length = one["length"] if reader else min(one["length"], LONGEST_RAW)
-                record = sources.record(one["file"], one["offset"], length)
+            batch_indices = places[begin : begin + _AT_ONCE]
+            batches = entries.take(batch_indices).to_pylist(), resolutions.take(batch_indices).to_pylist()
+            for entry, resolved in zip(*batches, strict=True):
+                text = entry["text"]
+                reader = entry["reader"]
+                length = entry["length"] if reader else min(entry["length"], LONGEST_RAW)
+                record = sources.record(entry["file"], entry["offset"], length)
                 yield {
-                    "from": rfc3339(when["earliest"]),
-                    "to": rfc3339(when["latest"]),
-                    "component": when["component"],
-                    "kind": one["kind"],
-                    "text": reparse(reader, record, one["line"]).text if reader else text,
-                    "file": one["file"],
-                    "line": one["line"],
+                    "from": rfc3339(resolved["earliest"]),
+                    "to": rfc3339(resolved["latest"]),
+                    "component": resolved["component"],
+                    "kind": entry["kind"],
+                    "text": reparse(reader, record, entry["line"]).text if reader else text,
+                    "file": entry["file"],
+                    "line": entry["line"],
                     "raw": record[:LONGEST_RAW].decode("utf-8", "replace"),
                 }
 
 
 def _keys(files: pa.ChunkedArray, concluded: pa.Table) -> list[float]:
-    """Gives the place of each thing said in the order of time."""
+    """Return the time to sort each record by. Undated records inherit the previous time in their file."""
     keys: list[float] = []
-    before = ""
-    last = math.inf
+    previous_file = ""
+    last_time = math.inf
     names = chain.from_iterable(chunk.to_pylist() for chunk in files.chunks)
     times = (concluded[end].to_numpy().tolist() for end in ("earliest", "latest"))
     for file, earliest, latest in zip(names, *times, strict=True):
-        if file != before:
-            before = file
-            last = math.inf
+        if file != previous_file:
+            previous_file = file
+            last_time = math.inf
         if latest < math.inf:
-            last = (earliest + latest) / 2
-        keys.append(last)
+            last_time = (earliest + latest) / 2
+        keys.append(last_time)
     return keys

@@ -1,4 +1,4 @@
-"""What was said, folded: of lines that say the same over and over only the first are told one by one."""
+"""Collapse bursts of similar log lines into their first line and a count."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ from dataclasses import dataclass
 from meshlab.model.units import duration
 
 ALONE = 500
-"""So many lines that say the same stay as they are: what is counted in them is right."""
+"""This many similar lines are kept individually, so counts up to this limit are exact."""
 GAP_S = 10.0
-"""Later ones within so many seconds of each other are one burst."""
+"""Further lines belong to one burst while they are at most this far apart."""
 _VARIES = re.compile(r"[0-9a-f]*\d[0-9a-f]*(?:[.:]\d+)*")
 Line = tuple[str, str, str, str, float]
-"""Of what was said: component, kind, file, words, and the middle of its time."""
+"""Component, kind, file, text and time."""
 
 
 def folded(lines: Iterable[Line]) -> dict[int, str]:
-    """Gives the places of those lines that are told, each with what is added to its words.
+    """Map the index of each line to keep to a text suffix, which reports the size of its burst.
 
-    Of later bursts that is the first line, and how many were like it. Lines say the same where component, kind, file
-    and words are the same, whatever the numbers in them; the words of those that were only glanced at do not count.
+    Lines are similar if component, kind, file and text match, ignoring numbers. Fast-path lines have no stored
+    text, so only the other attributes count.
     """
-    told: dict[int, str] = {}
+    suffixes: dict[int, str] = {}
     counts: dict[tuple[str, ...], int] = defaultdict(int)
     bursts: dict[tuple[str, ...], _Burst] = {}
-    for place, (component, kind, file, text, time) in enumerate(lines):
+    for index, (component, kind, file, text, time) in enumerate(lines):
         if kind == "state":  # each describes another object
-            told[place] = ""
+            suffixes[index] = ""
             continue
         key = component, kind, file, text and _VARIES.sub("#", text[:200])
         burst = bursts.get(key)
@@ -38,12 +38,12 @@ def folded(lines: Iterable[Line]) -> dict[int, str]:
             burst.count += 1
         elif counts[key] < ALONE:
             counts[key] += 1
-            told[place] = ""
-        else:  # without a time, too
+            suffixes[index] = ""
+        else:  # undated lines also end up here
             if burst is not None:
-                told[burst.place] = str(burst)
-            bursts[key] = _Burst(place, time, time)
-    return told | {burst.place: str(burst) for burst in bursts.values()}
+                suffixes[burst.place] = str(burst)
+            bursts[key] = _Burst(index, time, time)
+    return suffixes | {burst.place: str(burst) for burst in bursts.values()}
 
 
 @dataclass(slots=True)

@@ -1,4 +1,4 @@
-"""Whatever a person saved of an incident becomes rows on one clock, of the cluster's own parts."""
+"""Ingest saved logs: parse them, store the records, resolve machine names and align the clocks."""
 
 from __future__ import annotations
 
@@ -35,11 +35,24 @@ Progress = Callable[[str], None]
 
 @dataclass(frozen=True)
 class Ingested:
-    """What was made of a person's files.
+    """The result of `ingest`.
 
-    `tallies` says per file what became of its lines, `not_read` which files were not read and why, `clocks` what is
-    known of each clock, `contradictions` which lines cannot both be right about time,
-    `names` which machine goes by which names; `sources` are the copies, and `objects` the snapshot records in them.
+    Attributes
+    ----------
+    tallies
+        The line counts of each file.
+    not_read
+        The skipped files, with reasons.
+    clocks
+        A summary of each clock.
+    names
+        The machine aliases.
+    sources
+        The copied files.
+    contradictions
+        Lines whose timestamps conflict.
+    objects
+        The snapshot records in each file.
     """
 
     folder: Path
@@ -62,43 +75,45 @@ def ingest(
     year: int | None = None,
     progress: Progress | None = None,
 ) -> Ingested:
-    """Reads files, folders, archives and standard input (``-``) into an incident's folder.
+    """Read files, folders, archives and standard input (``-``) into an incident folder.
 
     Parameters
     ----------
     topology
-        The design; without one, machines are those that the evidence names.
-    given
-        What the user says of names: ``{"i-0a1b9c3d4e5f60718": "master-2"}``.
+        The cluster design. Without it, machines are inferred from the evidence.
+    aliases
+        User-supplied aliases, such as ``{"i-0a1b9c3d4e5f60718": "master-2"}``.
     zone, year
-        Those of stamps that have none, where the evidence itself does not tell.
+        Defaults for timestamps that lack them, if they cannot be inferred.
 
     Raises
     ------
     InputError
-        The folder is another's.
+        The folder is already used for something else.
     """
     names = Names(topology, given)
     clocks = Clocks(zone=zone, year=year)
-    tallies: dict[str, LineCounts] = {}
+    line_counts: dict[str, LineCounts] = {}
     objects: list[FileObjects] = []
     sources = opened(paths, folder)
     files = list(sources)
     nodes = node_folders(source.name for source in files)
-    with Writer(folder / FILE, Entry) as writer, closing(readings(files, folder)) as each:
-        for source, pieces, tally in each:
+    with Writer(folder / FILE, Entry) as writer, closing(readings(files, folder)) as parsed_files:
+        for source, records, counts in parsed_files:
             if progress:
                 progress(source.name)
-            about = about_node_file(source.name, nodes) or source.about
-            objects.append(FileObjects(source, tally))
-            _store(pieces, objects[-1], about, writer, names, clocks)
-            tallies[source.name] = tally
+            metadata = about_node_file(source.name, nodes) or source.about
+            objects.append(FileObjects(source, counts))
+            _store(records, objects[-1], metadata, writer, names, clocks)
+            line_counts[source.name] = counts
     names.settle()
-    settled = clocks.settled(lambda name: names.meant(name).component)
-    conclude(folder, names, settled)
-    left = tuple(sources.not_read)
-    kept = tuple(sources.kept)
-    return Ingested(folder, tallies, left, settled.told(), names, kept, settled.contradictions, objects)
+    aligned = clocks.settled(lambda name: names.meant(name).component)
+    conclude(folder, names, aligned)
+    skipped = tuple(sources.not_read)
+    copied = tuple(sources.kept)
+    return Ingested(
+        folder, line_counts, skipped, aligned.told(), names, copied, aligned.contradictions, objects
+    )
 
 
 def _store(
@@ -109,57 +124,57 @@ def _store(
     names: Names,
     clocks: Clocks,
 ) -> None:
-    """Store the records of one file, and show them to `objects`, `names` and `clocks`."""
+    """Store the records of one file, and pass them to `objects`, `names` and `clocks`."""
     source = objects.source
     file = source.name
     origin = file_origin(about)
     command = about.get("command", "")
     listing = command in ("talosctl processes", "talosctl mounts", "talosctl support")
     ring_buffer = source.size > RING_BUFFER and "program" in about
-    for piece in pieces:
-        if isinstance(piece, Run):
-            writer.put(entries(piece, file, clocks.follow(piece, file, origin.clock), origin))
+    for located in pieces:
+        if isinstance(located, Run):
+            writer.put(entries(located, file, clocks.follow(located, file, origin.clock), origin))
             continue
-        if piece.reader == SavedSnapshot.name:
-            piece = piece._replace(form=OBJECT)
-        elif piece.form == SECTION:
-            origin = section_origin(piece.said.fields, names) if piece.said.fields else file_origin(about)
-        elif piece.form == UNPARSED and (
-            listing or (ring_buffer and piece.line == 1 and not piece.said.stamp)
+        if located.reader == SavedSnapshot.name:
+            located = located._replace(form=OBJECT)
+        elif located.form == SECTION:
+            origin = section_origin(located.said.fields, names) if located.said.fields else file_origin(about)
+        elif located.form == UNPARSED and (
+            listing or (ring_buffer and located.line == 1 and not located.said.stamp)
         ):
             # Neither a script in a process list nor the remnant of an overwritten line reports a failure.
-            piece = piece._replace(said=LogRecord(piece.said.text, level="debug" if listing else ""))
-        if piece.said.state is not None:
-            objects.add(piece.said.state, piece.line)
-        machine = _machine(piece) if piece.outer else ""
-        names.see(piece.said, machine, origin.subject, file)
-        clock = clocks.see(piece, file, machine or origin.clock)
-        writer.add(entry(piece, file, clock, origin._replace(writer=machine) if machine else origin))
+            located = located._replace(said=LogRecord(located.said.text, level="debug" if listing else ""))
+        if located.said.state is not None:
+            objects.add(located.said.state, located.line)
+        machine = _machine(located) if located.outer else ""
+        names.see(located.said, machine, origin.subject, file)
+        clock = clocks.see(located, file, machine or origin.clock)
+        writer.add(entry(located, file, clock, origin._replace(writer=machine) if machine else origin))
 
 
 def _machine(piece: Piece) -> str:
-    """Gives whose clock wrote a piece, as far as its own words say: the host around it comes before what it is of."""
+    """Return the outermost wrapper's subject, which identifies the clock that wrote the line."""
     return next((layer.of for layer in piece.outer if layer.of), "")
 
 
 def insist_on_lines(ingested: Ingested, within: tuple[float, float]) -> None:
-    """Refuses a time to be judged of which no line tells.
+    """Check that the logs overlap the period to analyze.
 
     Raises
     ------
     InputError
-        All lines with a time are from before or after it.
+        All timestamps are before the period, or all are after it.
     """
     _, earliest, latest = span(ingested.folder)
     if math.isfinite(earliest) and (latest < within[0] or within[1] < earliest):
-        there = f"the logs cover {rfc3339(earliest)} to {rfc3339(latest)}"
-        raise InputError.single("--since, --until", "no log line falls in that period", there)
+        hint = f"the logs cover {rfc3339(earliest)} to {rfc3339(latest)}"
+        raise InputError.single("--since, --until", "no log line falls in that period", hint)
 
 
 def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, Any]:
-    """Gives what `meshlab incident ingest --json` says."""
+    """Return the document that `meshlab incident ingest --json` prints."""
     components, earliest, latest = span(ingested.folder)
-    cut = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
+    clipped = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
     earliest = max(earliest, within[0])
     latest = min(latest, within[1])
     if latest < earliest:
@@ -169,19 +184,19 @@ def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, 
         "files": [
             {
                 "path": name,
-                "formats": sorted(tally.formats),
-                "lines": tally.lines,
-                "rows": tally.rows,
-                "blank": tally.blank,
-                "not_understood": tally.not_understood,
+                "formats": sorted(counts.formats),
+                "lines": counts.lines,
+                "rows": counts.rows,
+                "blank": counts.blank,
+                "not_understood": counts.not_understood,
             }
-            for name, tally in ingested.tallies.items()
+            for name, counts in ingested.tallies.items()
         ],
-        "unread": [{"path": one.name, "why": one.why} for one in ingested.not_read],
+        "unread": [{"path": skipped.name, "why": skipped.why} for skipped in ingested.not_read],
         "clocks": ingested.clocks,
         "contradictions": list(ingested.contradictions),
         "components": components,
         "from": rfc3339(earliest),
         "to": rfc3339(latest),
-        **({"cut": True} if cut else {}),
+        **({"cut": True} if clipped else {}),
     }

@@ -43,48 +43,48 @@ def original_lines(folder: Path, places: Iterable[str]) -> dict[str, str]:
     conditions. Places that do not exist are left out.
     """
     wanted: dict[str, set[int]] = defaultdict(set)
-    for place in places:
-        file, _, number = place.rpartition(":")
+    for location in places:
+        file, _, number = location.rpartition(":")
         if number.isdecimal() and file == safe(file) and (folder / SOURCES / file).is_file():
             wanted[file].add(int(number))
-    found = {}
+    quotes = {}
     for file, numbers in wanted.items():
-        left = sorted(numbers - {0}, reverse=True)
+        remaining = sorted(numbers - {0}, reverse=True)
         with (folder / SOURCES / file).open("rb") as stream:
             for block in blocks(stream):
-                while left and left[-1] < block.number + block.count:
-                    line = block.line(left.pop() - block.number)
-                    found[f"{file}:{line.number}"] = clean(line.text, line.number).strip()
-                if not left:
+                while remaining and remaining[-1] < block.number + block.count:
+                    line = block.line(remaining.pop() - block.number)
+                    quotes[f"{file}:{line.number}"] = clean(line.text, line.number).strip()
+                if not remaining:
                     break
-    if found:
-        found |= _summaries(folder, found)
-    return {place: _CONTROL.sub(" ", shorten(text, MAX_QUOTE)) for place, text in found.items()}
+    if quotes:
+        quotes |= _summaries(folder, quotes)
+    return {location: _CONTROL.sub(" ", shorten(text, MAX_QUOTE)) for location, text in quotes.items()}
 
 
 def _summaries(folder: Path, lines: dict[str, str]) -> dict[str, str]:
     """Return the text of the records that span more than the given line, or only a part of it."""
     import numpy as np
 
-    numbers = [int(place.rpartition(":")[2]) for place in lines]
+    numbers = [int(location.rpartition(":")[2]) for location in lines]
     texts: dict[str, dict[int, list[str]]] = defaultdict(dict)
     for batch in columns(
         folder / FILE, ("file", "line", "lines", "offset", "length", "program", "form", "level", "text")
     ):
-        some = (batch["lines"].to_numpy() > 1) | among(batch["form"], OBJECT)
-        for row in batch.filter(some & np.isin(batch["line"], numbers)).to_pylist():
-            place = f"{row['file']}:{row['line']}"
-            line = lines.get(place)
+        is_compound = (batch["lines"].to_numpy() > 1) | among(batch["form"], OBJECT)
+        for row in batch.filter(is_compound & np.isin(batch["line"], numbers)).to_pylist():
+            location = f"{row['file']}:{row['line']}"
+            line = lines.get(location)
             if line is None:
                 continue
             is_object = row["form"] == OBJECT and (row["lines"] > 1 or line.startswith(("{", "[{")))
             if is_object or line in ("{", "metadata:"):  # stores of earlier releases have no form
-                texts[place].setdefault(SEVERITY.get(row["level"], 0), []).append(row["text"])
+                texts[location].setdefault(SEVERITY.get(row["level"], 0), []).append(row["text"])
             elif line.endswith((":", "=", "=<")):  # the error is on the following lines
-                texts[place][0] = [" ".join((line, *_continuation(folder, row)[:_CONTINUED]))]
+                texts[location][0] = [" ".join((line, *_continuation(folder, row)[:_CONTINUED]))]
             elif row["program"] in _COMMANDS:
-                texts[place][0] = [" ".join((line, "…", *_continuation(folder, row)[-2:]))]
-    return {place: "; ".join(dict.fromkeys(levels[max(levels)])) for place, levels in texts.items()}
+                texts[location][0] = [" ".join((line, "…", *_continuation(folder, row)[-2:]))]
+    return {location: "; ".join(dict.fromkeys(levels[max(levels)])) for location, levels in texts.items()}
 
 
 def _continuation(folder: Path, row: dict[str, Any]) -> list[str]:

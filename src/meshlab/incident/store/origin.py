@@ -1,4 +1,4 @@
-"""Who wrote the lines of a file, or of one section of a cluster dump."""
+"""Infer the machine and program that wrote a file, or one section of a cluster dump."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _PROGRAMS = {"cri": "containerd", "machined": "talos", "controller-runtime": "ta
 
 
 class Origin(NamedTuple):
-    """What is assumed about a line that does not state it. Each field is empty if it is unknown."""
+    """Defaults for attributes that a line does not state. Unknown fields are empty."""
 
     subject: str = ""
     """The machine or pod that the line is about."""
@@ -22,7 +22,7 @@ class Origin(NamedTuple):
 
 
 def file_origin(about: Mapping[str, str]) -> Origin:
-    """Return the origin that follows from the path of a file (`Source.about`)."""
+    """Return the origin implied by the metadata that was derived from a file's path."""
     machine = about.get("machine", "")
     program = about.get("container", "")
     if not program and about.get("command", "").startswith("talosctl logs"):

@@ -1,4 +1,4 @@
-"""Rows: what logs and events say, normalised - when (as an interval), where, what, and the line that says it."""
+"""The normalized evidence row that detectors consume, and its JSON Lines serialization."""
 
 from __future__ import annotations
 
@@ -13,17 +13,27 @@ from meshlab.model import Event, InputError
 from meshlab.model.parsing import json_lines
 
 ALWAYS = (-math.inf, math.inf)
-"""From when to when, where nobody says."""
+"""The default analysis period."""
 
 
 @dataclass(frozen=True)
 class Row:
-    """Something that a source says happened between `t_lo` and `t_hi` (Unix seconds).
+    """An event that happened between `t_lo` and `t_hi` (Unix seconds).
 
-    The interval holds the resolution of the stamp and what is not known of the clock that made it, so it is
-    never narrower than what is known. `raw` is the stamp as written, `clock` whose clock it is, `keys` what
-    orders it without clocks (raft term and index, resourceVersion, request ids). What has no time of its own lies
-    between minus and plus infinity. `took` is how many seconds it lasted from then on, where that is said.
+    The interval includes the timestamp's resolution and the uncertainty of its clock. It is infinite for
+    undated events.
+
+    Attributes
+    ----------
+    clock
+        The clock that produced the timestamp.
+    raw
+        The timestamp as written.
+    keys
+        Parsed fields, including those that order events without clocks: Raft term and index, resourceVersion
+        and request IDs.
+    took
+        The reported duration in seconds, starting at the event.
     """
 
     t_lo: float
@@ -42,7 +52,7 @@ class Row:
 
     @property
     def dated(self) -> bool:
-        """Whether anything is known of when it was."""
+        """Whether the row has a finite time interval."""
         return self.t_lo > -math.inf and self.t_hi < math.inf
 
     @property
@@ -77,27 +87,27 @@ class Row:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Row:
-        """Gives the row that `to_dict` wrote.
+        """Build a row from the output of `to_dict`.
 
         Raises
         ------
         ValueError
-            Something is missing or of another type; the message says what.
+            A field is missing or invalid.
         """
-        given = {name: data[name] for name in cls.__dataclass_fields__ if name in data}
-        if "t_lo" in given and given["t_lo"] is given.get("t_hi") is None:  # it has no time of its own
-            given["t_lo"], given["t_hi"] = -math.inf, math.inf
-        for name, kind in _TYPES.items():
-            value = given.get(name, {} if name == "keys" else getattr(cls, name, MISSING))
+        values = {name: data[name] for name in cls.__dataclass_fields__ if name in data}
+        if "t_lo" in values and values["t_lo"] is values.get("t_hi") is None:  # undated
+            values["t_lo"], values["t_hi"] = -math.inf, math.inf
+        for name, expected_type in _TYPES.items():
+            value = values.get(name, {} if name == "keys" else getattr(cls, name, MISSING))
             if value is MISSING:
                 raise ValueError(f"it has no {name}")
-            if not isinstance(value, kind) or isinstance(value, bool):
+            if not isinstance(value, expected_type) or isinstance(value, bool):
                 raise ValueError(f"{name} is {str(value)[:40]!r}")
-        if (given["t_lo"], given["t_hi"]) != (-math.inf, math.inf) and not (
-            -1e12 < given["t_lo"] <= given["t_hi"] < 1e12
+        if (values["t_lo"], values["t_hi"]) != (-math.inf, math.inf) and not (
+            -1e12 < values["t_lo"] <= values["t_hi"] < 1e12
         ):
-            raise ValueError(f"{given['t_lo']:g} to {given['t_hi']:g} is not a valid interval of Unix time")
-        return cls(**given)
+            raise ValueError(f"{values['t_lo']:g} to {values['t_hi']:g} is not a valid interval of Unix time")
+        return cls(**values)
 
 
 _TYPES: dict[str, type | tuple[type, ...]] = {
@@ -109,17 +119,24 @@ _TYPES: dict[str, type | tuple[type, ...]] = {
 
 
 def ordered(rows: Iterable[Row]) -> tuple[Row, ...]:
-    """Gives rows in an order to read them in; what has no time comes last.
-
-    Where intervals overlap the order says nothing.
-    """
-    return tuple(sorted(rows, key=lambda r: (not r.dated, r.time if r.dated else 0.0, r.source, r.line)))
+    """Sort rows by time, with undated rows last. The order of overlapping intervals is not meaningful."""
+    return tuple(
+        sorted(rows, key=lambda row: (not row.dated, row.time if row.dated else 0.0, row.source, row.line))
+    )
 
 
 def events(rows: Iterable[Row], epoch: float) -> tuple[Event, ...]:
-    """Gives the rows that have a time as events of a timeline whose zero is at `epoch`."""
+    """Convert the dated rows to timeline events with times relative to `epoch`."""
     return tuple(
-        Event(row.time - epoch, row.component, row.text, row.kind, (row.evidence,), *2 * (row.uncertainty,))
+        Event(
+            row.time - epoch,
+            row.component,
+            row.text,
+            row.kind,
+            (row.evidence,),
+            row.uncertainty,
+            row.uncertainty,
+        )
         for row in rows
         if row.dated
     )
@@ -130,12 +147,12 @@ def write_rows(rows: Iterable[Row], path: Path) -> None:
 
 
 def read_rows(path: Path) -> tuple[Row, ...]:
-    """Gives the rows of a file that `write_rows` wrote.
+    """Read a file that `write_rows` wrote.
 
     Raises
     ------
     InputError
-        A line is no row; names the line.
+        A line is not a valid row.
     """
     rows = []
     hint = "remove the line, or collect the rows again"

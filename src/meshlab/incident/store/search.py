@@ -30,28 +30,28 @@ def search(folder: Path, expressions: Sequence[Any], kinds: Sequence[str]) -> It
     with SourceFiles(folder) as sources:
         for batch in joined(folder, Entry._fields):
             chosen = among(batch["kind"], *kinds)
-            for name, own in file_ranges(batch):
-                starts = batch["offset"][own].to_numpy()
-                ends = starts + batch["length"][own].to_numpy()
+            for name, file_rows in file_ranges(batch):
+                starts = batch["offset"][file_rows].to_numpy()
+                ends = starts + batch["length"][file_rows].to_numpy()
                 with (folder / SOURCES / name).open("rb") as file:
                     lines = _matching_lines(file, int(starts.min()), int(ends.max()), expressions)
-                chosen[own] |= np.searchsorted(lines[:, 0], ends) > np.searchsorted(
-                    lines[:, 1], starts, "right"
-                )
+                started_before_end = np.searchsorted(lines[:, 0], ends)
+                ended_before_start = np.searchsorted(lines[:, 1], starts, "right")
+                chosen[file_rows] |= started_before_end > ended_before_start
             chosen &= batch["duplicate"].to_numpy() == 0
-            for one in sources.stored(batch.filter(chosen), originals=True):
+            for record in sources.stored(batch.filter(chosen), originals=True):
                 # Without a kind, a signature may need the unescaped message to recognize the line.
-                yield one if one.entry.kind else one._replace(entry=one.parsed())
+                yield record if record.entry.kind else record._replace(entry=record.parsed())
 
 
 def _matching_lines(file: BinaryIO, start: int, end: int, expressions: Sequence[Any]) -> np.ndarray[Any, Any]:
     """Return the start and end offset of each matching line in a byte range, in order."""
     import numpy as np
 
-    found: set[tuple[int, int]] = set()
+    ranges: set[tuple[int, int]] = set()
     file.seek(start)
     while start < end and (chunk := file.read(min(_CHUNK, end - start)) + file.readline(LONGEST_RAW)):
         for expression in expressions:
-            found.update((start + first, start + last) for first, last in matching_lines(expression, chunk))
+            ranges.update((start + first, start + last) for first, last in matching_lines(expression, chunk))
         start += len(chunk)
-    return np.array(sorted(found), np.int64).reshape(-1, 2)
+    return np.array(sorted(ranges), np.int64).reshape(-1, 2)

@@ -1,7 +1,7 @@
 """Assemble the `Snapshot` of an incident from the objects in its files.
 
 The log parsers find objects anywhere, also between log lines, and cite the same lines as the findings. Files of pure
-kubectl output also pass through `parse_export`, which adds their Events and tells how complete their lists are.
+kubectl output also pass through `parse_export`, which adds their Events and determines the coverage of their lists.
 """
 
 from __future__ import annotations
@@ -66,25 +66,21 @@ def assemble(
         A saved snapshot is damaged or has a newer format.
     """
     manifests = _manifests(files)
-    exports = {one.source.name: _export(one) for one in files if not one.saved}
-    for name, why in not_read:
-        if not why.startswith("is identical to"):
-            _add_damage(exports.setdefault(name, Export(name)), why)
+    exports = {file.source.name: _export(file) for file in files if not file.saved}
+    for name, reason in not_read:
+        if not reason.startswith("is identical to"):
+            _add_damage(exports.setdefault(name, Export(name)), reason)
 
     writers = {row.evidence: row.component for row in rows}
     positions = {row.evidence: position for position, row in enumerate(rows)}
-    found = [record for export in exports.values() for record in export.records if _has_state(record)]
-    found.sort(key=lambda record: -positions.get(record.source, -1))
-    saved = _saved_exports(files, manifests)
-    records = [
-        *(
-            _on_machine(record, names, "")
-            for export in saved
-            for record in export.records
-            if _has_state(record)
-        ),
-        *(_on_machine(record, names, writers.get(record.source, "")) for record in found),
+    parsed_records = [
+        record for export in exports.values() for record in export.records if _has_state(record)
     ]
+    parsed_records.sort(key=lambda record: -positions.get(record.source, -1))
+    saved = _saved_exports(files, manifests)
+    saved_records = (record for export in saved for record in export.records if _has_state(record))
+    records = [_on_machine(record, names, "") for record in saved_records]
+    records += [_on_machine(record, names, writers.get(record.source, "")) for record in parsed_records]
 
     machine_reads = list(_machine_reads(records, {export.file for export in saved}))
     reads = snapshot_of([*saved, *exports.values(), Export("", reads=machine_reads)]).reads
@@ -99,19 +95,20 @@ def _has_state(record: Record) -> bool:
 
 def _manifests(files: Sequence[FileObjects]) -> dict[PurePosixPath, storage.Manifest]:
     """Return the manifest of each saved snapshot, by its folder."""
-    return {
-        path.parent: storage.parse_manifest(one.source.path.read_text("utf-8", "replace"), one.source.name)
-        for one in files
-        if (path := PurePosixPath(one.source.name)).name == storage.MANIFEST
-        and "snapshot" in one.tally.formats
-    }
+    manifests = {}
+    for file in files:
+        path = PurePosixPath(file.source.name)
+        if path.name == storage.MANIFEST and "snapshot" in file.tally.formats:
+            content = file.source.path.read_text("utf-8", "replace")
+            manifests[path.parent] = storage.parse_manifest(content, file.source.name)
+    return manifests
 
 
 def _saved_exports(
     files: Sequence[FileObjects], manifests: Mapping[PurePosixPath, storage.Manifest]
 ) -> list[Export]:
     """Return the saved snapshots, the latest first. One that lost records keeps the rest, but none of its coverage."""
-    records = {PurePosixPath(one.source.name).parent: one.records for one in files if one.saved}
+    records = {PurePosixPath(file.source.name).parent: file.records for file in files if file.saved}
     exports = []
     for folder in sorted({*records, *manifests}):
         export = Export(str(folder / storage.RECORDS), records.get(folder, []))
@@ -135,7 +132,7 @@ def _export(file: FileObjects) -> Export:
     records = file.records
     content = _kubectl_output(file.source)
     parsed = parse_export(content, name) if content else None
-    # Log lines below a table are errors to `parse_export`, but no damage if the log parsers know them.
+    # `parse_export` reports log lines below a table as errors. The file is intact if the log parsers accept them.
     if parsed and not (parsed.errors and records and not file.tally.not_understood):
         return replace(parsed, records=_merged(records, parsed.records))
     export = Export(name)
@@ -148,7 +145,7 @@ def _export(file: FileObjects) -> Export:
 
 
 def _kubectl_output(source: Source) -> str:
-    """Return the text of a file without its container logs; empty if it is no kubectl output, or is too large."""
+    """Return kubectl output without its container logs, or an empty string for other or oversized files."""
     if source.about.keys() & {"program", "container"} or source.about.get("command") == "kubectl logs":
         return ""
     limit = JSON.raised().size
@@ -167,11 +164,11 @@ def _kubectl_output(source: Source) -> str:
 
 def _merged(found: list[Record], exported: list[Record]) -> list[Record]:
     """Add the objects that only the export has. Its table rows also have the namespace of a saved command line."""
-    rows = {(one.kind, one.line): one for one in exported if one.detail == Detail.TABLE}
-    known = {(one.kind, one.name) for one in found}
+    rows = {(record.kind, record.line): record for record in exported if record.detail == Detail.TABLE}
+    known = {(record.kind, record.name) for record in found}
     return [
-        *(rows.get((one.kind, one.line), one) for one in found),
-        *(one for one in exported if (one.kind, one.name) not in known),
+        *(rows.get((record.kind, record.line), record) for record in found),
+        *(record for record in exported if (record.kind, record.name) not in known),
     ]
 
 

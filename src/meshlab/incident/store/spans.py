@@ -37,16 +37,20 @@ def log_spans(folder: Path) -> dict[str, LogSpan]:
     booted = set[str]()
     for batch in joined(folder, ("file", "line", "offset", "form", "kind", "took", "text")):
         dated = np.isfinite(batch["latest"])
-        heads = batch.filter((batch["line"].to_numpy() == 1) & ~dated & among(batch["form"], UNPARSED))
-        partial.update(file for file, text in values(heads, ("file", "text")) if text[:1] not in "{[")
+        first_lines = batch.filter((batch["line"].to_numpy() == 1) & ~dated & among(batch["form"], UNPARSED))
+        partial.update(file for file, text in values(first_lines, ("file", "text")) if text[:1] not in "{[")
         booted.update(batch["file"].filter(among(batch["kind"], "booted")).to_pylist())
         lines = batch.filter(dated & ~among(batch["form"], OBJECT))
         times = midpoints(lines) + lines["took"].to_numpy()
-        for file, own in file_ranges(lines):
+        for file, file_rows in file_ranges(lines):
             first, last, _ = spans.get(file, (math.inf, -math.inf, False))
-            full = lines["offset"][own.stop - 1].as_py() > RING_BUFFER and "program" in about(file)[0]
+            buffer_full = (
+                lines["offset"][file_rows.stop - 1].as_py() > RING_BUFFER and "program" in about(file)[0]
+            )
             spans[file] = LogSpan(
-                min(first, float(times[own].min())), max(last, float(times[own].max())), full
+                min(first, float(times[file_rows].min())),
+                max(last, float(times[file_rows].max())),
+                buffer_full,
             )
     partial.update(file for file in spans.keys() - booted if "dmesg" in file.rpartition("/")[2])
     return {file: span._replace(wrapped=span.wrapped or file in partial) for file, span in spans.items()}

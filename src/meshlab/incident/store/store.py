@@ -1,4 +1,4 @@
-"""What was read, kept in columns: written while it is read, so that memory does not grow with the evidence."""
+"""The Parquet evidence store. Rows are written during parsing, so memory use does not grow with the input."""
 
 from __future__ import annotations
 
@@ -24,21 +24,34 @@ FILE = "evidence.parquet"
 CONCLUDED = "concluded.parquet"
 _BATCH = 50_000
 _ROWS = 1_000
-"""Rows that wait as objects: the garbage collector looks at each, again and again."""
+"""Kept small because the garbage collector repeatedly scans rows that are still Python objects."""
 _ENCODINGS = {int: "DELTA_BINARY_PACKED", float: "BYTE_STREAM_SPLIT", float | None: "BYTE_STREAM_SPLIT"}
 _TEXTS = ("text", "fields")
-"""Columns of texts; the others of that type have few different words."""
+"""All other string columns have few distinct values and are dictionary-encoded."""
 _ADDED: dict[str, str | int] = {"form": "", "writer": "", "node": "", "duplicate": 0}
 """Columns that stores of earlier releases lack, with the value that readers get instead."""
 T = TypeVar("T", bound=tuple)  # type: ignore[type-arg]
 
 
 class Entry(NamedTuple):
-    """One thing that was said, as it is kept: nothing is concluded yet.
+    """A log record as stored, before name resolution and clock correction. Field names are column names.
 
-    `seconds` is the stamp as written (None where there is none) on the clock `stream`; `of` is what it is about in
-    the words of who wrote it; `fields` is JSON, empty where nothing of note was said. `reader` is who gives text and
-    fields of a line that was only glanced at: they are not kept. `form` is `Piece.form`; `writer` is `Origin.writer`.
+    Attributes
+    ----------
+    stream, seconds
+        The clock, and the timestamp as written (None if absent).
+    resolution, lacks
+        See `ParsedTimestamp`.
+    took
+        The reported duration in seconds.
+    of
+        The subject, as the writer names it.
+    fields
+        JSON, or empty for a record without an event kind.
+    reader
+        For a fast-path line, the parser that can restore `text` and `fields`, which are not stored.
+    form, writer
+        See `LocatedRecord` and `LogOrigin`.
     """
 
     file: str
@@ -64,15 +77,15 @@ class Entry(NamedTuple):
 
 def entry(piece: Piece, file: str, stream: str, origin: Origin) -> Entry:
     """Return the row that is stored for a record."""
-    said = piece.said
-    glanced = piece.glanced is not None
-    stamp = said.stamp
-    of = said.of
-    program = said.program
+    record = piece.said
+    deferred = piece.glanced is not None
+    stamp = record.stamp
+    subject = record.of
+    program = record.program
     for layer in reversed(piece.outer):
         if stamp is None:
             stamp = layer.stamp
-        of = of or layer.of
+        subject = subject or layer.of
         program = program or layer.program
     seconds, resolution, lacks = stamp if stamp is not None else (None, 0.0, "")
     return Entry(
@@ -85,67 +98,67 @@ def entry(piece: Piece, file: str, stream: str, origin: Origin) -> Entry:
         seconds,
         resolution,
         lacks,
-        said.took,
+        record.took,
         program or origin.program,
-        of or origin.subject,
-        said.level,
-        said.kind,
-        "" if glanced else said.text,
-        fields_of(said),
-        piece.reader if glanced else "",
+        subject or origin.subject,
+        record.level,
+        record.kind,
+        "" if deferred else record.text,
+        fields_of(record),
+        piece.reader if deferred else "",
         piece.form,
         origin.writer,
     )
 
 
 def entries(run: Run, file: str, streams: pa.Array, origin: Origin) -> list[pa.Array]:
-    """Gives what `entry` does for many lines, column by column; what hangs on the shape is looked at once for each."""
+    """Return the `StoredEntry` columns for a run of fast-path lines."""
     import numpy as np
     import pyarrow as pa
 
     block = run.block
-    glances = run.glances
-    some = run.some
-    number = run.end - run.begin
-    codes = pa.array(glances.codes[some])
-    edges = block.edges[run.begin : run.end + 1]
+    matches = run.glances
+    indices = run.some
+    count = run.end - run.begin
+    codes = pa.array(matches.codes[indices])
+    line_starts = block.edges[run.begin : run.end + 1]
 
-    def words(each: list[str]) -> pa.Array:
-        """Gives a column of what each shape has."""
+    def expand(each: list[str]) -> pa.Array:
+        """Expand one value per shape to one per line."""
         return pa.array(each).dictionary_encode().take(codes)
 
-    def always(word: str) -> pa.Array:
-        return pa.DictionaryArray.from_arrays(np.zeros(number, np.int32), [word])
+    def repeat(word: str) -> pa.Array:
+        return pa.DictionaryArray.from_arrays(np.zeros(count, np.int32), [word])
 
-    shapes = glances.shapes
-    nothing = pa.repeat("", number)
+    shapes = matches.shapes
+    empty = pa.repeat("", count)
     return [
-        always(file),
+        repeat(file),
         pa.array(np.arange(block.number + run.begin, block.number + run.end)),
-        pa.repeat(1, number),
-        pa.array(edges[:-1] + block.offset),
-        pa.array(np.diff(edges) - 1),
+        pa.repeat(1, count),
+        pa.array(line_starts[:-1] + block.offset),
+        pa.array(np.diff(line_starts) - 1),
         streams,
-        pa.array(glances.seconds[some]),
+        pa.array(matches.seconds[indices]),
         pa.array([shape.resolution for shape in shapes]).take(codes),
-        words([shape.lacks for shape in shapes]),
-        pa.array(glances.took[some]),
-        words([shape.program or origin.program for shape in shapes]),
-        pa.array([name or origin.subject for name in glances.names])
+        expand([shape.lacks for shape in shapes]),
+        pa.array(matches.took[indices]),
+        expand([shape.program or origin.program for shape in shapes]),
+        pa.array([name or origin.subject for name in matches.names])
         .dictionary_encode()
-        .take(pa.array(glances.about[some])),
-        words([shape.level for shape in shapes]),
-        words([shape.kind for shape in shapes]),
-        nothing,
-        nothing,
-        words([shape.reader for shape in shapes]),
-        always(""),
-        always(origin.writer),
+        .take(pa.array(matches.about[indices])),
+        expand([shape.level for shape in shapes]),
+        expand([shape.kind for shape in shapes]),
+        empty,
+        empty,
+        expand([shape.reader for shape in shapes]),
+        repeat(""),
+        repeat(origin.writer),
     ]
 
 
 def fields_of(said: LogRecord) -> str:
-    """Gives the fields of what is of note, as JSON."""
+    """Return a record's fields as JSON, or an empty string if it has no kind or no fields."""
     if not (said.kind and said.fields):
         return ""
     try:
@@ -155,19 +168,19 @@ def fields_of(said: LogRecord) -> str:
 
 
 def _writable(value: object, depth: int = 20) -> object:
-    """Gives a value without what is not written: whole numbers beyond 64 bits, and what stands too deep."""
+    """Replace integers beyond 64 bits and too deeply nested values with None."""
     if not depth or (isinstance(value, int) and value.bit_length() > 63):
         return None
     if isinstance(value, Mapping):
-        return {str(key): _writable(one, depth - 1) for key, one in value.items()}
-    return [_writable(one, depth - 1) for one in value] if isinstance(value, (list, tuple)) else value
+        return {str(key): _writable(item, depth - 1) for key, item in value.items()}
+    return [_writable(item, depth - 1) for item in value] if isinstance(value, (list, tuple)) else value
 
 
 class Concluded(NamedTuple):
-    """What is concluded of an entry when all evidence was read: who is meant, and when it was, as an interval.
+    """The resolved component and corrected time interval of a `StoredEntry`.
 
-    What has no time of its own lies between minus and plus infinity. `node` is the machine that wrote the line, if
-    known. `duplicate` is 1 if another log of that machine has the same event.
+    The interval of an undated entry is infinite. `node` is the machine that wrote the line, if known.
+    `duplicate` is 1 if another log of that machine has the same event.
     """
 
     component: str
@@ -187,16 +200,18 @@ class Writer(Generic[T]):
         self._path = path
         self._part = path.with_name(path.name + ".part")
         self._schema = _schema(kind)
-        words = [field.name for field in self._schema if pa.types.is_dictionary(field.type)]
-        numbers = {name: _ENCODINGS[hint] for name, hint in get_type_hints(kind).items() if hint is not str}
+        dictionary_columns = [field.name for field in self._schema if pa.types.is_dictionary(field.type)]
+        numeric_encodings = {
+            name: _ENCODINGS[hint] for name, hint in get_type_hints(kind).items() if hint is not str
+        }
         self._file = parquet.ParquetWriter(
             self._part,
             self._schema,
             compression="zstd",
-            use_dictionary=words,
-            column_encoding=numbers,
+            use_dictionary=dictionary_columns,
+            column_encoding=numeric_encodings,
             write_statistics=["line"],
-            store_schema=False,  # words are read as plain texts
+            store_schema=False,  # dictionary columns read back as plain strings
         )
         self._file.add_key_value_metadata({"format": marker("evidence")})
         self._rows: list[T] = []
@@ -204,13 +219,13 @@ class Writer(Generic[T]):
         self._count = 0
 
     def add(self, one: T) -> None:
-        """Keeps a row."""
+        """Append one row."""
         self._rows.append(one)
         if len(self._rows) >= _ROWS:
             self._hold_rows()
 
     def put(self, columns: Sequence[pa.Array]) -> None:
-        """Keeps many rows at once, given as arrays."""
+        """Append many rows, given as one array per column."""
         self._hold_rows()
         self._hold(columns)
 
@@ -219,30 +234,27 @@ class Writer(Generic[T]):
 
         rows, self._rows = self._rows, []
         if rows:
-            self._hold(
-                [
-                    pa.array(one, of.type)
-                    for one, of in zip(zip(*rows, strict=True), self._schema, strict=True)
-                ]
-            )
+            transposed = zip(zip(*rows, strict=True), self._schema, strict=True)
+            self._hold([pa.array(column, field.type) for column, field in transposed])
 
     def _hold(self, columns: Sequence[pa.Array]) -> None:
         import pyarrow as pa
 
-        typed = [one.cast(field.type) for one, field in zip(columns, self._schema, strict=True)]
+        typed = [column.cast(field.type) for column, field in zip(columns, self._schema, strict=True)]
         self._held.append(pa.record_batch(typed, schema=self._schema))
         self._count += len(columns[0])
         while self._count >= _BATCH:
             self._flush()
 
     def _flush(self) -> None:
-        """Writes a group of rows; all but the last are of one size, so that two files are read in step."""
+        """Write one row group. All but the last have the same size, so that two files can be read in lockstep."""
         import pyarrow as pa
 
-        held = pa.Table.from_batches(self._held, self._schema)
-        self._held, self._count = held.slice(_BATCH).to_batches(), max(0, self._count - _BATCH)
-        if held.num_rows:
-            self._file.write_table(held.slice(0, _BATCH).unify_dictionaries())
+        buffered = pa.Table.from_batches(self._held, self._schema)
+        self._held = buffered.slice(_BATCH).to_batches()
+        self._count = max(0, self._count - _BATCH)
+        if buffered.num_rows:
+            self._file.write_table(buffered.slice(0, _BATCH).unify_dictionaries())
 
     def __enter__(self) -> Writer[T]:
         return self
@@ -260,14 +272,14 @@ class Writer(Generic[T]):
 
 
 def columns(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
-    """Gives columns of what a file keeps, in the order in which it was written, some rows at a time.
+    """Yield the named columns of a store file in batches, in write order.
 
-    Columns with few distinct strings stay dictionary-encoded; use `among` and `values` on them.
+    Columns with few distinct strings stay dictionary-encoded; use `is_in` and `iter_values` on them.
 
     Raises
     ------
     InputError
-        It is not there, or is no such file.
+        The file is missing or is not a valid store file.
     """
     import pyarrow.parquet as parquet
 
@@ -279,7 +291,7 @@ def columns(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
 
 
 def table(path: Path, names: Sequence[str]) -> pa.Table:
-    """Gives whole columns of what a file keeps; raises what `columns` does."""
+    """Read the named columns at once. Raises the same errors as `read_batches`."""
     import pyarrow.parquet as parquet
 
     with _readable(path):
@@ -295,7 +307,7 @@ def _with_defaults(data: Any, names: Sequence[str]) -> Any:
 
 
 def joined(folder: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
-    """Yield batches with these columns of `Entry` and all columns of `Concluded`."""
+    """Yield batches with these columns of `StoredEntry` and all columns of `EntryResolution`."""
     import pyarrow as pa
 
     concluded = columns(folder / CONCLUDED, Concluded._fields)
@@ -325,16 +337,16 @@ def among(column: pa.Array, *wanted: str) -> np.ndarray:
     import numpy as np
 
     encoded = column.dictionary_encode()
-    return np.array([one in wanted for one in encoded.dictionary.to_pylist()], bool).take(
-        np.asarray(encoded.indices)
-    )
+    matches = np.array([value in wanted for value in encoded.dictionary.to_pylist()], bool)
+    return matches.take(np.asarray(encoded.indices))
 
 
 def values(batch: pa.RecordBatch, names: Sequence[str]) -> Iterator[tuple[Any, ...]]:
     """Yield these columns of each row as Python values."""
-    each = (batch[name] for name in names)
+    arrays = (batch[name] for name in names)
     return zip(
-        *(one.to_pylist() if one.null_count else one.to_numpy(False).tolist() for one in each), strict=True
+        *(column.to_pylist() if column.null_count else column.to_numpy(False).tolist() for column in arrays),
+        strict=True,
     )
 
 

@@ -93,7 +93,9 @@ def templates(folder: Path) -> list[Template]:
     groups: dict[tuple[str, ...], tuple[str, array[float], array[int]]] = {}
     cache: dict[bytes, str] = {}
     with SourceFiles(folder) as sources:
-        for file, line, offset, length, program, level, kind, text, reader, node, of, time in _lines(folder):
+        for file, line, offset, length, program, level, kind, text, reader, node, subject, time in _lines(
+            folder
+        ):
             data = sources.record(file, offset, length) if reader else text.encode()
             shape = data.translate(_ZEROS)
             if (masked := cache.get(shape)) is None:
@@ -101,7 +103,7 @@ def templates(folder: Path) -> list[Template]:
                     cache.clear()
                 text = reparse(reader, data, line).text if reader else text
                 masked = cache[shape] = template_of(text)
-            key = masked, level, program, file, node or of, kind
+            key = masked, level, program, file, node or subject, kind
             if (group := groups.get(key)) is None:
                 text = text or (reparse(reader, data, line).text if reader else "")
                 group = groups[key] = shorten(text, MAX_TEXT), array("d"), array("q")
@@ -134,13 +136,15 @@ def _lines(folder: Path) -> Iterator[tuple[Any, ...]]:
         objects = among(batch["form"], OBJECT)
         markers = among(batch["form"], SECTION)
         times = midpoints(batch) + batch["took"].to_numpy()
-        own = np.isfinite(times) | objects | markers
-        own[[rows.start for name, rows in file_ranges(batch) if name != file]] = True
-        times = np.append(times, previous)[np.maximum.accumulate(np.where(own, np.arange(len(own)), -1))]
+        keeps_time = np.isfinite(times) | objects | markers
+        keeps_time[[rows.start for name, rows in file_ranges(batch) if name != file]] = True
+        # Forward-fill: an undated line takes the time of the preceding line in its file.
+        time_sources = np.maximum.accumulate(np.where(keeps_time, np.arange(len(keeps_time)), -1))
+        times = np.append(times, previous)[time_sources]
         file = batch["file"][-1].as_py()
         previous = times[-1]
         skipped = markers | (np.asarray(batch["duplicate"]) > 0)
         skipped |= among(batch["level"], "debug") & among(batch["kind"], "")
         skipped |= objects & (~among(batch["level"], *SEVERITY) | among(batch["kind"], "state"))
-        kept = batch.append_column("time", times).filter(~skipped)
-        yield from values(kept, (*_STORED, "node", "component", "time"))
+        selected = batch.append_column("time", times).filter(~skipped)
+        yield from values(selected, (*_STORED, "node", "component", "time"))

@@ -49,7 +49,7 @@ _MIN_UNLISTED = 3
 def seen(names: Names, name: str) -> Topology:
     """Return a provisional topology of the named machines, for the detectors.
 
-    Without a control-plane node the reference cluster is a placeholder, with the origin `STANDS_IN`.
+    Without a control-plane node, return the reference cluster with `PLACEHOLDER_ORIGIN`.
     """
     name = name_of(name) or "incident"
     parts = []
@@ -70,41 +70,42 @@ def derived(
     """
     # A Vault server is listed as "POD (on NODE)".
     voters = {
-        one["group"]: tuple(name_of(name.rpartition(" ")[2]) for name in one["voters"]) for one in groups
+        entry["group"]: tuple(name_of(name.rpartition(" ")[2]) for name in entry["voters"])
+        for entry in groups
     }
-    stated = _inventory(read, _from_snapshot(snapshot, voters.get("etcd", ())))
-    files = sorted({re.sub(r"(?::\d+)?: Node .*", "", part.where) for part in stated.of(Machine)})
+    partial = _inventory(read, _from_snapshot(snapshot, voters.get("etcd", ())))
+    files = sorted({re.sub(r"(?::\d+)?: Node .*", "", part.where) for part in partial.of(Machine)})
     basis = f"nodes are taken from {', '.join(files[:2])}, as they were at capture"
-    if not _control_plane(stated.parts):
-        stated = merge([stated, _from_logs(read, voters.get("etcd", ()))])
+    if not _control_plane(partial.parts):
+        partial = merge([partial, _from_logs(read, voters.get("etcd", ()))])
         basis = "the evidence has no complete node list; nodes that the logs do not mention are missing"
-    if not _control_plane(stated.parts):
+    if not _control_plane(partial.parts):
         return provisional
-    parts = (*stated.parts, *_raft_groups(stated, voters))
+    parts = (*partial.parts, *_raft_groups(partial, voters))
     plugins = {match[1] for source in read.sources if (match := _CNI_LOG.search(source.name))}
-    versions = {**({"cni": plugins.pop()} if len(plugins) == 1 else {}), **stated.versions}
-    stated = replace(stated, parts=parts, versions=versions, doubts=(_INVENTORY + basis, *stated.doubts))
+    versions = {**({"cni": plugins.pop()} if len(plugins) == 1 else {}), **partial.versions}
+    partial = replace(partial, parts=parts, versions=versions, doubts=(_INVENTORY + basis, *partial.doubts))
     try:
-        few_enough([len(stated.of(Machine))], ORIGIN)
+        few_enough([len(partial.of(Machine))], ORIGIN)
         return possible(
-            stated, stated.name or name_of(snapshot.name) or provisional.name.partition(".")[0], ORIGIN
+            partial, partial.name or name_of(snapshot.name) or provisional.name.partition(".")[0], ORIGIN
         )
     except InputError:  # A contradictory inventory must not prevent the diagnosis.
         return provisional
 
 
 def is_derived(topology: Topology) -> bool:
-    """Return whether a topology came from `derived` and is complete enough to simulate."""
+    """Return whether a topology came from `derive_topology` and is complete enough to simulate."""
     return any(gap.startswith(_INVENTORY) for component in topology for gap in component.gaps)
 
 
 def assumptions(topology: Topology) -> dict[str, list[str]]:
     """Return each assumption of a topology with the components it applies to, the node inventory first."""
-    found: dict[str, list[str]] = defaultdict(list)
+    components_by_gap: dict[str, list[str]] = defaultdict(list)
     for component in topology:
         for gap in component.gaps:
-            found[gap].append(component.name)
-    return dict(sorted(found.items(), key=lambda item: not item[0].startswith(_INVENTORY)))
+            components_by_gap[gap].append(component.name)
+    return dict(sorted(components_by_gap.items(), key=lambda item: not item[0].startswith(_INVENTORY)))
 
 
 def _machine(name: str, role: str, address: str, where: str, *doubts: str) -> Part:
@@ -130,9 +131,9 @@ def _from_snapshot(snapshot: Snapshot, voters: Sequence[str]) -> Stated:
     if printed and (len(records) == 1 or len(_control_plane(nodes.parts)) < len(voters)):
         nodes = Stated()
     parts = [
-        _machine(name_of(one.name), role, text(one.status.get("address")), one.file)
-        for one in snapshot.of("TalosMachine")
-        if not records and (role := text(one.status.get("role")))
+        _machine(name_of(entry.name), role, text(entry.status.get("address")), entry.file)
+        for entry in snapshot.of("TalosMachine")
+        if not records and (role := text(entry.status.get("role")))
     ]
     # `wg show` also lists peers, of any WireGuard interface.
     peers = [peer for peer in snapshot.of("KubeSpanPeer") if "wireguard" not in peer.status]
@@ -144,22 +145,22 @@ def _inventory(read: Ingested, nodes: Stated) -> Stated:
     """Add the Talos resources that a snapshot has no records for. `nodes` takes precedence."""
     resources = {}
     for source in read.sources:
-        for one in _objects(source):
-            metadata = mapping(one.get("metadata"))
+        for entry in _objects(source):
+            metadata = mapping(entry.get("metadata"))
             kind = text(metadata.get("type")).partition(".")[0]
-            node = text(one.get("node")) or source.about.get("machine", "")
+            node = text(entry.get("node")) or source.about.get("machine", "")
             # Every node repeats the cluster-wide resources.
             key = kind, node if kind == "PlatformMetadatas" else text(metadata.get("id"))
-            resources[key] = mapping(one.get("spec")), source.name
-    stated = merge([nodes, *(_resource(*key, *value) for key, value in resources.items())])
-    machines = {key: part for part in stated.of(Machine) for key in (part.name, part.get("address"))}
+            resources[key] = mapping(entry.get("spec")), source.name
+    partial = merge([nodes, *(_resource(*key, *value) for key, value in resources.items())])
+    machines = {key: part for part in partial.of(Machine) for key in (part.name, part.get("address"))}
     placements = [
         _placement(machine.name, *value)
         for (kind, node), value in resources.items()
         if kind == "PlatformMetadatas"
         and (machine := machines.get(node) or machines.get(read.names.meant(node).component))
     ]
-    return merge([stated, *placements])
+    return merge([partial, *placements])
 
 
 def _objects(source: Source) -> list[dict[str, Any]]:
@@ -184,12 +185,13 @@ def _resource(kind: str, identity: str, spec: Mapping[str, Any], file: str) -> S
     if kind == "Members" and name_of(identity):
         role = "control-plane" if spec.get("machineType") in ("controlplane", "init") else "worker"
         addresses = sorted(
-            filter(None, map(address_of, texts(spec.get("addresses")))), key=lambda a: ":" in a
+            filter(None, map(address_of, texts(spec.get("addresses")))),
+            key=lambda candidate: ":" in candidate,
         )
         several = sum(":" not in address for address in addresses) > 1
-        doubts = ["address: the node has several addresses; assuming the first"] if several else []
+        caveats = ["address: the node has several addresses; assuming the first"] if several else []
         version = version_of(text(spec.get("operatingSystem")).removeprefix("Talos (").removesuffix(")"))
-        machine = _machine(name_of(identity), role, next(iter(addresses), ""), file, *doubts)
+        machine = _machine(name_of(identity), role, next(iter(addresses), ""), file, *caveats)
         return Stated((machine,), {"talos": version} if version else {}, places={"talos": file})
     if kind == "SiderolinkStatuses" and spec.get("host"):
         return Stated(
@@ -216,9 +218,9 @@ def _from_logs(read: Ingested, members: Sequence[str]) -> Stated:
             return Stated()
     workers = (name for name, program in writers if program == "kubelet" and name in nodes)
     roles = dict.fromkeys(workers, "worker") | dict.fromkeys(members, "control-plane")
-    doubt = "role: inferred from the programs that the node runs"
+    caveat = "role: inferred from the programs that the node runs"
     return Stated(
-        tuple(_machine(name, roles[name], read.names.address(name), ORIGIN, doubt) for name in sorted(roles))
+        tuple(_machine(name, roles[name], read.names.address(name), ORIGIN, caveat) for name in sorted(roles))
     )
 
 
@@ -228,9 +230,9 @@ def _raft_groups(stated: Stated, voters: Mapping[str, tuple[str, ...]]) -> Itera
     if etcd and _control_plane(stated.parts).issuperset(etcd):
         yield Part(RaftGroup, "etcd", {"voters": etcd})
     else:
-        why = (
+        reason = (
             f"not all {len(etcd)} logged members match a node" if etcd else "the evidence has no member list"
         )
-        yield Part(RaftGroup, "etcd", doubts=(f"voters: {why}; assuming one on each control-plane node",))
+        yield Part(RaftGroup, "etcd", doubts=(f"voters: {reason}; assuming one on each control-plane node",))
     if vault and {part.name for part in stated.of(Machine)}.issuperset(vault):
         yield Part(Workload, "vault-server", {"role": "vault", "machines": vault})
